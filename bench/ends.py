@@ -7,8 +7,8 @@ another default, and their figures could not be compared.
 the socket to the process at the other end of the Unix socket FD. `ends.py drain BURST FD...` reads
 bursts of BURST bytes. Lines on standard input name the connections, and it answers each burst with
 one byte. `ends.py echo TURNS FD...` sends back TURNS single bytes for each line. `ends.py accept
-ADDRESS PORT COUNT` answers one byte of each connection, and `ends.py connect` opens these
-connections and prints how many there were in a second.
+ADDRESS PORT COUNT` answers one byte of each connection. `ends.py connect` opens these connections,
+and prints how many there were in a second.
 """
 
 from __future__ import annotations

@@ -32,12 +32,14 @@ class Part:
     commands: Callable[[str], str]
 
 
-def _anew(listing: str) -> str:
+def _replacement(listing: str) -> str:
     return f"table {_TABLE}\ndelete table {_TABLE}\n{listing}"
 
 
 def _tracked(listing: str) -> str:
-    return _anew("\n".join(line for line in listing.splitlines() if _UNTRACKED not in line) + "\n")
+    return _replacement(
+        "\n".join(line for line in listing.splitlines() if _UNTRACKED not in line) + "\n"
+    )
 
 
 def _without(what: str) -> Callable[[str], str]:
@@ -94,7 +96,7 @@ def _changed(nodes: list[Node], part: Part) -> Iterator[None]:
         _run(node, "nft", "-f", "-", stdin=part.commands(listing))
     yield
     for node, listing in zip(nodes, listings, strict=True):
-        _run(node, "nft", "-f", "-", stdin=_anew(listing))
+        _run(node, "nft", "-f", "-", stdin=_replacement(listing))
 
 
 def _run(node: Node, *command: str, stdin: str | None = None) -> str:

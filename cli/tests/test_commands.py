@@ -161,12 +161,12 @@ def test_reset_does_nothing_when_it_cannot_leave_the_cluster(node: FakeNode, wea
 
 
 def test_reset_by_force_removes_the_data_path_all_the_same(node: FakeNode, weave: Weave) -> None:
-    node.fail("ipam", "Leave", grpc.StatusCode.UNAVAILABLE, "no heir is reachable")
+    node.fail("ipam", "Leave", grpc.StatusCode.UNAVAILABLE, "no receiver is reachable")
 
     done = weave("reset", "--force")
 
     assert done.status == 0
-    assert "not removed from the cluster: ipam: no heir is reachable" in done.out
+    assert "not removed from the cluster: ipam: no receiver is reachable" in done.out
     assert [rpc for _, rpc, _ in node.requests] == ["Leave", "Withdraw", "Reset"]
 
 

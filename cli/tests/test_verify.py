@@ -99,7 +99,7 @@ def test_verify_reads_the_tables_through_the_router(weave: Weave, look: Look) ->
     assert weave("verify").out == f"{SUMMARY}\n"
 
 
-def test_verify_ignores_changes_that_are_under_way(weave: Weave, look: Look) -> None:
+def test_verify_ignores_changes_in_progress(weave: Weave, look: Look) -> None:
     look(replace(HEALTHY, devices={DEVICE: False}), HEALTHY)
 
     done = weave("verify")

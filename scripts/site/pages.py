@@ -75,8 +75,8 @@ def _link(root: Path, name: str, place: str, path: str) -> str | None:
 
 
 def nest_lists(text: str) -> str:
-    """The text with four spaces for each level of a list, and an empty line before an item that
-    does not follow the text of another item.
+    """The text with four spaces for each level of a list. An item gets an empty line before it,
+    unless it follows the text of another item.
 
     Python-Markdown needs both. Other programs take the spaces that align with the item's text.
     """

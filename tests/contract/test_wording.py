@@ -1,8 +1,9 @@
-"""The documents follow the rules in CONTRIBUTING.md, Language."""
+"""Documents and source code follow the rules in CONTRIBUTING.md, Language."""
 
 from __future__ import annotations
 
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,9 @@ REPLACED = {
     "processor time": "CPU time",
 }
 
+# Words that no file uses, not even in a name.
+AVOIDED = ("anew", "anybody", "errands?", "for.good", "heirs?", "somebody", "under.way", "whoever")
+
 
 def sentences(text: str) -> list[str]:
     without_code = re.sub(r"```.*?```", "\n\n", text, flags=re.DOTALL)
@@ -47,6 +51,21 @@ def test_sentences_are_short_and_use_the_words_of_the_field(document: Path) -> N
         for worse, better in REPLACED.items()
         if re.search(rf"\b{worse}\b", each)
     ] == []
+
+
+def test_no_file_uses_an_avoided_word() -> None:
+    pattern = rf"(\b|_)({'|'.join(AVOIDED)})(\b|_)"
+    others = [":!CONTRIBUTING.md", f":!{Path(__file__).relative_to(ROOT)}"]
+
+    found = subprocess.run(
+        ["git", "grep", "-nIiE", pattern, "--", *others],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (found.stdout, found.stderr) == ("", "")
 
 
 def test_sentences_end_at_punctuation_and_at_items() -> None:

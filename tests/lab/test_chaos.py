@@ -126,6 +126,6 @@ def test_pods_stay_connected_while_services_die_and_pods_change(chaos_lab: Lab, 
     assert [flow for flow in flows if flow.lost] == []
     assert chaos.doubles == []
     for node in nodes:
-        owed = {address for (where, _), address in chaos.alive.items() if where == node.name}
-        owed |= {resident.address for resident in residents if resident.node.name == node.name}
-        assert settles_on(node, owed)
+        expected = {address for (where, _), address in chaos.alive.items() if where == node.name}
+        expected |= {resident.address for resident in residents if resident.node.name == node.name}
+        assert settles_on(node, expected)

@@ -134,7 +134,7 @@ fn lost(protocol: &Protocol, state: &State) -> Option<String> {
         match next {
             Some(&step) if taken < 100 => state = protocol.take(&state, step),
             _ if owned == protocol.universe => return None,
-            _ => return Some(format!("address {:b} belongs to nobody", protocol.universe & !owned)),
+            _ => return Some(format!("address {:b} has no owner", protocol.universe & !owned)),
         }
         taken += 1;
     }

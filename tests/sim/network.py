@@ -22,7 +22,7 @@ CONNECT_TIMEOUT_S = 5.0
 class Stream:
     """One end of a link, with the direction from here to the other end."""
 
-    __slots__ = ("blocked", "bytes_under_way", "is_open", "last_arrival", "link", "node", "other")
+    __slots__ = ("blocked", "bytes_in_flight", "is_open", "last_arrival", "link", "node", "other")
 
     def __init__(self, node: Node, link: LinkId) -> None:
         self.node = node
@@ -30,7 +30,7 @@ class Stream:
         self.other: Stream = self
         self.is_open = False
         self.last_arrival = 0.0
-        self.bytes_under_way = 0
+        self.bytes_in_flight = 0
         self.blocked = False
 
 
@@ -151,8 +151,8 @@ class Network:
         kind = type(message).__name__
         self.bytes_by_kind[kind] = self.bytes_by_kind.get(kind, 0) + size
         conditions = self.conditions
-        stream.bytes_under_way += size
-        if stream.bytes_under_way > conditions.window_bytes and not stream.blocked:
+        stream.bytes_in_flight += size
+        if stream.bytes_in_flight > conditions.window_bytes and not stream.blocked:
             stream.blocked = True
             self.scheduler.at(self.scheduler.now, stream.node.blocked, stream)
         lost = not self._is_path(stream.node, stream.other.node)
@@ -186,8 +186,8 @@ class Network:
         node.receive(receiver, message)
 
     def _drain(self, stream: Stream, size: int) -> None:
-        stream.bytes_under_way -= size
-        if stream.blocked and stream.bytes_under_way <= self.conditions.window_bytes // 2:
+        stream.bytes_in_flight -= size
+        if stream.blocked and stream.bytes_in_flight <= self.conditions.window_bytes // 2:
             stream.blocked = False
             if stream.is_open:
                 stream.node.drained(stream)

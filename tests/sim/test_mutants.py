@@ -41,11 +41,11 @@ def the_last_to_arrive_wins(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Replica, "merge", merge)
 
 
-def nobody_compares_digests(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_peer_compares_digests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(AntiEntropy, "compare", lambda self, link, state_digest, now: None)
 
 
-def nobody_asks_for_what_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_peer_asks_for_missing_documents(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Fetcher, "learn", lambda self, link, versions, *, at_once, now: None)
 
 
@@ -91,8 +91,8 @@ def run_seeds() -> None:
     "plant",
     [
         the_last_to_arrive_wins,
-        nobody_compares_digests,
-        nobody_asks_for_what_is_missing,
+        no_peer_compares_digests,
+        no_peer_asks_for_missing_documents,
         silent_links_are_kept,
         a_lost_link_leaves_the_tree_as_it_was,
         documents_are_sent_before_they_are_stored,

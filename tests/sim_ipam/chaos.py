@@ -7,8 +7,8 @@ Some histories are left out. docs/operations.md warns of them:
 - A peer is removed before all running peers have learned of each other, and Coordination has lost
   their registrations. Earlier seeds never remove a peer before all others have learned of each
   other.
-- Coordination loses its records. Then a removed node starts with its old disk, or a new node starts
-  that reaches no other, before the peers have written the records again.
+- Coordination loses its records, and the peers have not written them again yet. Then a removed node
+  starts with its old disk, or a new node starts that reaches no other.
 - A copy of a machine starts where it does not reach the original, or the original is the only peer.
 - Coordination loses its records while a node does not reach it that was removed by mistake.
 - All files of a node are deleted, and it starts where it reaches no peer that has its documents. Or

@@ -22,11 +22,11 @@ FOUND = {
     (7000664, 1000): "of two peers that used an address, the one whose pod had ended got it",
     (10000052, 1000): "a claimant gave away an address that it had got during its claim",
     (20000950, 1000): "a node without files used what it had granted after an old copy",
-    (25, 300): "a leaving peer asked its heir for what it had handed over, forever",
+    (25, 300): "a leaving peer asked the receiver for what it had handed over, forever",
     (93, 300): "a fenced peer gave an address in the pass that handed it over",
     (118, 300): "the same with the victim's own requests",
     (1_000_003, 300): "an address that was asked back a second time had a deadline in the past",
-    (6772, 1000): "an old grant to an heir passed for the newest claim",
+    (6772, 1000): "an old grant to a claimant passed for the newest claim",
     (1553, 1000): "a leaving peer had one for an address that it no longer asked back",
 }
 

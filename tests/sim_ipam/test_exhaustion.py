@@ -1,5 +1,4 @@
-"""A range that is used up: known before anybody asks in vain, and forgotten as soon as it is not
-true."""
+"""A full range. Peers know of it before a request fails, and notice when an address is free."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from weave_model.errors import NotReady
 pytestmark = pytest.mark.sim
 
 
-def test_leaving_peer_waits_until_the_heir_has_all_addresses() -> None:
+def test_leaving_peer_waits_until_the_receiver_has_all_addresses() -> None:
     world = World("10.0.0.0/28", links=Links(delay_s=0.2))
     for number in (1, 2):
         world.add(number, seeds(1, 2))
@@ -42,7 +42,7 @@ def test_leaving_peer_waits_until_the_heir_has_all_addresses() -> None:
 
 
 @pytest.mark.parametrize("remedy", ["restart", "rmpeer"])
-def test_leaving_peer_learns_that_its_heir_died(remedy: str) -> None:
+def test_leaving_peer_learns_that_its_receiver_died(remedy: str) -> None:
     world = World("10.0.0.0/28", links=Links(delay_s=0.2))
     for number in (1, 2, 3):
         world.add(number, seeds(1, 2, 3))
@@ -70,8 +70,8 @@ def test_leaving_peer_learns_that_its_heir_died(remedy: str) -> None:
 
 
 def test_leaving_peer_requests_no_address_back() -> None:
-    """Found by the simulation, seed 25: the leaving peer asked its heir for the addresses in use,
-    forever.
+    """Found by the simulation, seed 25: the leaving peer asked the receiver for the addresses in
+    use, forever.
     """
     world = cluster("10.0.0.0/28", 1, 2)
     world.allocate(2, "pod")

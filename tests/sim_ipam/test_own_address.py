@@ -93,7 +93,7 @@ def test_node_takes_another_address_when_the_owner_of_its_own_does_not_answer() 
     assert not conflicts(world, 2)
 
 
-def test_node_gets_its_address_back_when_its_heir_does_not_use_it() -> None:
+def test_node_gets_its_address_back_when_the_new_owner_does_not_use_it() -> None:
     world = cluster("10.0.0.0/28", 1, 2)
     before = own_address(world, 2)
     world.run(5.0)

@@ -203,7 +203,7 @@ def test_row_8_returned_peer_does_not_allocate_its_old_addresses() -> None:
     world.run(1.0)
     world.reclaim(1, 2)
     world.run(5.0)
-    heirs = [world.allocate(1, f"pod{number}") for number in range(14)]
+    later = [world.allocate(1, f"pod{number}") for number in range(14)]
     world.run(1.0)
 
     # The mesh is divided, but Coordination is reachable. The old pods end, and their addresses are
@@ -220,7 +220,7 @@ def test_row_8_returned_peer_does_not_allocate_its_old_addresses() -> None:
     again = [world.allocate(2, f"again{number}") for number in range(3)]
     world.run(10.0)
 
-    assert {address_of(call) for call in old} < {address_of(call) for call in heirs}
+    assert {address_of(call) for call in old} < {address_of(call) for call in later}
     assert [call.outcome for call in again] == [None] * 3
 
 

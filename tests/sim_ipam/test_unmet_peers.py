@@ -86,8 +86,8 @@ def test_returning_peer_takes_no_space_of_an_owner_that_it_never_met() -> None:
     comes_to_rest(world, 2, 3)
 
 
-def test_returning_peer_takes_no_space_of_an_heir_that_it_never_met() -> None:
-    """The only peer that this one has met leaves, and grants its blocks to the heir."""
+def test_returning_peer_takes_no_space_of_a_receiver_that_it_never_met() -> None:
+    """The only peer that this one has met leaves, and grants its blocks to the receiver."""
     world = sixteen(1, 2)
     dead(world, 2)
     removed(world, 1, 2)

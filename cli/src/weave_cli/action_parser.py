@@ -45,7 +45,7 @@ def add_actions(verbs: Any) -> None:
         verbs,
         "rmpeer",
         lambda n, a: (commands.rmpeer(n, a.peers, force=a.force), 0),
-        "take over the addresses of peers that are gone for good",
+        "take over the addresses of peers that are gone permanently",
         is_long=True,
     )
     rmpeer.add_argument(

@@ -68,7 +68,7 @@ def prime(node: Node) -> str:
 
 
 def rmpeer(node: Node, peers: Sequence[str], *, force: bool) -> str:
-    """Takes over the addresses of peers that are gone for good. Returns one line for each.
+    """Takes over the addresses of peers that are gone permanently. Returns one line for each.
 
     All other peers have to say first which of these addresses they own. So this raises Failure
     while one of them is unreachable. With `force` all unreachable peers are removed.
@@ -77,8 +77,8 @@ def rmpeer(node: Node, peers: Sequence[str], *, force: bool) -> str:
     if others and not force:
         raise Failure(
             f"{', '.join(others.values())} cannot be reached either and may own some of these"
-            " addresses: wait until it is back, name it too if it is gone for good, or add --force"
-            " to remove all unreachable peers"
+            " addresses: wait until it is back, name it too if it is gone permanently, or add"
+            " --force to remove all unreachable peers"
         )
     with errors_of("ipam"):
         # Peers that are removed together do not wait for each other.

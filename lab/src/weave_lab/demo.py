@@ -118,7 +118,7 @@ def _run(lab: Lab, screen: Screen) -> None:
                 pod = node.add_pod(name)
                 screen.show(f"{node.name}/{name}  {' '.join(pod.addresses)}")
     steps: Sequence[tuple[str, Callable[[Lab, Screen], None]]] = (
-        ("the ring: who owns which range", _show_ring),
+        ("the ring: the owner of each range", _show_ring),
         ("peers, connections and the path to each", _show_connections),
         ("every pod pings every other", _ping_all),
         (f"{TRANSFER_BYTES // 1_000_000} MB over HTTP from n3 to n1", _transfer),

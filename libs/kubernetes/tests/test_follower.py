@@ -58,7 +58,7 @@ def forget() -> list[bytes]:
 
 
 def refuse() -> list[bytes]:
-    raise ApiRefused(403, "nobody may watch")
+    raise ApiRefused(403, "watching is forbidden")
 
 
 def fail() -> list[bytes]:

@@ -79,7 +79,7 @@ def test_message_cannot_forge_a_second_line() -> None:
 
 
 @pytest.mark.parametrize("log_format", [logs.TEXT, logs.JSON])
-def test_line_has_no_characters_that_a_terminal_obeys_or_hides(log_format: str) -> None:
+def test_line_has_no_characters_that_a_terminal_interprets_or_hides(log_format: str) -> None:
     stream = lines_of(log_format)
     # Clear the screen, in two forms, and write from right to left.
     hostile = "n1\x1b[2J\x9b2J\u202e"

@@ -141,7 +141,7 @@ async def test_full_disk_is_reported_to_all_callers_until_there_is_room(place: P
         assert await store.load() == {"before": b"1", "after": b"2"}
 
 
-async def test_close_waits_for_commits_under_way(place: Place) -> None:
+async def test_close_waits_for_running_commits(place: Place) -> None:
     store = await place.open()
     commit = asyncio.ensure_future(store.commit({"a": b"1"}))
     await asyncio.sleep(0)

@@ -151,7 +151,7 @@ async def test_second_attach_keeps_the_living_attachment_without_the_router(worl
         await world.start()
 
     world.assert_attached()
-    assert world.owed == []
+    assert world.postponed == []
 
 
 async def test_attach_continues_after_an_interrupted_attach(world: World) -> None:

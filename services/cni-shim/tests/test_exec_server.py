@@ -177,7 +177,7 @@ async def test_s23_hundred_parallel_adds_succeed(host: Host, node: Node) -> None
     assert len({held.addresses for held in node.ipam.held.values()}) == 100
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 async def test_server_refuses_other_users(host: Host, node: Node) -> None:
     """The server checks the user, in case the mode of the socket is ever changed."""
     async with ExecServer(host.socket, node.verbs):

@@ -59,7 +59,7 @@ async def test_attach_undoes_all_earlier_steps_when_one_fails(world: World, poin
 
     world.assert_empty()
     assert [call for call in world.stage.calls if call in UNDO] == UNDO
-    assert world.owed == []
+    assert world.postponed == []
 
 
 @pytest.mark.parametrize("point", POINTS)
@@ -71,7 +71,7 @@ async def test_attach_is_undone_when_cancelled(world: World, point: str) -> None
     with pytest.raises(asyncio.CancelledError):
         await add
     world.assert_empty()
-    assert world.owed == []
+    assert world.postponed == []
 
 
 @pytest.mark.parametrize("point", POINTS)
@@ -131,7 +131,7 @@ async def test_failed_undo_is_stored_for_later(world: World, failing: str) -> No
     with pytest.raises(NotReady, match="activation: down"):
         await world.start()
 
-    assert world.owed == [removal(KEY, "/run/netns/c1")]
+    assert world.postponed == [removal(KEY, "/run/netns/c1")]
 
 
 async def test_waiting_attach_fails_when_an_earlier_undo_is_stored(world: World) -> None:
@@ -148,7 +148,7 @@ async def test_waiting_attach_fails_when_an_earlier_undo_is_stored(world: World)
 
     with pytest.raises(Aborted, match="an earlier DEL of weave/c1/eth0 is still waiting"):
         await second
-    assert len(world.owed) == 1
+    assert len(world.postponed) == 1
 
 
 async def test_waiting_attach_fails_when_an_earlier_detach_fails(world: World) -> None:

@@ -1,5 +1,5 @@
-"""Every call cancelled at every await point on its way through service and owner: nothing leaks, no
-half of it stays, and whoever calls again gets all of it."""
+"""Cancels each call at each await point of service and owner. No address leaks, no partial result
+stays, and a repeated call succeeds."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from weave_runtime.store import Store
 DEAD = PeerName(b"\x02\0\0\0\0\x02")
 # More turns of the event loop than any call takes.
 MOST_STEPS = 400
-# Far more than a call needs until it waits for an heir.
+# Far more than a call needs until it waits for a receiver.
 POINTS_OF_A_LEAVE = 60
 ADDRESS = "10.32.0.77"
 
@@ -254,7 +254,7 @@ async def test_cancelled_prime_leaves_no_waiting_caller(world: World) -> None:
 
 
 async def test_cancelled_leave_leaves_no_waiting_caller(world: World) -> None:
-    """The heir never takes the addresses, so the call never ends."""
+    """The receiver never takes the addresses, so the call never ends."""
     core = world.bench.owner.allocator
     silent = PeerInfo(DEAD, reachable=True)
     world.bench.owner.post(lambda now: core.gossip.peers_changed([PeerInfo(ME), silent], now))

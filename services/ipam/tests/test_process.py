@@ -60,7 +60,7 @@ async def test_sigterm_ends_it_with_status_0(ipam: IpamProcess) -> None:
 async def test_foreign_state_ends_it_with_status_1_and_stays(tmp_path: Path) -> None:
     database = tmp_path / "state" / "state.db"
     database.parent.mkdir()
-    database.write_bytes(b"somebody else's")
+    database.write_bytes(b"of another program")
 
     status, said = await run(
         f"--state-dir={database.parent}", f"--socket-path={tmp_path}/api.sock", "--http-addr="
@@ -69,7 +69,7 @@ async def test_foreign_state_ends_it_with_status_1_and_stays(tmp_path: Path) -> 
     assert status == 1
     assert str(database) in said
     assert "Traceback" not in said
-    assert database.read_bytes() == b"somebody else's"
+    assert database.read_bytes() == b"of another program"
 
 
 async def test_full_disk_is_reported_without_loss(ipam: IpamProcess) -> None:

@@ -192,13 +192,17 @@ async def test_new_peer_name_keeps_addresses_of_pods_and_names_their_owner() -> 
 
 async def test_returned_peer_allocates_only_addresses_that_it_owns() -> None:
     async with cluster(3, init=seeded(1, 2, 3)) as made:
-        heir, _, victim = made.nodes
+        claimant, _, victim = made.nodes
         held = await victim.address("a")
         await victim.stop()
         await victim.stop_gossip()
         made.mesh.take_down(victim.name)
-        await heir.status_when(lambda s: not all(share.reachable for share in s.families[0].shares))
-        taken = await heir.stub.Reclaim(ipam_pb2.ReclaimRequest(peer="node-3"), timeout=TIMEOUT_S)
+        await claimant.status_when(
+            lambda s: not all(share.reachable for share in s.families[0].shares)
+        )
+        taken = await claimant.stub.Reclaim(
+            ipam_pb2.ReclaimRequest(peer="node-3"), timeout=TIMEOUT_S
+        )
 
         made.mesh.bring_up(victim.name)
         await victim.start_gossip()
@@ -209,18 +213,20 @@ async def test_returned_peer_allocates_only_addresses_that_it_owns() -> None:
         fresh = await victim.address("b")
         ring = await victim.ring_when(lambda ring: str(victim.name) in ring.values())
         assert owner_in(ring, fresh) == str(victim.name)
-        await heir.ring_when(lambda other: owner_in(other, fresh) == str(victim.name))
+        await claimant.ring_when(lambda other: owner_in(other, fresh) == str(victim.name))
 
 
 async def test_peer_behind_a_partition_learns_of_its_removal_from_coordination() -> None:
     async with cluster(2, init=seeded(1, 2)) as made:
-        heir, victim = made.nodes
-        await asyncio.gather(heir.until_ready(), victim.until_ready())
-        made.mesh.cut(heir.name, victim.name)
-        await heir.status_when(lambda s: not all(share.reachable for share in s.families[0].shares))
+        claimant, victim = made.nodes
+        await asyncio.gather(claimant.until_ready(), victim.until_ready())
+        made.mesh.cut(claimant.name, victim.name)
+        await claimant.status_when(
+            lambda s: not all(share.reachable for share in s.families[0].shares)
+        )
 
         request = ipam_pb2.ReclaimRequest(peer="node-2")
-        removal = asyncio.ensure_future(heir.stub.Reclaim(request, timeout=TIMEOUT_S))
+        removal = asyncio.ensure_future(claimant.stub.Reclaim(request, timeout=TIMEOUT_S))
 
         await victim.ring_when(lambda ring: str(victim.name) not in ring.values())
         with pytest.raises(grpc.aio.AioRpcError):

@@ -27,7 +27,7 @@ class End:
     has_read: bool = False
 
     def decided(self) -> End:
-        """The node after its router has decided anew."""
+        """The node after its router has decided again."""
         following = stage(
             self.mode,
             self.known if self.has_read else None,

@@ -27,7 +27,7 @@ from weave_runtime.testing.waiting import eventually
 async def test_packets_take_the_new_keys_before_the_old_ones_go(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(key_keeper, "_UNDER_WAY_S", 0)
+    monkeypatch.setattr(key_keeper, "_IN_FLIGHT_S", 0)
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.ON) as router:
         tell_endpoint(router, Mode.ON)
@@ -53,7 +53,7 @@ async def test_packets_take_the_new_keys_before_the_old_ones_go(
 async def test_restarted_router_continues_to_change_the_keys(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(key_keeper, "_UNDER_WAY_S", 0)
+    monkeypatch.setattr(key_keeper, "_IN_FLIGHT_S", 0)
     world.kernel.wireguard.answering |= {KEY, NEXT_KEY}
     both = Progress(0, is_changing=True)
     async with world.router(encryption=Mode.ON) as router:

@@ -1,4 +1,4 @@
-"""Addresses of peers as the kernel writes them, and who decides about them."""
+"""Addresses of peers as the kernel writes them, and which process may change them."""
 
 from __future__ import annotations
 

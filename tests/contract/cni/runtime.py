@@ -144,7 +144,7 @@ class Runtime:
 
     def holders(self) -> set[str]:
         """The ids of containers with an address in this network."""
-        assert self.subject.holders, f"nobody can see the addresses of {self.subject.name}"
+        assert self.subject.holders, f"the test cannot see the addresses of {self.subject.name}"
         return self.subject.holders(self.network)
 
     def host_links(self) -> set[str]:

@@ -1,8 +1,8 @@
 """The API server goes away and comes back.
 
-What would happen within an hour is made to happen within minutes: the watches break, the agents'
-retries back off to their longest pause, every service is started anew. The hour itself, in virtual
-time, and that the token expires meanwhile are tests of gossip (services/gossip/tests/kubernetes).
+The tests cause the events of an hour within minutes. The watches break, the retries of the agents
+reach their longest pause, and every service restarts. Tests of gossip cover the whole hour in
+virtual time, with a token that expires (services/gossip/tests/kubernetes).
 """
 
 from __future__ import annotations

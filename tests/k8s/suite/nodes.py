@@ -81,21 +81,21 @@ def test_node_registered_again_keeps_its_addresses_and_pods(cluster: Cluster) ->
     with Counting(cluster, here[0], there[0]) as traffic:
         cluster.kubectl("delete", "node", node.name)
         cluster.restart_kubelet(node)
-        wait("the node is registered anew", lambda: _uid(cluster, node) not in ("", uid), 60)
+        wait("the node is registered again", lambda: _uid(cluster, node) not in ("", uid), 60)
         wait_ready(cluster)
         # Twice what is waited before space is taken back.
         time.sleep(30)
         result = traffic.result()
 
-    lossless("Node deleted and registered anew", result)
+    lossless("Node deleted and registered again", result)
     assert peer_name(cluster, node) == name
     assert _owners(cluster) == before
     assert network_reason(cluster, node) == "WeaveIsUp"
     kept = {pod["metadata"]["uid"] for pod in running(cluster, "web")}
     assert {pod["metadata"]["uid"] for pod in here} <= kept
-    deploy(cluster, "anew", 3)
-    assert failures(cluster, running(cluster, "anew"), here + there[:2], "ping", "fetch") == []
-    remove(cluster, "anew")
+    deploy(cluster, "again", 3)
+    assert failures(cluster, running(cluster, "again"), here + there[:2], "ping", "fetch") == []
+    remove(cluster, "again")
 
 
 def test_the_space_of_a_deleted_node_returns_within_60_seconds(cluster: Cluster) -> None:

@@ -47,7 +47,7 @@ class Cell:
 
 @dataclass(frozen=True, slots=True)
 class Matrix:
-    """Who may talk to whom: one row for each source, one cell for each destination."""
+    """The allowed connections: one row for each source, one cell for each destination."""
 
     sources: tuple[Workload, ...]
     destinations: tuple[Workload, ...]

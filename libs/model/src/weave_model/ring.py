@@ -89,7 +89,7 @@ class RingDocument:
     """The blocks of one family that one life of a peer owns. They are sorted and do not overlap.
 
     `granted` is the number of its last grant. `ended` names ended lives that other peers must know.
-    When the writer has left for good, it names its own life there.
+    When the writer has left permanently, it names its own life there.
     """
 
     universe: Prefix

@@ -94,7 +94,7 @@ class Conflist:
             self.path.unlink(missing_ok=True)
 
     def leave(self) -> None:
-        """Removes our conflist for good, and restores renamed files. Idempotent."""
+        """Removes our conflist permanently, and restores renamed files. Idempotent."""
         self.withdraw()
         host_files.put_back(self.path.parent)
 

@@ -45,7 +45,7 @@ class Publication:
         self._failure = failure
 
     async def end(self) -> None:
-        """Removes the conflist for good. It is gone when this returns."""
+        """Removes the conflist permanently. It is gone when this returns."""
         self._has_ended = True
         async with self._lock:
             await asyncio.to_thread(self._conflist.leave)

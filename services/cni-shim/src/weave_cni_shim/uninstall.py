@@ -38,7 +38,7 @@ _LOOK_S = 0.1
 
 
 class Uninstall:
-    """Waits for the request. `withdraw` removes the conflist for good."""
+    """Waits for the request. `withdraw` removes the conflist permanently."""
 
     def __init__(
         self,

@@ -63,11 +63,11 @@ def test_removals_are_those_of_the_documents_held(arrived: list[Document]) -> No
     for document in arrived:
         membership.merge(document)
 
-    anew = Membership(OWN, CODEC, Outbox(0.0))
+    rebuilt = Membership(OWN, CODEC, Outbox(0.0))
     for document in membership.replica:
-        anew.merge(document)
+        rebuilt.merge(document)
 
-    assert lives(membership) == lives(anew)
+    assert lives(membership) == lives(rebuilt)
 
 
 def test_removal_is_read_without_reading_all_others() -> None:

@@ -109,7 +109,7 @@ class Fed(ApiClient):
     @asynccontextmanager
     async def _exchange(self, *_: Any) -> AsyncIterator[Response]:
         if not self._answers:
-            raise ConnectionRefusedError(111, "nobody is there any more")
+            raise ConnectionRefusedError(111, "the server has stopped")
         reader = asyncio.StreamReader()
         reader.feed_data(self._answers.pop(0))
         reader.feed_eof()

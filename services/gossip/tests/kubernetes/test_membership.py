@@ -116,8 +116,8 @@ async def test_membership_declares_a_peer_departed_after_a_while(
     views.peer_changed(PeerView(OTHER, "b", False, False, 1, "uid-b"))
     views.complete()
 
-    assert cluster._gone_for_good(views, 100.0) == frozenset()
-    assert cluster._gone_for_good(views, 100.0 + DEPARTED_FOR_S) == {OTHER}
+    assert cluster._long_departed(views, 100.0) == frozenset()
+    assert cluster._long_departed(views, 100.0 + DEPARTED_FOR_S) == {OTHER}
 
 
 async def test_membership_names_deleted_nodes_only_when_it_knows_all_nodes(
@@ -162,9 +162,9 @@ async def test_membership_declares_no_peer_departed_when_the_node_list_is_empty(
     views.peer_changed(PeerView(OTHER, "b", False, False, 1, "uid-b"))
     views.complete()
 
-    cluster._gone_for_good(views, 100.0)
+    cluster._long_departed(views, 100.0)
 
-    assert cluster._gone_for_good(views, 1000.0) == frozenset()
+    assert cluster._long_departed(views, 1000.0) == frozenset()
 
 
 def test_watchers_see_a_departed_peer_until_it_comes_back() -> None:

@@ -84,13 +84,13 @@ class Node:
         else:
             entries = await self._load("")
             remembered = state_of(entries, self.store_name).name
-        who = await identity.find_identity(self._gossip, remembered, self._waits)
-        name = who.name if who else remembered
+        known = await identity.find_identity(self._gossip, remembered, self._waits)
+        name = known.name if known else remembered
         assert name
         if config.store_url:
             identity.remember_name(config.state_dir, name)
             entries = await self._load(f"ipam:{name}")
-        await self._run(name, who, entries)
+        await self._run(name, known, entries)
 
     async def close(self) -> None:
         """Closes channels and store. No task may run any more."""
@@ -152,7 +152,7 @@ class Node:
         return await self._store.load()
 
     async def _run(
-        self, name: PeerName, who: Identity | None, entries: Mapping[str, bytes]
+        self, name: PeerName, known: Identity | None, entries: Mapping[str, bytes]
     ) -> None:
         assert self._store
         state_of(entries, self.store_name)  # This finds damaged entries.
@@ -164,8 +164,8 @@ class Node:
         options = Options(
             name=name,
             families=families,
-            init=await self._init_mode(who, state),
-            nickname=who.nickname if who else "",
+            init=await self._init_mode(known, state),
+            nickname=known.nickname if known else "",
             quarantine_s=self._config.quarantine.total_seconds(),
             has_rebooted=boot.to_entry() != entries.get(identity.BOOT),
         )
@@ -197,15 +197,15 @@ class Node:
         departures = Departures(owner, lambda: inputs.peers, unmet.departed, random.Random())
         self._supervisor.start("departures", departures.run())
 
-    async def _init_mode(self, who: Identity | None, state: State) -> InitMode:
+    async def _init_mode(self, known: Identity | None, state: State) -> InitMode:
         mode = self._config.ipalloc_init
         if not isinstance(mode, GuessedConsensus):
             return mode
         if all(family.family in state.documents for family in self._config.families):
             return Observer()  # There is a ring, so there is nothing to agree on.
-        while who is None:
-            who = await identity.find_identity(self._gossip, None, self._waits)
-        peers = who.targets + 1
+        while known is None:
+            known = await identity.find_identity(self._gossip, None, self._waits)
+        peers = known.targets + 1
         log.info("Assuming quorum size of %d", peers // 2 + 1)
         return Consensus(peers)
 

@@ -43,7 +43,7 @@ from weave_model.ring import FIRST, Ended, RingView
 from weave_runtime.watch import Table
 
 # The number of actions at the same time. The core asks again for all others.
-MAX_UNDER_WAY = 256
+MAX_RUNNING = 256
 # The pause before an action is repeated.
 RETRY_S = 5.0
 # The number of attempts to write a key that other peers write, too.
@@ -78,7 +78,7 @@ class EffectRunner:
         # It spreads attempts in time. Not for secrets.
         self._rng = random.Random()
         self._ring = ring
-        self._under_way: dict[object, asyncio.Task[None]] = {}
+        self._running: dict[object, asyncio.Task[None]] = {}
 
     def perform(self, effect: Effect) -> None:
         """Performs an effect, or starts to. Never blocks and never raises an error."""
@@ -109,22 +109,22 @@ class EffectRunner:
 
     async def close(self) -> None:
         """Cancels all actions."""
-        tasks = list(self._under_way.values())
+        tasks = list(self._running.values())
         for task in tasks:
             task.cancel()
         if tasks:
             await asyncio.wait(tasks)
 
     def _begin(self, what: object, work: Coroutine[Any, Any, None]) -> None:
-        if what in self._under_way or len(self._under_way) >= MAX_UNDER_WAY:
+        if what in self._running or len(self._running) >= MAX_RUNNING:
             work.close()
             peer = self._name if isinstance(what, RegisterReturn) else _peer_of(what)
-            if peer is not None and what not in self._under_way:
-                self._fence_failed(peer, NotReady("too much is under way"))
+            if peer is not None and what not in self._running:
+                self._fence_failed(peer, NotReady(f"{MAX_RUNNING} actions are running"))
             return
         task = asyncio.create_task(_quietly(what, work))
-        self._under_way[what] = task
-        task.add_done_callback(lambda _: self._under_way.pop(what, None))
+        self._running[what] = task
+        task.add_done_callback(lambda _: self._running.pop(what, None))
 
     async def _send(self, peer: PeerName, payload: bytes, parent: str) -> None:
         with message_traces.asking(peer, parent):
@@ -271,9 +271,9 @@ class EffectRunner:
         self._owner.post(lambda now: self._inputs.genesis_agreed(effect.family, genesis, now))
 
 
-def _peer_of(errand: object) -> PeerName | None:
+def _peer_of(action: object) -> PeerName | None:
     """The peer whose fence an action concerns, if the core waits for an answer."""
-    match errand:
+    match action:
         case ReadFence(peer):
             return peer
         case WriteFence(fence):
@@ -287,4 +287,4 @@ async def _quietly(what: object, work: Coroutine[Any, Any, None]) -> None:
     try:
         await work
     except (DomainError, ValueError) as error:
-        log.debug("errand failed", extra={"errand": what, "reason": str(error)})
+        log.debug("action failed", extra={"action": what, "reason": str(error)})

@@ -1,7 +1,7 @@
 """Passes changes from gossip and Coordination to the core.
 
 It also stores the ring documents of other peers. After a restart of the whole node, the ring is
-known before the first link of the mesh is up, so the router removes no route.
+known before the first link of the mesh is up. So the router removes no route.
 """
 
 from __future__ import annotations

@@ -137,13 +137,13 @@ def test_a_donation_moves_ownership_at_each_step_and_never_loses_space() -> None
     kept = Block(Prefix.parse("10.0.3.0/28"), 1)
     before = RingDocument(UNIVERSE, GENESIS, (Block(Prefix.parse("10.0.3.0/27"), 1),))
     granting = RingDocument(UNIVERSE, GENESIS, (kept,), (Grant(given_away, 1, B),))
-    heir = RingDocument(UNIVERSE, GENESIS, (Block(given_away, 2),))
+    receiver = RingDocument(UNIVERSE, GENESIS, (Block(given_away, 2),))
     after = RingDocument(UNIVERSE, GENESIS, (kept,))
     steps: list[dict[PeerName, RingDocument]] = [
         {A: before},
         {A: granting},
-        {A: granting, B: heir},
-        {A: after, B: heir},
+        {A: granting, B: receiver},
+        {A: after, B: receiver},
     ]
     # The receiver's share of the first ring ends with its first document, so it is not checked
     # here.

@@ -1,8 +1,7 @@
 """Ties the pods of this node to policies, from their start to their end.
 
-The object of a pod can be gone, or replaced by that of a new pod with the same name, while the
-processes of the old pod still run. So a pod stays under its policies until the runtime has removed
-it.
+The object of a pod can be gone while its processes still run. A new pod may even have the same
+name. So a pod stays under its policies until the runtime has removed it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Connects each remote client with the gRPC server of this process, and knows who it is."""
+"""Connects each remote client with the gRPC server of this process, and knows its identity."""
 
 from __future__ import annotations
 

@@ -128,7 +128,7 @@ class Reconciler:
             shared = [operation for operation in shared if id(operation) not in seen]
             by_port = {link: [o for o in ops if id(o) not in seen] for link, ops in by_port.items()}
         failed = await run_in(self._executor, lambda: self._kernel.apply(shared))
-        if any(map(_judges_anew, shared)):
+        if any(map(_changes_judgement, shared)):
             await run_in(self._executor, lambda: self._end_outdated(inputs, desired))
         links = {link.name for link in found.links}
         for link, of_port in by_port.items():
@@ -274,7 +274,7 @@ def _removes(operation: Operation) -> bool:
     return isinstance(operation, Remove)
 
 
-def _judges_anew(operation: Operation) -> bool:
+def _changes_judgement(operation: Operation) -> bool:
     match operation:
         case UpdateSets():
             return sets.changes_judgement(operation)

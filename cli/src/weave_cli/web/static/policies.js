@@ -1,4 +1,4 @@
-// Who may talk to whom, and why.
+// Which workloads may connect to each other, and why.
 
 import { html, nothing } from "./lit-html.js";
 
@@ -13,7 +13,7 @@ export function policies(view, actions) {
       const asked = new FormData(event.target);
       actions.compare(Number(asked.get("port")), [...new Set(asked.getAll("namespace").filter(Boolean))]);
     }}>
-      <label>Who may connect to TCP port <input name="port" type="number" min="1" max="65535" required .value=${String(port)}></label>
+      <label>Allowed connections to TCP port <input name="port" type="number" min="1" max="65535" required .value=${String(port)}></label>
       <button>Show</button>
       ${used.length ? html`<span class="empty">In use:</span>` : nothing}
       ${used.map((each) => html`<button type="button" aria-label="Port ${each}" @click=${() => actions.compare(each, namespaces)}>${each}</button>`)}

@@ -1,4 +1,4 @@
-// The address ring: who owns which part of the range, and how full it is.
+// The address ring: the owner of each part of the range, and how full the part is.
 
 import { html, nothing, svg } from "./lit-html.js";
 import { addresses, count, counted, nameOf, percent } from "./words.js";

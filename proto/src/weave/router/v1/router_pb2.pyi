@@ -1300,7 +1300,7 @@ class GetStatusResponse(_message.Message):
     sends_clear: _builtins.bool
     """This node sends unencrypted packets to some peer."""
     chosen_encryption: _documents_pb2.Encryption.ValueType
-    """The mode that this node changes to. It is the current one if no change is under way."""
+    """The mode that this node changes to. It is the current one if no change is in progress."""
     changes_keys: _builtins.bool
     """This node changes its WireGuard keys, and has not ended."""
     key_round: _builtins.int

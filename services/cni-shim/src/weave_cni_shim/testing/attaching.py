@@ -30,7 +30,7 @@ class World:
 
     timeout_s: float = 30.0
     stage: Stage = field(default_factory=Stage)
-    owed: list[Request] = field(default_factory=list)
+    postponed: list[Request] = field(default_factory=list)
     disk_full: bool = False
     has_npc: bool = True
 
@@ -46,7 +46,7 @@ class World:
     async def _postpone(self, request: Request) -> None:
         if self.disk_full:
             raise OSError(28, "No space left on device")
-        self.owed.append(request)
+        self.postponed.append(request)
 
     def wanted(self, key: AttachmentKey = KEY, **more: Any) -> AttachRequest:
         netns = f"/run/netns/{key.container_id}"

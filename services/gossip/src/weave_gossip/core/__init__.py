@@ -5,7 +5,7 @@ imports only packages below it in this table; import-linter checks that.
 
 | package      | what it decides                                                      |
 |--------------|----------------------------------------------------------------------|
-| `peering`    | which links this peer should have, and which peers are gone for good |
+| `peering`    | which links this peer should have, and which peers are gone permanently |
 | `publishing` | what this peer writes about itself and for its consumers             |
 | `broadcast`  | how documents and messages travel between neighbours                 |
 | `keys`       | which key signs for which peer                                       |

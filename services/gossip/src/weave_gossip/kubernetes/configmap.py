@@ -70,7 +70,7 @@ class ConfigMapCoordination:
         self._is_shown = False
         self._kept = kept
         self._last_seen: dict[str, Entry] | None = None
-        self._seen_anew = asyncio.Event()
+        self._has_changed = asyncio.Event()
 
     @property
     def entries(self) -> Table[str, Entry]:
@@ -124,8 +124,8 @@ class ConfigMapCoordination:
 
     async def _keep_in_step(self) -> None:
         while True:
-            await self._seen_anew.wait()
-            self._seen_anew.clear()
+            await self._has_changed.wait()
+            self._has_changed.clear()
             if self._kept is None:
                 return
             try:
@@ -133,7 +133,7 @@ class ConfigMapCoordination:
             except StoreError as error:
                 log.warning("could not store the entries of Coordination: %s", error)
                 await asyncio.sleep(KEEP_AGAIN_S)
-                self._seen_anew.set()
+                self._has_changed.set()
 
     def _go_by_last_seen(self) -> None:
         if self._last_seen is None or self._is_shown:
@@ -150,7 +150,7 @@ class ConfigMapCoordination:
         self._entries.replace(entries)
         if entries != self._last_seen:
             self._last_seen = dict(entries)
-            self._seen_anew.set()
+            self._has_changed.set()
 
     async def _read(self) -> Object | None:
         try:

@@ -126,7 +126,7 @@ class Membership:
         """Calls `declare` regularly with the peers whose machines were deleted."""
         while True:
             await asyncio.sleep(_JUDGE_PERIOD_S)
-            gone = self._gone_for_good(views, now())
+            gone = self._long_departed(views, now())
             declare(gone)
             self._remember(views, gone)
 
@@ -153,7 +153,7 @@ class Membership:
         for name in list(self._departures)[:-MAX_DEPARTURES]:
             del self._departures[name]
 
-    def _gone_for_good(self, views: Views, now: float) -> frozenset[PeerName]:
+    def _long_departed(self, views: Views, now: float) -> frozenset[PeerName]:
         if not self._can_judge(views):
             self._departed_since.clear()
             return frozenset()

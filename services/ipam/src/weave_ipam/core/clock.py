@@ -12,7 +12,7 @@ class SteadyClock:
 
     It adds the forward steps of wall time, except those that `set_wall` reports, and ignores
     backward steps. So a correction of the wall clock delays a deadline at most by the size of the
-    correction, and a quarantine that is over stays over.
+    correction. A quarantine that is over stays over.
     """
 
     def __init__(self, wall: float) -> None:

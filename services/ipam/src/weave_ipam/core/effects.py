@@ -1,7 +1,7 @@
 """The actions that the core asks the shell to perform.
 
-Effects are ordered. A `Persist` must be durable before the shell performs any later effect, so that
-no peer or caller learns of a state that a crash could undo. The shell may combine the `Persist`
+Effects are ordered. A `Persist` must be durable before the shell performs any later effect. So no
+peer or caller learns of a state that a crash could undo. The shell may combine the `Persist`
 effects of several calls into one write, and perform the other effects after it. If a write fails,
 the shell tries the same records again or ends the process.
 """

@@ -116,7 +116,7 @@ class SandboxGuard:
         self._node.data_path.drift.forget(str(key))
 
     def close(self) -> None:
-        """Stops watching everything, for good."""
+        """Stops all watches permanently."""
         self._is_closed = True
         for key in list(self._watched):
             self.release(key)

@@ -41,7 +41,7 @@ class Sweeper:
         # Its own thread: a large table takes long to read, and no attach must wait for it.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="sweep")
         self._gathered = _Batch()
-        self._under_way = _Batch()
+        self._running = _Batch()
         self._lock = asyncio.Lock()
         self._has_some = asyncio.Event()
         self._is_urgent = asyncio.Event()
@@ -61,13 +61,13 @@ class Sweeper:
         wanted = set(addresses)
         if not wanted.isdisjoint(self._gathered.addresses):
             self._is_urgent.set()
-        for batch in (self._under_way, self._gathered):
+        for batch in (self._running, self._gathered):
             if not wanted.isdisjoint(batch.addresses):
                 await batch.is_over.wait()
 
     def is_settled(self, addresses: Iterable[Prefix]) -> bool:
         """Whether `settled` would return at once."""
-        waiting = self._under_way.addresses | self._gathered.addresses
+        waiting = self._running.addresses | self._gathered.addresses
         return waiting.isdisjoint(addresses)
 
     async def run(self) -> None:
@@ -85,7 +85,7 @@ class Sweeper:
 
     async def _sweep(self) -> None:
         async with self._lock:
-            batch = self._under_way = self._gathered
+            batch = self._running = self._gathered
             self._gathered = _Batch()
             self._has_some.clear()
             self._is_urgent.clear()

@@ -21,7 +21,7 @@ from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
 from weave_runtime.cancelling import in_thread
 
-# Another test of the router may be under way.
+# Another test of the router may be running.
 _TURN_S = 3.0
 
 

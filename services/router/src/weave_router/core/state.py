@@ -71,7 +71,7 @@ class Link:
         return self.name
 
     @property
-    def needs_anew(self) -> tuple[object, ...]:
+    def fixed_properties(self) -> tuple[object, ...]:
         """The properties that only a new device can have."""
         return (self.kind, replace(self.vxlan, local=None) if self.vxlan is not None else None)
 

@@ -60,8 +60,8 @@ class Underlay:
         return tuple(sorted(names | {u.name for u in self.uplinks if not u.is_loopback}))
 
     def mtu(self, family: Family, overlay: Collection[Family]) -> int:
-        """The largest MTU that fits all devices to peers of a family, and the devices to the
-        outside for pods with addresses of the families `overlay`."""
+        """The largest MTU that fits all devices to peers of a family. It also fits the devices to
+        the outside, for pods with addresses of the families `overlay`."""
         mtus = [way.mtu for way in self.peers if way.family is family]
         mtus += [way.mtu for way in self.outside if way.family in overlay]
         holders = [u.mtu for u in self.uplinks if u.address.family is family and not u.is_loopback]

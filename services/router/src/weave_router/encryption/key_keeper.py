@@ -11,8 +11,8 @@ from weave_router.core.key_change import MAX_KEY_ROUND, Progress, following
 from weave_router.node.node import Node
 
 _MAX_NAMED = 3
-# How long the old device stays after the last packet to it: others may still be under way.
-_UNDER_WAY_S = 2.0
+# How long the old device stays after the last packet to it: others may still be in flight.
+_IN_FLIGHT_S = 2.0
 
 log = logging.getLogger(__name__)
 
@@ -78,4 +78,4 @@ class KeyKeeper:
         now = time.monotonic()
         if self._free_since is None:
             self._free_since = now
-        return now - self._free_since >= _UNDER_WAY_S
+        return now - self._free_since >= _IN_FLIGHT_S

@@ -50,7 +50,7 @@ class Keys:
     # The public key of the device, and of that for the next keys; empty: it has none yet.
     public: bytes = b""
     next_public: bytes = b""
-    # How many changes of keys have ended, and whether one is under way.
+    # How many changes of keys have ended, and whether one is in progress.
     round: int = 0
     is_changing: bool = False
     # Peers whose packets are encrypted with the next keys, and those that have a session with the

@@ -104,7 +104,7 @@ class Mesh:
         )
         gone = next((name for name in losers if name not in self.present), None)
         if gone is not None:
-            text += f"; a peer that is gone for good can be removed: weave rmpeer {gone}"
+            text += f"; a peer that is gone permanently can be removed: weave rmpeer {gone}"
         return Problem("address-claimed-twice", text)
 
     def _owners(self) -> set[PeerName]:

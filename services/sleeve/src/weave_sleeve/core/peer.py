@@ -2,7 +2,7 @@
 
 A peer has up to three sessions. Packets go out in the current one. The next one is open as soon as
 this node has answered a handshake, and becomes the current one with its first packet. The previous
-one still accepts packets that were under way.
+one still accepts packets that were in flight.
 
 Either end may begin, also both at the same moment. Then both handshakes give a session, and the two
 ends may send in different ones.

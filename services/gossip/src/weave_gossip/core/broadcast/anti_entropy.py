@@ -1,7 +1,7 @@
 """Anti-entropy: neighbours compare digests and find documents that the broadcast lost.
 
 Pings and pongs carry one digest of all documents. When a pong shows another digest, the peer that
-sent the ping starts a comparison, unless the difference may be a document still on its way:
+sent the ping starts a comparison. It does not if the difference may be a document in flight:
 
 1. It sends the digests of all buckets. A bucket is a part of the hash space of document ids.
 2. The neighbour answers with the versions it holds in the buckets that differ.

@@ -64,7 +64,7 @@ class Dialler:
         """
         for address, target in list(self._targets.items()):
             is_wanted = address in addresses or address in self.direct
-            if not target.is_dialling and (not is_wanted or target.may_start_anew(now)):
+            if not target.is_dialling and (not is_wanted or target.may_start_again(now)):
                 del self._targets[address]
 
     # Dialling

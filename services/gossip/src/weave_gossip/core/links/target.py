@@ -1,8 +1,8 @@
 """An address that this peer dials, and its back-off.
 
 After a failure an address waits 2 s. Each further wait is half as long again, up to 6 minutes,
-times a random factor of 0.5 to 1.5. A link that lasted over 60 s resets this. After a refusal that
-no retry can change (this peer itself, a name collision) the address waits until the operator says
+times a random factor of 0.5 to 1.5. A link that lasted over 60 s resets this. No retry can change
+some refusals (this peer itself, a name collision). Then the address waits until the operator says
 `connect` again, or for GIVEN_UP_S.
 """
 
@@ -93,7 +93,7 @@ class Target:
             self.interval_s = FIRST_INTERVAL_S
             self.next_try = min(self.next_try, not_before)
 
-    def may_start_anew(self, now: float) -> bool:
+    def may_start_again(self, now: float) -> bool:
         """Whether the address was given up so long ago that it may lead elsewhere now."""
         return now >= self._given_up + GIVEN_UP_S
 

@@ -1,1 +1,1 @@
-"""Which links this peer should have, and which peers are gone for good."""
+"""Which links this peer should have, and which peers are gone permanently."""

@@ -166,14 +166,14 @@ class OwnLife:
         text = f"This peer was removed{by}: it begins again without addresses and asks for new ones"
         self._effects.append(Note(Severity.WARNING, text))
 
-    def leave(self, heir: PeerName) -> Ended:
-        """Ends the current life for good, and returns it. The peer must have no blocks any more:
-        `heir` got them. Idempotent."""
+    def leave(self, receiver: PeerName) -> Ended:
+        """Ends the current life permanently, and returns it. The peer must have no blocks any more:
+        `receiver` got them. Idempotent."""
         self.has_left = True
         ended = Ended(self._peers.me, Epoch(self._epoch + 1))
         # Other peers may never get the last document of this peer. They can read this fence
         # instead, and learn from it which peer to ask about the blocks.
-        self._last_fence = Fence(ended.peer, ended.epoch, claimant=heir)
+        self._last_fence = Fence(ended.peer, ended.epoch, claimant=receiver)
         self._write_last(self._last_fence)
         self._lives.learn([ended])
         return ended

@@ -1,7 +1,7 @@
 """The election of the first ring: single-decree Paxos with replicated documents.
 
 Lamport, "Paxos Made Simple" (2001). The state of each voter is one document. Only the voter changes
-it, and gossip copies it to all peers. So no message is lost for good, and a proposal that lacks
+it, and gossip copies it to all peers. So no message is lost permanently, and a proposal that lacks
 votes continues when more voters appear. A proposer repeats its proposal only if another proposer
 has overtaken it and then stopped. It waits for a random and growing time, so that two proposers do
 not interrupt each other forever.

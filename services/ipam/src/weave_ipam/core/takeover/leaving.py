@@ -1,5 +1,5 @@
-"""Grants all blocks to other peers when this peer leaves for good. The caller gets the answer when
-the receivers have them.
+"""Grants all blocks to other peers when this peer leaves permanently. The caller gets the answer
+when the receivers have them.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Leaving:
         self._requests: list[RequestId] = []
         self._handed = 0
         # The last peer that got blocks. None: there was none.
-        self._heir: PeerName | None = None
+        self._last_receiver: PeerName | None = None
         # The time at which the requests fail, because all receivers of the blocks are unreachable.
         # None: a receiver is reachable, or there is no receiver.
         self.deadline: float | None = None
@@ -84,7 +84,7 @@ class Leaving:
             own = pool.ring.own
             receiver = self._receiver(pool) if own is not None and own.blocks else None
             if receiver is not None:
-                handed, self._heir = pool.hand_over(receiver), receiver
+                handed, self._last_receiver = pool.hand_over(receiver), receiver
                 self._handed += handed
                 moved |= handed > 0
         if self._requests and (self._is_last() or all(map(self._is_empty, self._pools))):
@@ -102,7 +102,7 @@ class Leaving:
         life = self._takeovers.own_life
         begins = not life.has_left
         if begins:
-            self._takeovers.leave(self._heir or self._owner())
+            self._takeovers.leave(self._last_receiver or self._owner())
         if self._owners() and not life.is_announced:
             return begins
         self._effects.extend(Answer(request, Left(self._handed)) for request in self._requests)

@@ -75,10 +75,10 @@ class Takeovers:
         waits = self.removals.missing() if size else ""
         return f"{size} IPs of removed peers are unused: waiting for {waits}" if waits else ""
 
-    def leave(self, heir: PeerName) -> None:
-        """Ends the life of this peer for good, after it has granted all its blocks to `heir`.
+    def leave(self, receiver: PeerName) -> None:
+        """Ends the life of this peer permanently. It has granted all its blocks to `receiver`.
         Claims do not wait for it any more."""
-        ended = self.own_life.leave(heir)
+        ended = self.own_life.leave(receiver)
         for pool in self._pools.values():
             pool.ring.claim(None, (ended,))
 

@@ -1,7 +1,7 @@
 """Rebuilds the attachments of this node from what the kernel still shows.
 
-This helps after a loss of all state. The alias of a host end names its attachment, the permanent
-neighbour entries are the pod's addresses, and a binding shows that the port was open.
+This helps after a loss of all state. The alias of a host end names its attachment. The permanent
+neighbour entries are the pod's addresses. A binding shows that the port was open.
 """
 
 from __future__ import annotations

@@ -100,7 +100,7 @@ def diff(desired: KernelState, found: KernelState) -> list[Operation]:
     if found.in_flux:
         certain = (route for route in desired.routes if route.key not in found.in_flux)
         desired = replace(desired, routes=frozenset(certain))
-    operations = _links_anew(desired, found)
+    operations = _replaced_links(desired, found)
     found = _without_links(found, {str(link.key) for link in _objects(operations)})
     found = _without_flushed_neighbours(desired, found)
     added: dict[str, list[Operation]] = {}
@@ -177,13 +177,13 @@ def _compare_sets(
     return first, second
 
 
-def _links_anew(desired: KernelState, found: KernelState) -> list[Operation]:
+def _replaced_links(desired: KernelState, found: KernelState) -> list[Operation]:
     """Removals of devices that must be created again, since the kernel cannot correct them."""
     wanted = {link.name: link for link in desired.links}
     return [
         Remove(link)
         for link in sorted(found.links, key=str)
-        if link.name in wanted and link.needs_anew != wanted[link.name].needs_anew
+        if link.name in wanted and link.fixed_properties != wanted[link.name].fixed_properties
     ]
 
 

@@ -50,7 +50,7 @@ class _Trial:
     phase: Phase
     size: int
     losses: int = 0
-    # A probe of this size is under way.
+    # A probe of this size is in flight.
     is_waiting: bool = False
 
     def sent(self) -> None:

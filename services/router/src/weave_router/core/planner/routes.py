@@ -1,7 +1,7 @@
 """Derives the routes from the ring.
 
 An address is always on the peer that owns its block. So a node has a /32 or /128 route to each of
-its own pods, and routes to the blocks of each peer by that peer's path. The rest of the universe is
+its own pods. The routes to the blocks of a peer use that peer's path. The rest of the universe is
 `unreachable`. Otherwise pods that scan unallocated addresses would fill the neighbour table, which
 all namespaces share.
 

@@ -55,7 +55,7 @@ class WeaveTable:
         except NftablesError:
             # A set of another release may have another type. Then the table is created
             # again with its elements.
-            self._nft.run(self._anew(body))
+            self._nft.run(self._replacement(body))
         self._body = body
         self._listing = _rules(self._nft.run_json(f"list table {ruleset.TABLE}", elements=False))
 
@@ -105,7 +105,7 @@ class WeaveTable:
         objects = self._list(elements=False) or []
         return [item["chain"]["name"] for item in objects if "chain" in item]
 
-    def _anew(self, body: str) -> str:
+    def _replacement(self, body: str) -> str:
         elements = _elements(self._list() or [])
         kept = {name: found for name, found in elements.items() if name in ruleset.SETS}
         return (
