@@ -14,10 +14,13 @@ from pyroute2.netlink.nfnetlink.nfctsocket import NFCTAttrTuple
 
 from tests.kernel.namespaces import Netns, netns
 from weave_model.prefix import Family, Prefix, format_address
+from weave_netlink.listener import Listener
+from weave_netlink.socket import NETLINK_NETFILTER
 from weave_npc.core.facts import Protocol
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.connections import Alike, Connections, NewConnections
 from weave_npc.kernel.expressions import CUT_LABEL, PROTOCOLS
+from weave_router.kernel.host.events import NFTABLES_GROUPS
 
 pytestmark = pytest.mark.kernel
 
@@ -178,3 +181,21 @@ def test_new_connections_beyond_the_limit_are_counted(node: Netns) -> None:
     assert [(each.flow.port, each.count) for each in found] == [(80, 2), (81, 1)]
     assert left_out == 2
     new.close()
+
+
+@pytest.mark.parametrize("is_cut", [True, False])
+def test_the_router_hears_of_cut_connections(
+    node: Netns, connections: Connections, *, is_cut: bool
+) -> None:
+    """Otherwise its fast path would deliver their packets until the end of the lease."""
+    node.call(partial(track, [Flow(CLIENTS[0], POD, Protocol.TCP, 80)]))
+    found = [alike for part in connections.involving([POD]) for alike in part]
+    rules = node.run("nft", "list", "ruleset")
+    listener = node.call(lambda: Listener(NETLINK_NETFILTER, NFTABLES_GROUPS))
+
+    connections.mark(found if is_cut else [], [] if is_cut else found)
+
+    events = listener.read()
+    listener.close()
+    assert bool(events) is is_cut
+    assert node.run("nft", "list", "ruleset") == rules

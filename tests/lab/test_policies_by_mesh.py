@@ -1,32 +1,21 @@
-"""Network policies on three nodes that learn about each other's pods in the mesh.
-
-The pod objects have no addresses here. So a node can learn the addresses and labels of remote pods
-only from the mesh.
-"""
+"""Network policies on three nodes that learn about each other's pods in the mesh."""
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
+from tests.lab.kubernetes import Cluster, cluster_with_npc, passes
 from tests.waiting import wait_until
-from weave_lab import Lab, LabSpec, Node, Pod
+from weave_lab import Node, Pod
 from weave_model.prefix import Prefix
 from weave_npc import pod_documents
 from weave_npc.core import facts
 
 pytestmark = pytest.mark.lab
 
-API = "https://10.99.0.254:6443"
-PODS = "/api/v1/namespaces/default/pods"
-FROM_WEB = {
-    "podSelector": {"matchLabels": {"app": "db"}},
-    "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]}],
-}
 PUBLISH = """
 import sys, grpc
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
@@ -35,50 +24,10 @@ stub.Publish(gossip_pb2.PublishRequest(topic="pods", payload=bytes.fromhex(sys.a
 """
 
 
-class Cluster:
-    """The lab and its API server."""
-
-    def __init__(self, lab: Lab) -> None:
-        self.lab = lab
-
-    def request(self, method: str, path: str, item: dict[str, Any]) -> None:
-        token = ["-H", "Authorization: Bearer a-token"]
-        command = ["curl", "-sSkf", "-X", method, *token, "-d", "@-", f"{API}{path}"]
-        done = self.lab.node("n1").exec(command, stdin=json.dumps(item))
-        assert done.returncode == 0, done.stderr
-
-    def add_pod(self, node: str, name: str, app: str) -> Pod:
-        self.request("POST", PODS, pod_object(node, name, app))
-        return self.lab.node(node).add_pod(name, f"uid-{name}")
-
-    def relabel(self, pod: Pod, app: str) -> None:
-        self.request("PUT", f"{PODS}/{pod.name}", pod_object(pod.node.name, pod.name, app))
-
-
-def pod_object(node: str, name: str, app: str) -> dict[str, Any]:
-    labels = {"app": app}
-    metadata = {"namespace": "default", "name": name, "uid": f"uid-{name}", "labels": labels}
-    return {"metadata": metadata, "spec": {"nodeName": node, "containers": [{}]}}
-
-
 @pytest.fixture(scope="module")
 def kubernetes() -> Iterator[Cluster]:
-    environment = {"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": "mesh"}
-    spec = LabSpec(name="t-policies", nodes=3, host="kubernetes", environment=environment)
-    with Lab.create(spec) as lab:
-        made = Cluster(lab)
-        made.request("POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
-        for node in lab.nodes():
-            node.launch("npc")
-        lab.start()
-        policies = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
-        metadata = {"namespace": "default", "name": "only-web"}
-        made.request("POST", policies, {"metadata": metadata, "spec": FROM_WEB})
+    with cluster_with_npc("t-policies", 3, {}) as made:
         yield made
-
-
-def passes(source: Pod, target: Pod) -> bool:
-    return source.exec(["ping", "-n", "-c1", "-W1", target.address]).returncode == 0
 
 
 def test_label_of_a_pod_decides_on_another_node(kubernetes: Cluster) -> None:

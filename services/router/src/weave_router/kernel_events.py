@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from weave_router.core.attach import ports
+from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.state import Link
 from weave_router.fast_path import FastPathKeeper
 from weave_router.host import Host
@@ -17,6 +18,8 @@ from weave_router.settled import Settled
 
 # All events of one change come within this time.
 EVENTS_SETTLE_S = 0.05
+# The fast path follows a change of rules within this time, also directly after another one.
+RULES_SETTLE_S = 0.002
 # Many attaches in a row cause one comparison in this time, not one each.
 PORT_SETTLE_S = 0.5
 
@@ -54,6 +57,15 @@ class KernelEvents:
             )
             for source in self._kernel.events(self._expected_link, lambda: self._node.universes)
         ]
+        if self._node.settings.fast_path is not FastPath.OFF:
+            rules = Settled(
+                self._kernel.rule_changes(),
+                RULES_SETTLE_S,
+                lambda _: None,
+                reads_on=True,
+                on_any=self._kernel.renew_flow_cache,
+            )
+            self._sources.append(rules)
 
     def when_disturbed(self, callback: Callable[[], None]) -> None:
         """Sets the function that is called when other programs changed something that packets of

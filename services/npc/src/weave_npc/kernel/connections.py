@@ -14,7 +14,9 @@ from weave_model.prefix import Prefix
 from weave_netlink import conntrack
 from weave_netlink.conntrack import Ends, Group, GroupReader
 from weave_netlink.listener import Listener, Overrun
+from weave_netlink.nftables import Messages
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_netlink.transactions import TransactionSocket
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.expressions import PROTOCOLS, label_bits
@@ -22,6 +24,7 @@ from weave_npc.kernel.expressions import PROTOCOLS, label_bits
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 _CUT = label_bits()
 _CUT_BITS = int.from_bytes(_CUT, "little")
+_SIGNAL = Messages("weave-npc-cut")
 # Connections are marked while more are read.
 _PART = 2000
 # linux/netfilter/nfnetlink_compat.h: NF_NETLINK_CONNTRACK_NEW.
@@ -66,7 +69,7 @@ class Connections:
 
     def __init__(self) -> None:
         self._reader = NetlinkSocket(NETLINK_NETFILTER)
-        self._marker = NetlinkSocket(NETLINK_NETFILTER)
+        self._marker = TransactionSocket()
 
     def close(self) -> None:
         """Closes the sockets."""
@@ -89,11 +92,15 @@ class Connections:
                     yield list(map(_alike, reader.take()))
             yield list(map(_alike, reader.take()))
 
-    def mark(self, cut: Iterable[Alike], healed: Iterable[Alike]) -> None:
+    def mark(self, cut: Collection[Alike], healed: Iterable[Alike]) -> None:
         """Cuts connections, and lets others continue. Raises OSError."""
         requests = conntrack.set_labels((each.group for each in cut), _CUT, _CUT)
         requests += conntrack.set_labels((each.group for each in healed), _CUT, bytes(len(_CUT)))
         self._marker.execute_all(requests)
+        if cut:
+            # The kernel does not tell the router about labels, but about changes of nftables. Then
+            # its fast path forgets all connections (docs/adr/0022). This change leaves nothing.
+            self._marker.commit([_SIGNAL.table(), _SIGNAL.delete_table()])
 
 
 class NewConnections:

@@ -138,6 +138,10 @@ class Kernel(Protocol):
         """
         ...
 
+    def rule_changes(self) -> EventSource:
+        """Readable after each change of nftables, by any program. It names no concerns."""
+        ...
+
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
         """Events inside a sandbox. Its namespace stays alive until the source is closed.
 

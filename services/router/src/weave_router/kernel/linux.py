@@ -23,7 +23,7 @@ from weave_router.core.underlay import Uplink, Way
 from weave_router.errors import KernelRefused
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed, OldWeave
-from weave_router.kernel.event_source import EventSource
+from weave_router.kernel.event_source import Concern, EventSource
 from weave_router.kernel.firewall import old_rules
 from weave_router.kernel.firewall.bindings import BindingSets
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
@@ -186,6 +186,11 @@ class LinuxKernel:
             Watch(Listener(NETLINK_ROUTE, ROUTE_GROUPS), judges.judge, judges.is_in_doubt),
             Watch(Listener(NETLINK_NETFILTER, NFTABLES_GROUPS), rules.judge),
         ]
+
+    def rule_changes(self) -> EventSource:
+        """See `api.Kernel`."""
+        # Lost events do no harm, so the buffer is small.
+        return Watch(Listener(NETLINK_NETFILTER, NFTABLES_GROUPS, 4096), lambda _: Concern.NOTHING)
 
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
         """See `api.Kernel`."""

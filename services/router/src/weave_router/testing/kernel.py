@@ -39,7 +39,7 @@ from weave_router.testing.firewall import FakeFirewall
 from weave_router.testing.flow_cache import FakeFlowCache
 from weave_router.testing.host import FakeHost
 from weave_router.testing.objects import FakeObjects
-from weave_router.testing.sandboxes import FakeSandboxes, check_path
+from weave_router.testing.sandboxes import FakeEvents, FakeSandboxes, check_path
 from weave_router.testing.tracking import FakeTracking
 from weave_router.testing.wireguard import FakeWireguard
 
@@ -175,6 +175,10 @@ class FakeKernel:
     ) -> list[EventSource]:
         """See `api.Kernel`. Only tests cause events here."""
         return list(self.event_sources)
+
+    def rule_changes(self) -> EventSource:
+        """See `api.Kernel`. Only tests cause events here."""
+        return FakeEvents()
 
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
         """See `api.Kernel`."""

@@ -106,7 +106,7 @@ class FakeSandboxes:
 
 
 class FakeEvents:
-    """Events of a sandbox that a test triggers. See `api.EventSource`."""
+    """Events that a test triggers. See `api.EventSource`."""
 
     def __init__(self) -> None:
         self._near, self._far = socket.socketpair()

@@ -1,0 +1,71 @@
+"""A lab with npc, an API server, and one policy: only pods of `web` may reach those of `db`.
+
+The pod objects have no addresses. So a node can learn the addresses and labels of remote pods only
+from the mesh.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from weave_lab import Lab, LabSpec, Pod
+
+API = "https://10.99.0.254:6443"
+PODS = "/api/v1/namespaces/default/pods"
+POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
+FROM_WEB = {
+    "podSelector": {"matchLabels": {"app": "db"}},
+    "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]}],
+}
+
+
+class Cluster:
+    """The lab and its API server."""
+
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+
+    def request(self, method: str, path: str, item: dict[str, Any]) -> None:
+        token = ["-H", "Authorization: Bearer a-token"]
+        command = ["curl", "-sSkf", "-X", method, *token, "-d", "@-", f"{API}{path}"]
+        done = self.lab.node("n1").exec(command, stdin=json.dumps(item))
+        assert done.returncode == 0, done.stderr
+
+    def add_pod(self, node: str, name: str, app: str) -> Pod:
+        self.request("POST", PODS, pod_object(node, name, app))
+        return self.lab.node(node).add_pod(name, f"uid-{name}")
+
+    def put_policy(self, name: str, spec: dict[str, Any]) -> None:
+        metadata = {"namespace": "default", "name": name}
+        self.request("POST", POLICIES, {"metadata": metadata, "spec": spec})
+
+    def relabel(self, pod: Pod, app: str) -> None:
+        self.request("PUT", f"{PODS}/{pod.name}", pod_object(pod.node.name, pod.name, app))
+
+
+def pod_object(node: str, name: str, app: str) -> dict[str, Any]:
+    labels = {"app": app}
+    metadata = {"namespace": "default", "name": name, "uid": f"uid-{name}", "labels": labels}
+    return {"metadata": metadata, "spec": {"nodeName": node, "containers": [{}]}}
+
+
+@contextlib.contextmanager
+def cluster_with_npc(name: str, nodes: int, variables: Mapping[str, str]) -> Iterator[Cluster]:
+    """`variables` are further options of all services."""
+    environment = {"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": "mesh", **variables}
+    spec = LabSpec(name=name, nodes=nodes, host="kubernetes", environment=environment)
+    with Lab.create(spec) as lab:
+        made = Cluster(lab)
+        made.request("POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
+        for node in lab.nodes():
+            node.launch("npc")
+        lab.start()
+        made.put_policy("only-web", FROM_WEB)
+        yield made
+
+
+def passes(source: Pod, target: Pod) -> bool:
+    return source.exec(["ping", "-n", "-c1", "-W1", target.address]).returncode == 0
