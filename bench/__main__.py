@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import os
 import platform
 import sys
 import tempfile
+from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
 
@@ -83,38 +85,35 @@ def measure(lab: Lab, samples: int, rounds: int, work_dir: Path, *, attach_only:
     return [*rows, *processes.cold_start(node)]
 
 
-def throughput_rows(lab: Lab, other: Plugin, rounds: int) -> list[Row]:
+def throughput_rows(lab: Lab, other: Plugin, rounds: int, *, fast_only: bool = False) -> list[Row]:
     """TCP between nodes and on one node, compared with a tunnel of the kernel
     and the reference bridge."""
-    server, near = (lab.node("n1").add_pod(name) for name in ("server", "near"))
-    far = lab.node("n2").add_pod("far")
+    node = lab.node("n1")
+    server, far = node.add_pod("server"), lab.node("n2").add_pod("far")
+    node.add_pod("near")
     handmade.make_bare(lab.layout.wire_netns)
-    tell("TCP between nodes")
-    with handmade.vxlan() as by_hand:
-        mine = Way("weave-net", server.enter(), far.enter(), server.address)
-        rows = throughput.compare("TCP between nodes", mine, by_hand, rounds, tell)
-        near_way = Way("weave-net without it", server.enter(), near.enter(), server.address)
-        rows += fast_path.rows(by_hand, near_way, rounds, tell)
-    tell("TCP on one node")
+    rows = []
+    with handmade.vxlan() as by_hand, bridged(other) as bridge:
+        if not fast_only:
+            tell("TCP between nodes")
+            mine = Way("weave-net", server.enter(), far.enter(), server.address)
+            rows += throughput.compare("TCP between nodes", mine, by_hand, rounds, tell)
+            tell("TCP on one node")
+            mine = fast_path.on_node(node, "weave-net")
+            rows += throughput.compare("TCP on one node", mine, bridge, rounds, tell)
+        return rows + fast_path.rows(node, by_hand, bridge, rounds, tell)
+
+
+@contextlib.contextmanager
+def bridged(other: Plugin) -> Iterator[Way]:
+    """The path between two sandboxes of the reference plugin."""
     with attach.sandboxes(other, 2, "tcp") as names:
         results = {name: other.call("ADD", name)[1] for name in names}
         address = results[names[0]]["ips"][0]["address"].partition("/")[0]
         ends = [[*other.enter, "ip", "netns", "exec", name] for name in names]
-        theirs = Way("reference bridge", ends[0], ends[1], address)
-        mine = Way("weave-net", server.enter(), near.enter(), server.address)
-        rows += throughput.compare("TCP on one node", mine, theirs, rounds, tell)
+        yield Way("reference bridge", ends[0], ends[1], address)
         for name, result in results.items():
             other.call("DEL", name, result)
-    return rows
-
-
-def fast_path_rows(lab: Lab, rounds: int) -> list[Row]:
-    """Only the rows of the fast path."""
-    server, near = (lab.node("n1").add_pod(name) for name in ("server", "near"))
-    handmade.make_bare(lab.layout.wire_netns)
-    with handmade.vxlan() as by_hand:
-        mine = Way("weave-net without it", server.enter(), near.enter(), server.address)
-        return fast_path.rows(by_hand, mine, rounds, tell)
 
 
 def main() -> int:
@@ -137,26 +136,24 @@ def main() -> int:
     arguments = parser.parse_args()
     try:
         tell("bringing up a lab")
-        with (
-            Lab.up(LabSpec(name=LAB, nodes=2), tell) as lab,
-            tempfile.TemporaryDirectory(prefix="weave-bench.") as work_dir,
-        ):
-            if arguments.path:
-                sys.stdout.write(path_cost.table(lab, arguments.rounds, tell) + "\n")
-                return 0
-            if arguments.fast_path:
-                rows = fast_path_rows(lab, arguments.rounds)
-                sys.stdout.write(markdown(rows) + "\n")
-                return 0 if all(row.is_met for row in rows) else 1
-            rows = measure(
-                lab,
-                arguments.samples,
-                arguments.rounds,
-                Path(work_dir),
-                attach_only=arguments.attach,
-            )
+        with tempfile.TemporaryDirectory(prefix="weave-bench.") as folder:
+            work_dir, samples, rounds = Path(folder), arguments.samples, arguments.rounds
+            with Lab.up(LabSpec(name=LAB, nodes=2), tell) as lab:
+                if arguments.path:
+                    sys.stdout.write(path_cost.table(lab, rounds, tell) + "\n")
+                    return 0
+                if arguments.fast_path:
+                    with reference(work_dir, handmade.MTU) as other:
+                        rows = throughput_rows(lab, other, rounds, fast_only=True)
+                    sys.stdout.write(markdown(rows) + "\n")
+                    return 0 if all(row.is_met for row in rows) else 1
+                rows = measure(lab, samples, rounds, work_dir, attach_only=arguments.attach)
+            # The first lab is gone now. Its processes would share memory with the next ones.
             tell("ADD and DEL with npc")
-            rows += admitted_pods.rows(Path(work_dir), arguments.samples, tell)
+            rows += admitted_pods.rows(work_dir, samples, tell)
+            if not arguments.attach:
+                tell(f"{processes.IDLE_PODS} idle pods with npc")
+                rows += admitted_pods.idle_rows()
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
         return 2

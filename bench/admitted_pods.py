@@ -1,4 +1,4 @@
-"""ADD on a node where npc admits each pod, compared with a reference plugin."""
+"""A node where npc admits each pod: its ADD compared with a reference plugin, and its idle cost."""
 
 from __future__ import annotations
 
@@ -8,16 +8,19 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from bench import attach, handmade
+from bench import attach, handmade, processes
 from bench.figures import Row
 from bench.plugin import Plugin, ptp, started
 from bench.pod_objects import pod
 from bench.pod_sources import write
 from weave_lab import Lab, LabSpec, Node
 from weave_lab.cni import BIN_DIR, load_network
+from weave_lab.services import NPC, SERVICES
 
 MEDIAN_GOAL = 0.75
 P95_GOAL = 1.0
+IDLE_GOAL_PERCENT = 0.8
+MEMORY_GOAL_MB = 125
 _POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
 
 
@@ -25,6 +28,29 @@ def rows(folder: Path, samples: int, tell: Callable[[str], None]) -> list[Row]:
     """ADD and DEL compared with the fastest reference plugin."""
     with policed_lab("b-admit", 1) as lab, ptp(folder, handmade.MTU) as other:
         return latency(lab.node("n1"), other, samples, (MEDIAN_GOAL, P95_GOAL), tell)
+
+
+def idle_rows() -> list[Row]:
+    """CPU time and memory of the services of one of two nodes with idle pods."""
+    with policed_lab("b-admit", 2) as lab:
+        node, other = lab.nodes()
+        add_idle_pods(lab)
+        (idle,) = processes.idle(node, (*SERVICES, NPC))
+        # Otherwise shared memory pages would count only half.
+        other.kill()
+        other.kill("npc")
+        *_, memory = processes.memory(node, (*SERVICES, NPC))
+    goals = (idle, IDLE_GOAL_PERCENT), (memory, MEMORY_GOAL_MB)
+    return [replace(row, measure=f"{row.measure}, with npc", goal=goal) for row, goal in goals]
+
+
+def add_idle_pods(lab: Lab) -> None:
+    """Adds IDLE_PODS pods to each node, with their objects."""
+    for node in lab.nodes():
+        names = [f"idle-{node.name}-{number}" for number in range(processes.IDLE_PODS)]
+        write(node, "POST", [pod(name, node.name, "", 0) for name in names])
+        for name in names:
+            node.add_pod(name, f"uid-{name}")
 
 
 @contextlib.contextmanager

@@ -18,7 +18,7 @@ ADD_GOAL = 0.6
 DEL_GOAL = 0.3
 STATUS_GOAL_MS = 5
 PARALLEL = 100
-PARALLEL_P99_GOAL_S = 1
+PARALLEL_P99_GOAL = 0.3
 CROWD = 250
 CROWD_GOAL = 1.2
 
@@ -89,12 +89,11 @@ def parallel(ours: Plugin, reference: Plugin, rounds: int) -> list[Row]:
     my_p99, their_p99 = (statistics.median(highest[plugin.name]) for plugin in (ours, reference))
     return [
         Row(
-            f"{PARALLEL} ADDs at once, p99",
+            f"{PARALLEL} ADDs at once, p99 against {reference.name}",
             ms(my_p99),
             ms(their_p99),
-            my_p99,
-            PARALLEL_P99_GOAL_S,
-            unit=" s",
+            my_p99 / their_p99,
+            PARALLEL_P99_GOAL,
         ),
         Row(f"{PARALLEL} ADDs at once, all done", ms(mine), ms(theirs), mine / theirs, 1),
     ]

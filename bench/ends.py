@@ -1,14 +1,14 @@
-"""The ends of TCP connections. This program runs alone and needs only the standard library.
+"""The ends of connections. This program runs alone and needs only the standard library.
 
 Bursts and turns use the congestion control cubic, the default of Linux. Some distributions have
 another default, and their figures could not be compared.
 
-`ends.py open FD listen|connect ADDRESS PORT` creates a socket in its network namespace. It passes
-the socket to the process at the other end of the Unix socket FD. `ends.py drain BURST FD...` reads
-bursts of BURST bytes. Lines on standard input name the connections, and it answers each burst with
-one byte. `ends.py echo TURNS FD...` sends back TURNS single bytes for each line. `ends.py accept
-ADDRESS PORT COUNT` answers one byte of each connection. `ends.py connect` opens these connections,
-and prints how many there were in a second.
+`ends.py open FD listen|connect tcp|udp ADDRESS PORT` creates a socket in its network namespace. It
+passes the socket to the process at the other end of the Unix socket FD. `ends.py drain BURST FD...`
+reads bursts of BURST bytes. Lines on standard input name the connections, and it answers each burst
+with one byte. `ends.py echo TURNS FD...` sends back TURNS single bytes for each line. `ends.py
+accept ADDRESS PORT COUNT` answers one byte of each connection. `ends.py connect` opens these
+connections, and prints how many there were in a second.
 """
 
 from __future__ import annotations
@@ -22,15 +22,19 @@ CHUNK = 1 << 20
 CONGESTION_CONTROL = "cubic"
 
 
-def open_end(giver: int, role: str, address: str, port: int) -> None:
+def open_end(giver: int, role: str, protocol: str, address: str, port: int) -> None:
     """A socket that listens or is connected."""
-    with socket.socket() as end, socket.socket(fileno=giver) as to:
-        # After the connection exists, the socket would keep the timers of bbr.
-        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, CONGESTION_CONTROL.encode())
+    is_tcp = protocol == "tcp"
+    kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
+    with socket.socket(type=kind) as end, socket.socket(fileno=giver) as to:
+        if is_tcp:
+            # After the connection exists, the socket would keep the timers of bbr.
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, CONGESTION_CONTROL.encode())
         if role == "listen":
             end.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             end.bind((address, port))
-            end.listen()
+            if is_tcp:
+                end.listen()
         else:
             end.settimeout(TIMEOUT_S)
             end.connect((address, port))
@@ -56,8 +60,6 @@ def drain(burst: int, descriptors: list[int]) -> None:
 def echo(turns: int, descriptors: list[int]) -> None:
     """Runs until standard input or a connection ends."""
     ends = {descriptor: socket.socket(fileno=descriptor) for descriptor in descriptors}
-    for end in ends.values():
-        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     for line in sys.stdin:
         end = ends[int(line)]
         for _ in range(turns):
@@ -89,7 +91,7 @@ def connect(address: str, port: int, count: int) -> None:
 
 if __name__ == "__main__":
     if sys.argv[1] == "open":
-        open_end(int(sys.argv[2]), sys.argv[3], sys.argv[4], int(sys.argv[5]))
+        open_end(int(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5], int(sys.argv[6]))
     elif sys.argv[1] == "echo":
         echo(int(sys.argv[2]), list(map(int, sys.argv[3:])))
     elif sys.argv[1] in ("accept", "connect"):

@@ -11,48 +11,103 @@ from pathlib import Path
 
 from bench import handmade, throughput
 from bench.connections import compare_connections
-from bench.figures import Row
+from bench.figures import Row, ms
 from bench.load import Load, load
 from bench.plugin import BenchError
 from bench.throughput import PORT, Way
+from tests.fast_path import changes
 from weave_lab import Lab, LabSpec, Node
 
 LAB = "bench-fast"
 PROGRAMS = Path(__file__).parents[1] / "services/router/bpf/build/flow_cache.o"
 SERVICE = "10.96.0.10"
+_NAME = "weave-net with its fast path"
+_MASQUERADED = PORT + 1
+_LEASE_S = 0.1
 _START_S = 20
 
 
-def rows(by_hand: Way, without: Way, rounds: int, tell: Callable[[str], None]) -> list[Row]:
-    """TCP between nodes compared with a tunnel made by hand, and on one node compared with a lab
-    without the fast path."""
+def rows(
+    plain: Node, by_hand: Way, bridge: Way, rounds: int, tell: Callable[[str], None]
+) -> list[Row]:
+    """Compares a lab with the fast path with a tunnel made by hand, and with the reference bridge.
+
+    `plain` is a node without the fast path. It has the pods `server` and `near`.
+    """
     tell("fast path")
     environment = {"WEAVE_FAST_PATH": "auto", "WEAVE_PROGRAMS": str(PROGRAMS)}
     with Lab.up(LabSpec(name=LAB, nodes=2, environment=environment), tell) as lab:
         n1, n2 = lab.nodes()
-        server, near, far = n1.add_pod("server"), n1.add_pod("near"), n2.add_pod("far")
+        server, far = n1.add_pod("server"), n2.add_pod("far")
+        n1.add_pod("near")
         handmade.make_bare(lab.layout.wire_netns)
         for node in (n1, n2):
             _wait(node)
-        name = "weave-net with its fast path"
-        between = Way(name, server.enter(), far.enter(), server.address)
-        inside = Way(name, server.enter(), near.enter(), server.address)
-        compare, turns = throughput.compare, throughput.compare_turns
+        between = Way(_NAME, server.enter(), far.enter(), server.address)
         found = [
-            *compare("fast TCP between nodes", between, by_hand, rounds, tell, 1.3),
-            *turns("fast answers between nodes", between, by_hand, rounds, tell, 0.72),
+            *_compare("between nodes", between, by_hand, (1.3, 0.72), rounds, tell),
             *_loads(between, by_hand, rounds),
-            *compare("fast TCP on one node", inside, without, rounds, tell, 1.15),
-            *turns("fast answers on one node", inside, without, rounds, tell, 0.85),
-            *compare_connections("new connections on one node", inside, without, rounds, 0.95),
+            *_on_one_node(n1, plain, bridge, rounds, tell),
         ]
-        _translate(n2, server.address)
+        translation = f"ip daddr {SERVICE} th dport {PORT} dnat ip to {server.address}:{PORT}"
+        _add_nat(n2, "prerouting", f"meta l4proto {{ tcp, udp }} {translation}")
         service = replace(between, service=SERVICE)
-        return [
-            *found,
-            *compare("fast TCP to a Service", service, by_hand, rounds, tell, 1.25),
-            *turns("fast answers of a Service", service, by_hand, rounds, tell, 0.8),
-        ]
+        found += _compare("through a Service", service, by_hand, (1.25, 0.8), rounds, tell)
+    return found + _changes(rounds, tell)
+
+
+def on_node(node: Node, name: str) -> Way:
+    """The path from the pod `near` of a node to its pod `server`."""
+    server = node.pod("server")
+    return Way(name, server.enter(), node.pod("near").enter(), server.address)
+
+
+def _compare(
+    place: str,
+    ours: Way,
+    reference: Way,
+    goals: tuple[float, float],
+    rounds: int,
+    tell: Callable[[str], None],
+) -> list[Row]:
+    """The rate of TCP, and the time of an answer over TCP and UDP. `goals` are for these two."""
+    found = throughput.compare(f"fast TCP {place}", ours, reference, rounds, tell, goals[0])
+    for protocol in ("tcp", "udp"):
+        mine, theirs = (replace(way, protocol=protocol) for way in (ours, reference))
+        measure = f"fast answers over {protocol.upper()} {place}"
+        found += throughput.compare_turns(measure, mine, theirs, rounds, tell, goals[1])
+    return found
+
+
+def _on_one_node(
+    fast: Node, plain: Node, bridge: Way, rounds: int, tell: Callable[[str], None]
+) -> list[Row]:
+    """Also traffic that gains nothing: new connections, and those with a translated source."""
+    ours, without = on_node(fast, _NAME), on_node(plain, "weave-net without it")
+    for node in (fast, plain):
+        _add_nat(node, "postrouting", f"tcp dport {_MASQUERADED} masquerade")
+    mine, theirs = (replace(way, port=_MASQUERADED) for way in (ours, without))
+    return [
+        *_compare("on one node", ours, without, (1.15, 0.85), rounds, tell),
+        *throughput.compare("fast TCP on one node", ours, bridge, rounds, tell, 1.05),
+        *compare_connections("new connections on one node", ours, without, rounds, 0.95),
+        *throughput.compare("masqueraded TCP on one node", mine, theirs, rounds, tell, 0.95),
+    ]
+
+
+def _changes(rounds: int, tell: Callable[[str], None]) -> list[Row]:
+    """How much later than the normal path the fast path follows each kind of change, at most."""
+    found = []
+    with changes.cluster(LAB) as cluster:
+        for change in changes.CHANGES:
+            tell(f"fast path after {change}")
+            # Each change comes at another moment of a lease.
+            moments = [_LEASE_S * (1 + number / rounds) for number in range(rounds)]
+            late_s = max(changes.lateness_s(cluster, change, after_s) for after_s in moments)
+            goal = 100 if change in changes.BY_OTHERS else 10
+            measure = f"longest delay of the fast path after {change}"
+            found.append(Row(measure, ms(late_s), "", late_s * 1000, goal, unit=" ms"))
+    return found
 
 
 def _loads(ours: Way, reference: Way, rounds: int) -> list[Row]:
@@ -90,11 +145,10 @@ def _ratio(figures: list[list[float]]) -> float:
     return statistics.median(a / b for a, b in zip(ours, theirs, strict=True))
 
 
-def _translate(node: Node, backend: str) -> None:
-    """Leads the address of a Service to its pod, as kube-proxy does."""
-    rule = f"ip daddr {SERVICE} tcp dport {PORT} dnat ip to {backend}:{PORT}"
-    chain = f"chain c {{ type nat hook prerouting priority -100; {rule}; }}"
-    done = node.exec(["nft", f"table inet service {{ {chain}; }}"])
+def _add_nat(node: Node, hook: str, rule: str) -> None:
+    """Adds a rule that translates addresses, as kube-proxy does."""
+    chain = f"chain {hook} {{ type nat hook {hook} priority -100; {rule}; }}"
+    done = node.exec(["nft", f"table inet bench {{ {chain}; }}"])
     if done.returncode:
         raise BenchError(done.stderr.strip())
 

@@ -32,11 +32,11 @@ def pss_mb(pid: int) -> float:
     return 0.0
 
 
-def memory(node: Node) -> list[Row]:
+def memory(node: Node, services: Sequence[Service] = SERVICES) -> list[Row]:
     """The PSS of each service of a node, and the sum."""
     rows = []
     total = 0.0
-    for service in SERVICES:
+    for service in services:
         size = pss_mb(pid_of(node, service))
         total += size
         rows.append(Row(f"memory of {service.name} (PSS)", f"{size:.1f} MB", "", size, unit=" MB"))

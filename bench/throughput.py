@@ -35,6 +35,7 @@ TURNS = 2000
 CHUNK = memoryview(bytes(1 << 20))
 # The load of other programs often lasts as long as some of these bursts.
 BURSTS_A_ROUND = 10
+_UDP_ASSURED_S = 2.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +50,8 @@ class Way:
     burst: int = BURST
     # Of a Service that leads to the server. Empty: clients use the server's own address.
     service: str = ""
+    # Only `compare_turns` also takes "udp".
+    protocol: str = "tcp"
 
 
 def compare(
@@ -108,9 +111,13 @@ def compare_turns(
         _answering("echo", TURNS, mine, theirs) as echo,
     ):
         ends = {ours.name: mine, reference.name: theirs}
-        for each in ends.values():
-            each.client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            _turn(each, echo)
+        # Connection tracking calls a UDP connection assured only after two seconds.
+        warm = time.monotonic() + (_UDP_ASSURED_S if ours.protocol == "udp" else 0)
+        while True:
+            for each in ends.values():
+                _turn(each, echo)
+            if time.monotonic() > warm:
+                break
         for number in range(rounds):
             for _ in range(BURSTS_A_ROUND):
                 for name in ends if len(times[ours.name]) % 2 else reversed(ends):
@@ -180,10 +187,21 @@ def _connected(way: Way) -> Iterator[_Ends]:
         listening.settimeout(TIMEOUT_S)
         with _open(way, "connect") as client:
             client.settimeout(TIMEOUT_S)
-            server, _ = listening.accept()
-            with server:
+            with _accepted(listening, client) as server:
                 server.setblocking(True)
                 yield _Ends(client, server)
+
+
+def _accepted(listening: socket.socket, client: socket.socket) -> socket.socket:
+    """The server's end of a connection."""
+    if listening.type == socket.SOCK_DGRAM:
+        client.send(b".")
+        listening.connect(listening.recvfrom(1)[1])
+        return listening.dup()
+    server, _ = listening.accept()
+    for end in (client, server):
+        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return server
 
 
 def _open(way: Way, role: str) -> socket.socket:
@@ -198,6 +216,7 @@ def _open(way: Way, role: str) -> socket.socket:
             "open",
             given,
             role,
+            way.protocol,
             way.address if is_server else way.service or way.address,
             str(way.port),
         ]

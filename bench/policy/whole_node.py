@@ -8,8 +8,6 @@ from pathlib import Path
 from bench import admitted_pods, handmade, processes
 from bench.figures import Row
 from bench.plugin import reference
-from bench.pod_objects import pod
-from bench.pod_sources import write
 from weave_lab.services import NPC, SERVICES
 
 SAMPLES = 40
@@ -24,9 +22,5 @@ def rows(folder: Path, tell: Callable[[str], None]) -> list[Row]:
         with reference(folder, handmade.MTU) as other:
             median, *_ = admitted_pods.latency(node, other, SAMPLES, (ADD_GOAL, None), tell)
         tell(f"  {processes.IDLE_PODS} idle pods")
-        for each in lab.nodes():
-            names = [f"idle-{each.name}-{number}" for number in range(processes.IDLE_PODS)]
-            write(node, "POST", [pod(name, each.name, "", 0) for name in names])
-            for name in names:
-                each.add_pod(name, f"uid-{name}")
+        admitted_pods.add_idle_pods(lab)
         return [median, *processes.idle(node, (*SERVICES, NPC))]

@@ -55,7 +55,8 @@ class Stream:
         last = {_NUMBER_BYTES: -1, _LARGE_BYTES: -1}
         began = heard = time.monotonic()
         with ThreadPoolExecutor(1) as thread:
-            changing = thread.submit(lambda: (time.sleep(after_s), change()))
+            thread.submit(time.sleep, after_s)
+            changing = thread.submit(change)
             while not (sent and changing.done() and sent[-1][0] > heard + _SILENCE_S):
                 sent.append(self.send(len(sent)))
                 for data in waiting(self._far):

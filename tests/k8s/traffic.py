@@ -3,6 +3,7 @@
 traffic.py serve
 traffic.py ping ADDRESS...      prints those that do not answer an echo request
 traffic.py fetch ADDRESS...     prints those that do not answer over HTTP
+traffic.py download ADDRESS...  prints those whose large page does not arrive unchanged
 traffic.py count ADDRESS        an echo request a millisecond until standard input ends; prints JSON
 traffic.py open ADDRESS         a new connection a millisecond; prints when the first one opened
 """
@@ -14,6 +15,7 @@ import contextlib
 import http.server
 import itertools
 import json
+import random
 import select
 import socket
 import struct
@@ -43,11 +45,16 @@ def serve() -> None:
 
 
 def _page(handler: http.server.BaseHTTPRequestHandler) -> None:
-    body = socket.gethostname().encode()
+    body = _large() if handler.path == "/large" else socket.gethostname().encode()
     handler.send_response(200)
     handler.send_header("Content-Length", str(len(body)))
     handler.end_headers()
     handler.wfile.write(body)
+
+
+def _large() -> bytes:
+    """16 MiB, the same in each pod."""
+    return random.Random(0).randbytes(1 << 20) * 16
 
 
 def _mute(*_: object) -> None:
@@ -80,12 +87,13 @@ def ping(addresses: list[str]) -> None:
             print(address, error)
 
 
-def fetch(addresses: list[str]) -> None:
+def fetch(addresses: list[str], page: str = "", expected: bytes = b"") -> None:
     for address in addresses:
         host = f"[{address}]" if ":" in address else address
         try:
-            with urllib.request.urlopen(f"http://{host}:{PORT}/", timeout=5) as answer:
-                answer.read()
+            with urllib.request.urlopen(f"http://{host}:{PORT}/{page}", timeout=5) as answer:
+                if not answer.read().startswith(expected):
+                    print(address, "sent other bytes")
         except OSError as error:
             print(address, error)
 
@@ -164,6 +172,8 @@ if __name__ == "__main__":
             ping(addresses)
         case ["fetch", *addresses]:
             fetch(addresses)
+        case ["download", *addresses]:
+            fetch(addresses, "large", _large())
         case ["count", address]:
             count(address)
         case ["open", address]:

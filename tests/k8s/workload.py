@@ -9,6 +9,7 @@ from typing import Any, Self
 
 from scripts.release.versions import project_version
 from tests.k8s.cluster import Cluster, KubeNode, wait
+from tests.k8s.traffic import PORT
 
 SCRIPT = Path(__file__).with_name("traffic.py").read_text()
 IMAGE = f"weave-net:{project_version()}"
@@ -30,9 +31,17 @@ def server_pod(*, host_network: bool = False) -> Object:
     return spec
 
 
-def deploy(cluster: Cluster, name: str, replicas: int, *, host_network: bool = False) -> float:
-    """Creates servers, spread evenly over the nodes. Returns the seconds until all run."""
+def deploy(
+    cluster: Cluster, name: str, replicas: int, *, host_network: bool = False, probed: bool = False
+) -> float:
+    """Creates servers, spread evenly over the nodes. Returns the seconds until all run.
+
+    With `probed`, a pod is ready only while the kubelet gets its page.
+    """
     pod = server_pod(host_network=host_network)
+    if probed:
+        probe = {"httpGet": {"port": PORT}, "periodSeconds": 1, "timeoutSeconds": 5}
+        pod["containers"][0]["readinessProbe"] = probe
     pod["topologySpreadConstraints"] = [
         {
             "maxSkew": 1,

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from tests.fast_path import changes
-from tests.fast_path.stream import waiting
+from tests.fast_path.stream import Stream, waiting
 from tests.lab.kubernetes import PODS, Cluster, pod_object
 from tests.lab.spaces import Space
 from tests.lab.test_fast_path_packets import LEASE_S
@@ -56,4 +56,9 @@ def test_the_next_pod_with_the_address_gets_no_packet(cluster: Cluster) -> None:
 
             assert list(waiting(listening)) == []
             cluster.request("PUT", f"{PODS}/next", pod_object("n2", "next", "db"))
-            wait_until(lambda: bool(running.stream.send(0) and list(waiting(listening))))
+            wait_until(lambda: arrives(running.stream, listening))
+
+
+def arrives(stream: Stream, listening: socket.socket) -> bool:
+    stream.send(0)
+    return bool(list(waiting(listening)))

@@ -11,7 +11,7 @@ import pytest
 
 import weave_client
 from tests.authority import Authority
-from tests.k8s import redis_image
+from tests.k8s import fast_path, proxy, redis_image
 from tests.k8s.agents import agents, all_ready, install, wait_ready
 from tests.k8s.cluster import HOST, Cluster, wait
 from tests.k8s.elsewhere import RedisElsewhere
@@ -41,7 +41,7 @@ def test_install_with_two_address_families_and_a_startup_taint(cluster: Cluster)
     }
 
     install(cluster, values)
-    deploy(cluster, "both", 6)
+    deploy(cluster, "both", 6, probed=True)
     pods = running(cluster, "both")
 
     assert all(len(addresses(pod)) == 2 for pod in pods)
@@ -54,18 +54,13 @@ def test_install_with_two_address_families_and_a_startup_taint(cluster: Cluster)
     assert printed.strip() == "given"
     assert all(json.loads(line) for line in cluster.kubectl("logs", *command).splitlines())
     assert all_ready(cluster)
-    wait("known connections have a fast path", lambda: _has_fast_path(cluster), 30)
+    wait("known connections have a fast path", lambda: fast_path.is_on(cluster), 30)
     assert failures(cluster, pods, pods, "fetch") == []
+    for mode in proxy.MODES:
+        fast_path.download_through_service(cluster, "both", mode)
+    assert len(running(cluster, "both")) == len(pods)
     remove(cluster, "both")
     clean_helm_uninstall(cluster)
-
-
-def _has_fast_path(cluster: Cluster) -> bool:
-    """On all nodes, as the router says."""
-    names = [agent["metadata"]["name"] for agent in agents(cluster)]
-    command = ["-c", "router", "--", "weave", "status", "fastpath"]
-    shown = [cluster.kubectl("exec", "-n", "kube-system", name, *command) for name in names]
-    return all("use the fast path" in text for text in shown)
 
 
 def test_metrics_and_traces_reach_the_configured_receivers(cluster: Cluster) -> None:

@@ -1,0 +1,61 @@
+"""The fast path of known connections on the nodes of a cluster."""
+
+from __future__ import annotations
+
+import json
+
+from tests.k8s import proxy
+from tests.k8s.agents import agents
+from tests.k8s.cluster import Cluster, wait
+from tests.k8s.traffic import PORT
+from tests.k8s.workload import Object, inside, running
+
+# Some versions and modes of kube-proxy have this rule.
+_STRICT = (
+    "table inet strict { chain c { type filter hook forward priority 0; ct state invalid drop; }; }"
+)
+# kube-proxy chooses a pod for each one, so some go to other nodes.
+_DOWNLOADS = 6
+# A download has at least 256 packets of 64 KiB.
+_PACKETS = 100 * _DOWNLOADS
+
+
+def is_on(cluster: Cluster) -> bool:
+    """On all nodes, as the routers say."""
+    return not any(each["Reason"] for each in _reports(cluster))
+
+
+def download_through_service(cluster: Cluster, name: str, mode: str) -> None:
+    """Fails unless large pages of a deployment arrive unchanged, and on the fast path.
+
+    kube-proxy runs in this mode, and the nodes drop packets that connection tracking calls invalid.
+    """
+    client = running(cluster, name)[0]
+    cluster.kubectl("expose", "deployment", name, f"--port={PORT}")
+    address = cluster.get("service", name)["spec"]["clusterIP"]
+    try:
+        for node in cluster.nodes:
+            node.exec("nft", _STRICT)
+        proxy.start(cluster, mode)
+        wait("the Service answers", lambda: not inside(cluster, client, "fetch", address))
+        before = _delivered(cluster)
+
+        assert inside(cluster, client, "download", *[address] * _DOWNLOADS) == ""
+
+        assert _delivered(cluster) > before + _PACKETS
+    finally:
+        proxy.stop(cluster)
+        cluster.kubectl("delete", "service", name)
+        for node in cluster.nodes:
+            node.exec("nft", "delete table inet strict", check=False)
+
+
+def _delivered(cluster: Cluster) -> int:
+    return sum(int(each["Received"]) + int(each["Local"]) for each in _reports(cluster))
+
+
+def _reports(cluster: Cluster) -> list[Object]:
+    names = [agent["metadata"]["name"] for agent in agents(cluster)]
+    command = ["-c", "router", "--", "weave", "report"]
+    shown = [cluster.kubectl("exec", "-n", "kube-system", name, *command) for name in names]
+    return [json.loads(text)["Router"]["DataPath"]["FastPath"] for text in shown]
