@@ -303,6 +303,7 @@ spec:
             # YAML reads an unquoted `off` as false.
             - {name: WEAVE_FAST_PATH, value: "off"}
             - {name: WEAVE_ENCRYPTION, value: "off"}
+            - {name: WEAVE_RESERVE_MTU, value: "true"}
             - {name: WEAVE_PROC_SYS, value: /host/proc/sys}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}

@@ -67,7 +67,7 @@
 {{- $values := dict
   "IPALLOC_RANGE" "ipam.ranges" "IPALLOC_DEFAULT_SUBNET" "ipam.defaultSubnets" "IPALLOC_INIT" "ipam.ranges"
   "WEAVE_MTU" "mtu" "NO_MASQ_LOCAL" "noMasqLocal" "WEAVE_DIRECT" "direct" "WEAVE_FAST_PATH" "fastPath"
-  "WEAVE_ENCRYPTION" "encryption" "WEAVE_SLEEVE_SOCKET" "encryption"
+  "WEAVE_ENCRYPTION" "encryption" "WEAVE_SLEEVE_SOCKET" "encryption" "WEAVE_RESERVE_MTU" "reserveMtu"
   "CONN_LIMIT" "mesh.connLimit" "WEAVE_CLUSTER_ID" "mesh.clusterId"
   "WEAVE_PASSWORD" "mesh.secret.existingSecret" "WEAVE_PASSWORD_PREVIOUS" "mesh.secret.existingSecret"
   "EXPECT_NPC" "networkPolicy.enabled" "WEAVE_UNKNOWN_PODS" "networkPolicy.unknownPods"

@@ -109,6 +109,21 @@ def test_router_gets_the_mode_of_encryption(value: object, mode: str) -> None:
     assert environment(found["router"])["WEAVE_ENCRYPTION"] == mode
 
 
+@pytest.mark.parametrize(
+    ("values", "reserves"),
+    [
+        ({}, "true"),
+        ({"reserveMtu": False}, "false"),
+        ({"direct": True}, "false"),
+        ({"mesh": {"secret": {"enabled": False}}}, "false"),
+    ],
+)
+def test_mtu_is_reserved_where_encryption_can_be_turned_on(
+    values: dict[str, object], reserves: str
+) -> None:
+    assert environment(containers(values)["router"])["WEAVE_RESERVE_MTU"] == reserves
+
+
 def test_ranges_of_both_families_reach_all_services_that_need_them() -> None:
     found = containers({"ipam": {"ranges": ["10.32.0.0/12", "fd32::/48"]}})
 

@@ -99,6 +99,12 @@ class Config(StoreOptions):
         env="WEAVE_ENCRYPTION",
         help="experimental encryption between nodes: off, permissive (if the peer can) or on",
     )
+    reserve_mtu: bool = option(
+        False,
+        parse=parse_bool,
+        help="leave room for encryption in the MTU of pods while encryption is off; then running "
+        "connections lose no large packet when it is turned on",
+    )
     sleeve_socket: Path | None = option(
         None,
         parse=parse_socket,

@@ -38,6 +38,7 @@ class Router:
             Settings(
                 config.ipalloc_range,
                 config.mtu,
+                reserves_mtu=config.reserve_mtu,
                 no_masq_local=config.no_masq_local,
                 direct=config.direct,
                 fast_path=config.fast_path,

@@ -25,6 +25,8 @@ class Settings:
     ranges: tuple[Prefix, ...]
     # 0: derived from the uplinks.
     mtu: int = 0
+    # A derived MTU leaves room for encryption, also while that is off.
+    reserves_mtu: bool = False
     no_masq_local: bool = True
     direct: bool = False
     fast_path: FastPath = FastPath.OFF

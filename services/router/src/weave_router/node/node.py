@@ -66,14 +66,18 @@ class Node:
     @property
     def tunnel_mtus(self) -> dict[Family, int]:
         """The largest packet that a tunnel over each underlay family carries."""
-        return {
-            family: tunnel_mtu(
-                family,
-                self.host.underlay.mtu(family, self.families),
-                leaves_room=self.encryption.mode is not Mode.OFF,
-            )
-            for family in {uplink.address.family for uplink in self.host.underlay.uplinks}
-        }
+        families = {uplink.address.family for uplink in self.host.underlay.uplinks}
+        return {family: self._tunnel_mtu(family) for family in families}
+
+    def _tunnel_mtu(self, family: Family) -> int:
+        """Room for later encryption is only left if the MTU stays large enough for IPv6."""
+        underlay = self.host.underlay.mtu(family, self.families)
+        encrypted = tunnel_mtu(family, underlay, leaves_room=True)
+        settings = self.settings
+        reserves = settings.reserves_mtu and not settings.mtu and encrypted >= MIN_IPV6_MTU
+        if reserves or self.encryption.mode is not Mode.OFF:
+            return encrypted
+        return tunnel_mtu(family, underlay)
 
     @property
     def sends_clear(self) -> bool:
