@@ -29,7 +29,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release e2e conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -184,6 +184,9 @@ images: setup ## Build the image (Docker or buildah) and an archive for containe
 
 structure: setup ## Measure size and dependencies of the code: BEFORE='COMMIT...' adds columns
 	@$(BIN)/python scripts/structure.py $(BEFORE)
+
+sentences: setup ## Compare 20 random sentences of an earlier commit with those of today: BEFORE=COMMIT SEED=1
+	@$(BIN)/python -m scripts.sentences $(BEFORE) $(SEED)
 
 version: setup ## Write the version of the file VERSION to all files that repeat it
 	$(BIN)/python -m scripts.release.versions

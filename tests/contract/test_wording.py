@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from scripts.sentences import sentences
+
 ROOT = Path(__file__).parents[2]
 MOST_WORDS = 25
 DOCUMENTS = [
@@ -15,8 +17,6 @@ DOCUMENTS = [
     for pattern in ("*.md", "docs/**/*.md", "services/*/README.md", "charts/*/*.md", "proto/*.md")
     for path in sorted(ROOT.glob(pattern))
 ]
-# An item of a list, a row or a cell of a table, and a heading each begin a sentence.
-BREAK = re.compile(r"\n\s*\n|\n(?=\s*(?:[-*#]|\d+\.) )|\|")
 # Words that an earlier text used, and those of the field.
 REPLACED = {
     "for ever": "forever",
@@ -31,13 +31,6 @@ REPLACED = {
 
 # Words that no file uses, not even in a name.
 AVOIDED = ("anew", "anybody", "errands?", "for.good", "heirs?", "somebody", "under.way", "whoever")
-
-
-def sentences(text: str) -> list[str]:
-    without_code = re.sub(r"```.*?```", "\n\n", text, flags=re.DOTALL)
-    without_targets = re.sub(r"\]\([^)]*\)", "]", without_code)
-    parts = [" ".join(part.split()) for part in BREAK.split(without_targets)]
-    return [found for part in parts for found in re.split(r"(?<=[.!?:;])(?:\*\*)?\s+", part)]
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
