@@ -144,28 +144,37 @@ def _enum_changes(
             yield f"{name}: {value.name} is called {now} now"
 
 
-def last_tag(root: Path) -> str:
-    """The newest release that this commit contains. Empty: there is none."""
-    command = ["git", "describe", "--tags", "--abbrev=0", "--match=v*"]
-    done = subprocess.run(command, cwd=root, capture_output=True, text=True, check=False)
+def last_release(root: Path) -> str:
+    """The tag of the newest release that this commit contains. Empty: there is no release.
+
+    A clone may have no tags. Then it is the commit that gave a version its section in the
+    changelog.
+    """
+    by_tag = ["describe", "--tags", "--abbrev=0", "--match=v*"]
+    by_section = ["log", "-1", "--format=%h", r"-G^## \[[0-9]", "--", "CHANGELOG.md"]
+    return _git(root, by_tag) or _git(root, by_section)
+
+
+def _git(root: Path, command: list[str]) -> str:
+    done = subprocess.run(["git", *command], cwd=root, capture_output=True, text=True, check=False)
     return done.stdout.strip()
 
 
 def main(root: Path = ROOT) -> int:
-    tag = last_tag(root)
-    if not tag:
-        print("interfaces: no tag to compare with")
+    release = last_release(root)
+    if not release:
+        print("interfaces: no release to compare with")
         return 0
-    archive = ["git", "archive", tag, "proto/weave"]
+    archive = ["git", "archive", release, "proto/weave"]
     packed = subprocess.run(archive, cwd=root, capture_output=True, check=True).stdout
     with tempfile.TemporaryDirectory() as folder:
         subprocess.run(["tar", "-x", "-C", folder], input=packed, check=True)
         old = descriptors(Path(folder) / "proto")
     found = list(breaking_changes(old, descriptors(root / "proto")))
     for change in found:
-        print(f"breaks clients of {tag}: {change}", file=sys.stderr)
+        print(f"breaks clients of {release}: {change}", file=sys.stderr)
     if not found:
-        print(f"interfaces: compatible with {tag}")
+        print(f"interfaces: compatible with {release}")
     return int(bool(found))
 
 

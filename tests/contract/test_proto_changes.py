@@ -84,6 +84,9 @@ class Repository:
         self.file.parent.mkdir(parents=True)
         self.file.write_text(BEFORE)
         self.git("init", "--quiet")
+        self.commit()
+
+    def commit(self) -> None:
         self.git("add", ".")
         identity = ("-c", "user.name=a", "-c", "user.email=a@example.org")
         self.git(*identity, "commit", "--quiet", "--message=first")
@@ -101,13 +104,24 @@ def repository(tmp_path: Path) -> Repository:
     return Repository(tmp_path)
 
 
-def test_check_says_that_there_is_no_tag(
+def test_check_says_that_there_is_no_release(
     repository: Repository, capsys: pytest.CaptureFixture[str]
 ) -> None:
     repository.change("  rpc List(ListRequest) returns (ListResponse);\n", "")
 
     assert proto_changes.main(repository.root) == 0
-    assert capsys.readouterr().out == "interfaces: no tag to compare with\n"
+    assert capsys.readouterr().out == "interfaces: no release to compare with\n"
+
+
+def test_check_finds_a_release_in_the_changelog_if_there_are_no_tags(
+    repository: Repository,
+) -> None:
+    (repository.root / "CHANGELOG.md").write_text("## [0.1.0] - 2026-01-01\n")
+    repository.commit()
+    repository.change("  rpc List(ListRequest) returns (ListResponse);\n", "")
+    repository.commit()
+
+    assert proto_changes.main(repository.root) == 1
 
 
 def test_check_accepts_additions_and_reserved_removals(
