@@ -80,13 +80,20 @@ def lateness_s(made: Cluster, change: str, after_s: float) -> float:
     Other programs make their change while the router is down. So only the lease can end the
     connection, and the router cannot repair the route.
     """
-    with connection(made) as running:
-        if change in BY_OTHERS:
-            running.node.kill("router")
-        late_s = running.stream.lateness_s(CHANGES[change](running), after_s)
-        if change in BY_OTHERS:
-            # The router would keep a route of the host, and move its own to another table.
-            running.node.exec(["ip", "route", "del", "blackhole", running.server.address])
-            running.node.start("router")
-            running.node.wait_ready()
-    return late_s
+    with (
+        connection(made) as running,
+        _without_router(running) if change in BY_OTHERS else contextlib.nullcontext(),
+    ):
+        return running.stream.lateness_s(CHANGES[change](running), after_s)
+
+
+@contextlib.contextmanager
+def _without_router(running: Connection) -> Iterator[None]:
+    running.node.kill("router")
+    try:
+        yield
+    finally:
+        # The router would keep a route of the host, and move its own to another table.
+        running.node.exec(["ip", "route", "del", "blackhole", running.server.address])
+        running.node.start("router")
+        running.node.wait_ready()

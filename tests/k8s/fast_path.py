@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import json
+import time
 
 from tests.k8s import proxy
-from tests.k8s.agents import agents
+from tests.k8s.agents import report
 from tests.k8s.cluster import Cluster, wait
 from tests.k8s.traffic import PORT
 from tests.k8s.workload import Object, inside, running
+from weave_router.fast_path import PAUSE_S
 
 # Some versions and modes of kube-proxy have this rule.
 _STRICT = (
@@ -38,11 +39,14 @@ def download_through_service(cluster: Cluster, name: str, mode: str) -> None:
             node.exec("nft", _STRICT)
         proxy.start(cluster, mode)
         wait("the Service answers", lambda: not inside(cluster, client, "fetch", address))
+        # A router answers with the counters that it read after the question before.
+        _delivered(cluster)
+        time.sleep(2 * PAUSE_S)
         before = _delivered(cluster)
 
         assert inside(cluster, client, "download", *[address] * _DOWNLOADS) == ""
 
-        assert _delivered(cluster) > before + _PACKETS
+        wait("the routers count the packets", lambda: _delivered(cluster) > before + _PACKETS)
     finally:
         proxy.stop(cluster)
         cluster.kubectl("delete", "service", name)
@@ -55,7 +59,4 @@ def _delivered(cluster: Cluster) -> int:
 
 
 def _reports(cluster: Cluster) -> list[Object]:
-    names = [agent["metadata"]["name"] for agent in agents(cluster)]
-    command = ["-c", "router", "--", "weave", "report"]
-    shown = [cluster.kubectl("exec", "-n", "kube-system", name, *command) for name in names]
-    return [json.loads(text)["Router"]["DataPath"]["FastPath"] for text in shown]
+    return [report(cluster, node)["Router"]["DataPath"]["FastPath"] for node in cluster.nodes]

@@ -23,24 +23,24 @@ MARGIN_S = 0.02
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
+def kubernetes() -> Iterator[Cluster]:
     with changes.cluster("t-fast-changes") as made:
         yield made
 
 
 @pytest.mark.parametrize("change", changes.CHANGES)
-def test_no_packet_arrives_after_the_lease(cluster: Cluster, change: str) -> None:
-    assert changes.lateness_s(cluster, change, LEASE_S) < LEASE_S + MARGIN_S
+def test_no_packet_arrives_after_the_lease(kubernetes: Cluster, change: str) -> None:
+    assert changes.lateness_s(kubernetes, change, LEASE_S) < LEASE_S + MARGIN_S
 
 
-def test_the_next_pod_with_the_address_gets_no_packet(cluster: Cluster) -> None:
+def test_the_next_pod_with_the_address_gets_no_packet(kubernetes: Cluster) -> None:
     """A policy closes the new pod. With the label of the old pod, it gets the packets."""
-    with changes.connection(cluster) as running:
-        node, old = running.node, running.server.record
-        cluster.request("POST", PODS, pod_object("n2", "next", "vault"))
-        cluster.put_policy("closed", {"podSelector": {"matchLabels": {"app": "vault"}}})
-        node.exec(["ip", "netns", "add", "next"])
-        sandbox = Sandbox("next", "next", "/run/netns/next", uid="uid-next")
+    with changes.connection(kubernetes) as running:
+        node, old, name = running.node, running.server.record, f"next-{running.stream.port}"
+        kubernetes.request("POST", PODS, pod_object("n2", name, "vault"))
+        kubernetes.put_policy(name, {"podSelector": {"matchLabels": {"app": "vault"}}})
+        node.exec(["ip", "netns", "add", name])
+        sandbox = Sandbox(name, name, f"/run/netns/{name}", uid=f"uid-{name}")
         wanted = {**old.network.plugins[0], "runtimeConfig": {"ips": old.addresses}}
         space = Space(f"/proc/{node.holder.pid}/root{sandbox.netns}")
 
@@ -55,7 +55,7 @@ def test_the_next_pod_with_the_address_gets_no_packet(cluster: Cluster) -> None:
             running.stream.lateness_s(replace_pod, LEASE_S)
 
             assert list(waiting(listening)) == []
-            cluster.request("PUT", f"{PODS}/next", pod_object("n2", "next", "db"))
+            kubernetes.request("PUT", f"{PODS}/{name}", pod_object("n2", name, "db"))
             wait_until(lambda: arrives(running.stream, listening))
 
 

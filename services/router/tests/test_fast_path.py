@@ -152,6 +152,17 @@ async def test_a_change_of_another_program_holds_at_once(world: World) -> None:
         await eventually(lambda: world.kernel.flow_cache.renewals > before)
 
 
+async def test_each_change_of_rules_holds_at_once(world: World) -> None:
+    """Also the one by which npc reports cut connections, which concerns no object of the router."""
+    async with world.router(fast_path=FastPath.AUTO):
+        (changes,) = world.kernel.rule_events
+        before = world.kernel.flow_cache.renewals
+
+        changes.happen()
+
+        await eventually(lambda: world.kernel.flow_cache.renewals > before)
+
+
 async def test_no_program_stays_when_packets_are_encrypted(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
         await eventually(lambda: not router.node.fast_path.found.reason)

@@ -57,6 +57,8 @@ class FakeKernel:
     wireguard: FakeWireguard = field(default_factory=FakeWireguard)
     flow_cache: FakeFlowCache = field(default_factory=FakeFlowCache)
     event_sources: list[EventSource] = field(default_factory=list)
+    # The results of `rule_changes`.
+    rule_events: list[FakeEvents] = field(default_factory=list)
     # The router's devices, addresses, routes and so on.
     objects: FakeObjects = field(default_factory=FakeObjects)
     # The reason why an operation is refused. Empty: it is accepted.
@@ -178,7 +180,8 @@ class FakeKernel:
 
     def rule_changes(self) -> EventSource:
         """See `api.Kernel`. Only tests cause events here."""
-        return FakeEvents()
+        self.rule_events.append(FakeEvents())
+        return self.rule_events[-1]
 
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
         """See `api.Kernel`."""
