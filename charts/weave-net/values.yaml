@@ -41,7 +41,8 @@ mesh:
 # Encrypts packets of pods between nodes with WireGuard: `off`, `permissive` (to each node that can) or `on` (no unencrypted packet passes).
 # Nodes need no kernel module for it. Experimental. See docs/operations.md.
 encryption: "off"
-# Leaves room for encryption in the MTU of pods (60 bytes), so that turning it on later disturbs no connection. Only with a mesh secret, `mtu: 0` and without `direct`.
+# Leaves room for encryption in the MTU of pods (60 bytes), so that turning it on later disturbs no connection. It needs a mesh secret.
+# It has no effect with `mtu`, `direct` or `fastPath`. After a change, create all pods again.
 reserveMtu: true
 
 networkPolicy:

@@ -29,7 +29,7 @@ Returns JSON: the numbers between the dots or colons, the bits of each number, a
 {{- fail (printf "%s: %s is not a range: an address has no part %q." $name $range $word) }}
 {{- end }}
 {{- $number := int64 (ternary (printf "0x%s" $word) $word $isSix) }}
-{{- if mod $number (int64 (include "weave-net.step" (list $length $at $width))) }}{{ fail (printf "%s: %s has bits behind its length; take the first address of the range." $name $range) }}{{ end }}
+{{- if mod $number (int64 (include "weave-net.step" (list $length $at $width))) }}{{ fail (printf "%s: %s has host bits set; take the first address of the range." $name $range) }}{{ end }}
 {{- $numbers = append $numbers $number }}
 {{- end }}
 {{- dict "numbers" $numbers "width" $width "length" $length | toJson }}

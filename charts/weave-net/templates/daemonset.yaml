@@ -234,7 +234,7 @@ spec:
             # YAML reads an unquoted `off` as false.
             - {name: WEAVE_FAST_PATH, value: {{ .Values.fastPath | default "off" | quote }}}
             - {name: WEAVE_ENCRYPTION, value: {{ include "weave-net.encryption" . | quote }}}
-            - {name: WEAVE_RESERVE_MTU, value: {{ and (.Values.reserveMtu | default false) .Values.mesh.secret.enabled (not .Values.direct) | quote }}}
+            - {name: WEAVE_RESERVE_MTU, value: {{ and (.Values.reserveMtu | default false) .Values.mesh.secret.enabled (not .Values.direct) (ne (toString .Values.fastPath) "auto") | quote }}}
             {{- if $encrypts }}
             # Where the kernel has no WireGuard, the pods of weave-net-sleeve do its work.
             - {name: WEAVE_SLEEVE_SOCKET, value: /run/weave/sleeve/router.sock}

@@ -115,6 +115,7 @@ def test_router_gets_the_mode_of_encryption(value: object, mode: str) -> None:
         ({}, "true"),
         ({"reserveMtu": False}, "false"),
         ({"direct": True}, "false"),
+        ({"fastPath": "auto"}, "false"),
         ({"mesh": {"secret": {"enabled": False}}}, "false"),
     ],
 )
