@@ -231,17 +231,17 @@ class Cluster:
         fence = world.fences[number]
         return fence and fence._replace(is_back=world.returns[number] >= fence.epoch)
 
-    def _write_fence(self, world: World, peer: int, wish: WriteFence) -> World:
-        victim = self.names.index(wish.fence.peer)
+    def _write_fence(self, world: World, peer: int, effect: WriteFence) -> World:
+        victim = self.names.index(effect.fence.peer)
         present = world.fences[victim]
-        if (present.epoch if present is not None else 0) != wish.expected:
-            return self._input(world, peer, ("coordination.fence_raced", (wish.fence.peer,)))
-        world = world._replace(fences=_with(world.fences, victim, wish.fence))
+        if (present.epoch if present is not None else 0) != effect.expected:
+            return self._input(world, peer, ("coordination.fence_raced", (effect.fence.peer,)))
+        world = world._replace(fences=_with(world.fences, victim, effect.fence))
         if world.up[victim]:
             world = self._input(
-                world, victim, ("coordination.fence_read", (wish.fence.peer, wish.fence))
+                world, victim, ("coordination.fence_read", (effect.fence.peer, effect.fence))
             )
-        return self._input(world, peer, ("coordination.fence_written", (wish.fence,)))
+        return self._input(world, peer, ("coordination.fence_written", (effect.fence,)))
 
     def _receive(
         self, world: World, peer: int, writer: int, version: int, document: RingDocument

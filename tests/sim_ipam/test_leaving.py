@@ -177,7 +177,7 @@ def test_peer_has_left_only_when_coordination_knows_the_new_owner() -> None:
     left = world.leave(1)
     world.run(10.0)
     assert not left.is_answered
-    assert "Coordination, which must know" in why(world, 1, left)
+    assert "Coordination to record" in why(world, 1, left)
 
     world.coordination.join(peer_name(1))
     world.run(5.0)

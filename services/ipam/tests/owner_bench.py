@@ -18,7 +18,7 @@ from weave_ipam.core.documents import TOPIC_PAXOS, TOPIC_RING
 from weave_ipam.core.effects import Effect, ReadFence
 from weave_ipam.core.options import FamilyOptions, Options, Seeded
 from weave_ipam.core.results import Allocated, PeerInfo, Result
-from weave_ipam.loop import Owner
+from weave_ipam.driver import Owner
 from weave_ipam.testing.cluster import pod_key
 from weave_ipam.wall_clock import WallClock
 from weave_model.attachment import Workload

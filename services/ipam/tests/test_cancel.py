@@ -20,7 +20,7 @@ from weave_ipam.codec.store import STATE_FORMAT
 from weave_ipam.config import Config
 from weave_ipam.core.effects import Effect, ReadReturns, WriteFence
 from weave_ipam.core.results import PeerInfo
-from weave_ipam.loop import Owner
+from weave_ipam.driver import Owner
 from weave_ipam.router_client import Attachment, RouterClient
 from weave_ipam.service import IpamService
 from weave_ipam.testing.cluster import pod_key
@@ -250,7 +250,7 @@ async def test_cancelled_prime_leaves_no_waiting_caller(world: World) -> None:
 
     assert await at_every_point(world, world.prime, nothing) > 1
 
-    assert not world.bench.owner.allocator._progress.primes
+    assert not world.bench.owner.allocator._progress._primes
 
 
 async def test_cancelled_leave_leaves_no_waiting_caller(world: World) -> None:

@@ -10,9 +10,9 @@ import pytest
 from weave_ipam import fence_book
 from weave_ipam.core.documents import Fence
 from weave_ipam.core.effects import ProposeGenesis, ReadFence, WriteFence
+from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner, genesis_key
 from weave_ipam.gossip_client import GossipClient
-from weave_ipam.loop import Owner
 from weave_ipam.testing.mesh import Coordinated
 from weave_model.peer import PeerName
 from weave_model.prefix import Family

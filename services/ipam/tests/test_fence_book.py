@@ -11,9 +11,9 @@ from weave_ipam import fence_book
 from weave_ipam.codec.coordination import decode_returns
 from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.effects import Effect, ReadFence, ReadReturns, RegisterReturn, WriteFence
+from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner
 from weave_ipam.gossip_client import GossipClient
-from weave_ipam.loop import Owner
 from weave_ipam.testing.mesh import Coordinated
 from weave_model.errors import Aborted
 from weave_model.peer import PeerName

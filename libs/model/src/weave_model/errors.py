@@ -48,7 +48,7 @@ class Invalid(DomainError):
 
 
 class Absent(DomainError):
-    """What the request names does not exist."""
+    """The named object does not exist."""
 
     kind = ErrorKind.ABSENT
 

@@ -30,15 +30,15 @@ class Block:
 class Grant:
     """A block that the donor gives to one life of `to`. That life has not listed it yet.
 
-    `generation` is that of the donor's block. `number` counts the grants of the donor's life from
-    1. Releases without this counter write 0.
+    `generation` is that of the donor's block. `number` counts the grants of the donor's life,
+    beginning with 1.
     """
 
     prefix: Prefix
     generation: int
     to: PeerName
     epoch: Epoch = FIRST
-    number: int = 0
+    number: int = 1
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -23,10 +23,10 @@ from weave_ipam.core.options import Consensus, InitMode, Observer, Options
 from weave_ipam.core.records import State
 from weave_ipam.core.results import Status
 from weave_ipam.departures import Departures
+from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner
 from weave_ipam.errors import NameChanged, Starting
 from weave_ipam.gossip_client import GossipClient, Identity
-from weave_ipam.loop import Owner
 from weave_ipam.mesh_inputs import TOPICS, MeshInputs, seen_documents
 from weave_ipam.router_client import RouterClient
 from weave_ipam.unmet_peers import UnmetPeers

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from weave_ipam.audit import Finding, Remedy, audit
 from weave_ipam.core.results import InUse
-from weave_ipam.loop import Owner
+from weave_ipam.driver import Owner
 from weave_ipam.router_client import RouterClient
 from weave_model.attachment import Workload
 from weave_model.errors import DomainError

@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from weave_ipam.core.effects import RequestId
 from weave_ipam.core.results import Reclaimed
+from weave_ipam.driver import Owner
 from weave_ipam.gossip_client import Peer
-from weave_ipam.loop import Owner
 from weave_model.errors import DomainError
 from weave_model.peer import PeerName
 from weave_runtime.logs import once_per

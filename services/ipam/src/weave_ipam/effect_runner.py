@@ -34,8 +34,8 @@ from weave_ipam.core.effects import (
     SendMessage,
     WriteFence,
 )
+from weave_ipam.driver import Owner
 from weave_ipam.gossip_client import GossipClient
-from weave_ipam.loop import Owner
 from weave_model.errors import Conflict, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
@@ -170,8 +170,8 @@ class EffectRunner:
             # A peer that did not know of the removal yet has registered the old life again.
             await self._drop(fence)
 
-    async def _write_fence(self, wish: WriteFence) -> None:
-        fence = wish.fence
+    async def _write_fence(self, effect: WriteFence) -> None:
+        fence = effect.fence
         if self._is_last_life():
             # As for the ring below: the next installation must not find records of this one.
             self._fence_failed(fence.peer, NotReady("weave-net was uninstalled from this node"))
@@ -179,7 +179,7 @@ class EffectRunner:
 
         def fenced(value: bytes) -> bytes | None:
             present = fence_book.find(value, fence.peer)
-            is_expected = (present.epoch if present is not None else FIRST) == wish.expected
+            is_expected = (present.epoch if present is not None else FIRST) == effect.expected
             return fence_book.put(value, fence) if is_expected else None
 
         try:
@@ -193,19 +193,19 @@ class EffectRunner:
         else:
             self._owner.post(lambda now: self._inputs.fence_raced(fence.peer, now))
 
-    async def _register(self, wish: RegisterReturn) -> None:
+    async def _register(self, effect: RegisterReturn) -> None:
         if self._is_last_life():
             return
-        own = Registration(self._name, wish.epoch, wish.nickname)
+        own = Registration(self._name, effect.epoch, effect.nickname)
         try:
             # After a conflict the core asks again, and then it knows more of the others.
             await self._change_returns(
-                lambda value: fence_book.register(value, (*wish.others, own)), attempts=2
+                lambda value: fence_book.register(value, (*effect.others, own)), attempts=2
             )
         except (DomainError, ValueError) as error:
             self._fence_failed(self._name, error)
         else:
-            self._owner.post(lambda now: self._inputs.return_registered(wish.epoch, now))
+            self._owner.post(lambda now: self._inputs.return_registered(effect.epoch, now))
 
     async def _read_returns(self, claim: int) -> None:
         """Writes the current value again, because a read may return an older one."""

@@ -24,9 +24,9 @@ from weave_ipam.core.documents import (
     family_of_key,
 )
 from weave_ipam.core.results import PeerInfo
+from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import genesis_key
 from weave_ipam.gossip_client import Document, DocumentKey, Peer
-from weave_ipam.loop import Owner
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 

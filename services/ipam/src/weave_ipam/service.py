@@ -10,7 +10,7 @@ from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave_ipam.audit import Finding
 from weave_ipam.codec import rpc
 from weave_ipam.core.results import Claimed, Left, Reclaimed, Released, Status
-from weave_ipam.loop import Owner
+from weave_ipam.driver import Owner
 from weave_model.errors import Absent, Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family

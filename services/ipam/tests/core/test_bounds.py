@@ -26,7 +26,7 @@ def test_document_with_too_many_blocks_is_refused(monkeypatch: pytest.MonkeyPatc
 
     assert document_fault(RANGE, RingDocument(RANGE, Genesis(names(1)), blocks[:1])) is None
     fault = document_fault(RANGE, RingDocument(RANGE, Genesis(names(1)), blocks))
-    assert fault == "2 blocks, grants and claims are more than 1"
+    assert fault == "2 blocks, grants and claims: the limit is 1"
 
 
 def test_document_with_too_many_seeds_is_refused() -> None:
@@ -34,7 +34,7 @@ def test_document_with_too_many_seeds_is_refused() -> None:
 
     assert document_fault(RANGE, RingDocument(RANGE, Genesis(names(MAX_SEEDS)))) is None
     fault = document_fault(RANGE, RingDocument(RANGE, many))
-    assert fault == f"{MAX_SEEDS + 1} seeds are more than {MAX_SEEDS}"
+    assert fault == f"{MAX_SEEDS + 1} seeds: the limit is {MAX_SEEDS}"
 
 
 def test_vote_outside_the_limits_is_refused() -> None:
@@ -45,7 +45,7 @@ def test_vote_outside_the_limits_is_refused() -> None:
 
     assert acceptor_fault(AcceptorState(ballot, ballot, Genesis(names(1)))) is None
     assert acceptor_fault(late) == f"round {MAX_ROUND} is out of bounds"
-    assert acceptor_fault(wide) == f"{MAX_SEEDS + 1} seeds are more than {MAX_SEEDS}"
+    assert acceptor_fault(wide) == f"{MAX_SEEDS + 1} seeds: the limit is {MAX_SEEDS}"
 
 
 def test_vote_that_contradicts_itself_is_refused() -> None:

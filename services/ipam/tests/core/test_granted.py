@@ -9,6 +9,7 @@ from types import MappingProxyType
 import pytest
 
 from weave_ipam.core.ring.changes import Standing, give, settle
+from weave_ipam.core.ring.limits import document_fault
 from weave_ipam.core.ring.view import compute_view
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
@@ -118,10 +119,10 @@ def test_grant_inside_a_claim_delays_all_later_grants() -> None:
     assert claimed.received == (Received(DONOR, FIRST, 2),)
 
 
-def test_peer_lists_a_grant_without_a_number() -> None:
-    settled = follow({ME: document(), DONOR: document(grants=(Grant(BLOCK, 1, ME),))})
+def test_a_grant_needs_a_number() -> None:
+    unnumbered = document(grants=(Grant(BLOCK, 1, ME, number=0),))
 
-    assert settled.blocks == (Block(BLOCK, 2),)
+    assert document_fault(UNIVERSE, unnumbered) == f"the grant of {BLOCK} has no number"
 
 
 def test_peer_takes_its_share_after_it_followed_another_ring() -> None:

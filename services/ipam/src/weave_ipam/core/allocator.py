@@ -128,7 +128,7 @@ class Allocator:
     def prime(self, request: RequestId, now: float) -> None:
         """The request gets its answer when each family has a ring."""
         self._progress.advance(now)
-        self._progress.primes.append(request)
+        self._progress.prime(request)
 
     def reclaim(self, request: RequestId, peer: PeerName, now: float) -> None:
         """Removes a dead peer and takes over its addresses."""
@@ -163,11 +163,9 @@ class Allocator:
         Returns False if the request is unknown or has its answer. Then an allocation stays.
         """
         self._progress.advance(now)
-        if request in self._progress.primes:
-            self._progress.primes.remove(request)
-            return True
         return (
-            self._queue.cancel(request)
+            self._progress.cancel_prime(request)
+            or self._queue.cancel(request)
             or self._takeovers.removals.cancel(request)
             or self._leaving.cancel(request)
         )
@@ -176,7 +174,7 @@ class Allocator:
         """Returns one sentence that says why the request has no answer yet. Empty if the request
         does not wait."""
         self._progress.run()
-        if request in self._progress.primes:
+        if self._progress.is_priming(request):
             return self._progress.no_ring()
         waits_for = self._queue.waits_for(request)
         if waits_for and self._progress.obstacle() is None and self._progress.no_ring():

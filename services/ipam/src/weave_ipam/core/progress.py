@@ -43,7 +43,7 @@ class Progress:
         # The topics of which gossip has not delivered all documents yet.
         self._missing = set(TOPICS_NEEDED)
         # The waiting `prime` requests. They get their answer when each family has a ring.
-        self.primes: list[RequestId] = []
+        self._primes: list[RequestId] = []
         self._parts = parts
         self._pools = tuple(parts.pools.values())
         self._listening = Listening(parts.peers, self._pools, clock, has_rebooted=has_rebooted)
@@ -76,6 +76,21 @@ class Progress:
         self.needs_adoption = False
         if has_addresses:
             self._listening.lost_state()
+
+    def prime(self, request: RequestId) -> None:
+        """Answers the request when each family has a ring."""
+        self._primes.append(request)
+
+    def is_priming(self, request: RequestId) -> bool:
+        """Whether the request waits for a ring."""
+        return request in self._primes
+
+    def cancel_prime(self, request: RequestId) -> bool:
+        """Forgets a request. Returns False if it does not wait for a ring."""
+        is_known = self.is_priming(request)
+        if is_known:
+            self._primes.remove(request)
+        return is_known
 
     def request_pass(self) -> None:
         """Requests another pass. The caller uses it after changes that concern only requests."""
@@ -110,7 +125,7 @@ class Progress:
         if self._missing:
             return "the documents of the other peers: gossip has not answered"
         if self._epoch is None:
-            return "Coordination, which knows whether this peer was removed"
+            return "Coordination to report whether this peer was removed"
         if self.needs_adoption:
             return "the addresses in use: the router has not answered"
         if self._listening.is_running:
@@ -180,7 +195,7 @@ class Progress:
         self._due = takeovers.deadline()
 
     def _create_ring(self, pool: Pool, now: float) -> None:
-        if self.primes or not self._parts.queue.is_idle:
+        if self._primes or not self._parts.queue.is_idle:
             pool.ring.initial.want()
         known = pool.ring.view.genesis if pool.ring.view is not None else None
         if pool.ring.initial.step(now, self._parts.peers.reachable, known):
@@ -201,6 +216,6 @@ class Progress:
                 )
 
     def _answer_primes(self) -> None:
-        if self.primes and not self.no_ring():
-            self._effects.extend(Answer(request, Primed()) for request in self.primes)
-            self.primes.clear()
+        if self._primes and not self.no_ring():
+            self._effects.extend(Answer(request, Primed()) for request in self._primes)
+            self._primes.clear()

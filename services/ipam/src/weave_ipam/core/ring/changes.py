@@ -113,13 +113,12 @@ def _arrivals(
         if donor == me or not ours:
             continue
         for grant in sorted(ours, key=lambda grant: grant.number):
-            if grant.number and has_arrived(grant, donor, documents):
+            if has_arrived(grant, donor, documents):
                 continue
             if any(prefix.overlaps(grant.prefix) for prefix in claimed):
                 break
             blocks += _granted(view, grant, me)
-            if grant.number:
-                known[donor] = Received(donor, document.epoch, grant.number)
+            known[donor] = Received(donor, document.epoch, grant.number)
     received = [each for each in known.values() if each.epoch >= ended.get(each.donor, FIRST)]
     return blocks, tuple(sorted(received))
 

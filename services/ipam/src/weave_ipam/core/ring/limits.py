@@ -27,9 +27,12 @@ def document_fault(universe: Prefix, document: RingDocument) -> str | None:
     claimed = document.claim.prefixes if document.claim is not None else ()
     entries = sum(map(len, (document.blocks, document.grants, document.received, claimed)))
     if entries > MAX_ENTRIES:
-        return f"{entries} blocks, grants and claims are more than {MAX_ENTRIES}"
+        return f"{entries} blocks, grants and claims: the limit is {MAX_ENTRIES}"
     if len(document.genesis.seeds) > MAX_SEEDS:
-        return f"{len(document.genesis.seeds)} seeds are more than {MAX_SEEDS}"
+        return f"{len(document.genesis.seeds)} seeds: the limit is {MAX_SEEDS}"
+    for grant in document.grants:
+        if grant.number < 1:
+            return f"the grant of {grant.prefix} has no number"
     pairs = [(block.prefix, block.generation) for block in document.blocks]
     pairs += [(grant.prefix, grant.generation) for grant in document.grants]
     pairs += [(prefix, 0) for prefix in claimed]

@@ -192,5 +192,5 @@ def acceptor_fault(state: AcceptorState) -> str | None:
         if ballot is not None and not 0 < ballot.round < MAX_ROUND:
             return f"round {ballot.round} is out of bounds"
     if state.accepted_value is not None and len(state.accepted_value.seeds) > MAX_SEEDS:
-        return f"{len(state.accepted_value.seeds)} seeds are more than {MAX_SEEDS}"
+        return f"{len(state.accepted_value.seeds)} seeds: the limit is {MAX_SEEDS}"
     return None

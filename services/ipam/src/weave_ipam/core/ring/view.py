@@ -160,7 +160,7 @@ def has_arrived(grant: Grant, donor: PeerName, documents: Mapping[PeerName, Ring
     """Returns whether the document of the receiver says that it has listed this grant of
     `donor`."""
     receiver = documents.get(grant.to)
-    if receiver is None or not grant.number:
+    if receiver is None:
         return False
     life = documents[donor].epoch
     return any(

@@ -71,7 +71,7 @@ class Leaving:
         if receivers:
             return f"peers {', '.join(receivers)} to take over the addresses"
         if self._takeovers.own_life.has_left:
-            return "Coordination, which must know that this peer has left"
+            return "Coordination to record that this peer has left"
         return "a reachable peer that takes over the addresses"
 
     def step(self, now: float) -> bool:
