@@ -45,7 +45,7 @@ def test_status_names_the_mode_that_the_node_changes_to() -> None:
     assert asked.router is not None
     asked.router.chosen_encryption = documents_pb2.ENCRYPTION_ON
 
-    assert "This node changes to `on` as soon as no packet is lost by it." in encryption(asked)
+    assert "This node changes to `on` as soon as that loses no packet." in encryption(asked)
 
 
 def test_status_counts_nodes_that_change_their_keys() -> None:

@@ -30,7 +30,17 @@ REPLACED = {
 }
 
 # Words that no file uses, not even in a name.
-AVOIDED = ("anew", "anybody", "errands?", "for.good", "heirs?", "somebody", "under.way", "whoever")
+AVOIDED = (
+    "anew",
+    "anybody",
+    "errands?",
+    "for.good",
+    "heirs?",
+    "somebody",
+    "under.way",
+    "whoever",
+    "wish",
+)
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))

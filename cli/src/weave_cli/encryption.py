@@ -53,7 +53,7 @@ def encryption(answers: Answers) -> str:
     ]
     if router.chosen_encryption != router.encryption:
         chosen = _MODES.get(router.chosen_encryption, "?")
-        lines.append(f"This node changes to `{chosen}` as soon as no packet is lost by it.")
+        lines.append(f"This node changes to `{chosen}` as soon as that loses no packet.")
     changing = router.changes_keys + sum(path.peer_changes_keys for path in router.paths)
     if changing:
         lines.append(f"{changing} of {len(router.paths) + 1} nodes are changing their keys.")

@@ -50,7 +50,7 @@ def add_policy(verbs: Any) -> None:
     offer_files(file)
     tried.add_argument("--delete", action="store_true", help="as if the policies were deleted")
     tried.add_argument(
-        "-n", "--namespace", default="default", help="of policies that name none (default)"
+        "-n", "--namespace", default="default", help="for policies without one (default: default)"
     )
     tried.add_argument(
         "--limit",

@@ -236,7 +236,7 @@ async def test_other_methods_are_refused(toy: Any, socket_path: Path, method: st
         call: Any = channel.unary_unary(f"/{toy.NAME}/{method}")
         status = await error_of(call(b""))
 
-    text = f"/toy.Toy/{method} is not an unary method"
+    text = f"/toy.Toy/{method} is not a unary method"
     assert status == (grpc.StatusCode.UNIMPLEMENTED, text)
 
 

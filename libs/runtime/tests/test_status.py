@@ -86,7 +86,7 @@ def test_code_without_text_gives_its_name() -> None:
                 "failed to connect to all addresses; last error: UNAVAILABLE: unix:/run/weave/ipam/"
                 "api.sock: Failed parsing HTTP/2 (Expected SETTINGS frame as the first frame)"
             ),
-            "ipam: what listens does not speak gRPC",
+            "ipam: the listening process does not speak gRPC",
         ),
         (
             Code.UNAVAILABLE,

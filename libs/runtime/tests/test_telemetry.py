@@ -44,9 +44,7 @@ def test_off_while_a_collector_gets_only_logs() -> None:
 def test_off_without_endpoint() -> None:
     exports.start("", "toy", [*Signal], "")()
 
-    with telemetry.tracer("x").span("work") as span:
-        span.set_attribute("a", 1)
-
+    with telemetry.tracer("x").span("work"):
         assert telemetry.traceparent() == ""
         assert telemetry.trace_id() == ""
 

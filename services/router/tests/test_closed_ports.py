@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from weave_model.prefix import Prefix
 from weave_router.core.rules import guards
+from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import Connection, is_forbidden
 from weave_router.core.rules.expressions import HEADER
 from weave_router.core.rules.wireguard import Encryption
@@ -119,7 +120,7 @@ def cases(draw: st.DrawFn) -> Case:
         source=draw(st.sampled_from([of.pod, of.remote_pod, of.container, of.node])),
         target=draw(st.sampled_from([of.remote_pod, of.peer, of.outside])),
         protocol=draw(st.sampled_from([6, 17, 132])),
-        port=draw(st.integers(6782, 6786)),
+        port=draw(st.sampled_from([CLOSED_PORTS[0] - 1, *CLOSED_PORTS, CLOSED_PORTS[-1] + 1])),
         is_translated=draw(st.booleans()),
         is_masqueraded=draw(st.booleans()),
     )

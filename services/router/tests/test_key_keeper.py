@@ -101,5 +101,5 @@ async def test_next_change_of_keys_waits_for_the_end_of_the_last_one(world: Worl
             router.encryptor.keys.rotate()
 
         router.node.encryption.keys.begin(MAX_KEY_ROUND, is_changing=False)
-        with pytest.raises(Conflict, match="no number is left"):
+        with pytest.raises(Conflict, match="at its limit"):
             router.encryptor.keys.rotate()

@@ -60,5 +60,5 @@ FAULTS = [
     Fault("nothing listens on the node", _port_closed, "nothing listens on TCP 9100 of node n1"),
     Fault("other node refuses the port", _port_closed, "node n2 (10.99.0.2) refuses", "n2"),
     Fault("firewall of the node", _node_firewall, "by the rule `tcp dport 9100 reject`"),
-    Fault("pods are hidden from the node", _hidden, "`weave hide` keeps this node from its pods"),
+    Fault("pods are hidden from the node", _hidden, "`weave hide` hides the pods from this node"),
 ]

@@ -70,7 +70,7 @@ def this_node(case: Case) -> Iterator[Step]:
             yield stops("node", problem.text, "docs/troubleshooting.md explains it")
     if Place.NODE in (case.source.place, case.destination.place) and not router.exposed:
         found = True
-        yield stops("node", "`weave hide` keeps this node from its pods", "Run `weave expose`")
+        yield stops("node", "`weave hide` hides the pods from this node", "Run `weave expose`")
     if full := _full_table(case):
         found = True
         yield full

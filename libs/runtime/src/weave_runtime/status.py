@@ -52,7 +52,7 @@ _SOCKET_WORDS = {
     "No such file or directory": "socket absent",
     "Connection refused": "no process listens",
     "Permission denied": "the socket may not be used",
-    "Failed parsing HTTP/2": "what listens does not speak gRPC",
+    "Failed parsing HTTP/2": "the listening process does not speak gRPC",
 }
 _CALL_WORDS = {
     "Deadline Exceeded": "no answer in time",

@@ -11,7 +11,7 @@ import contextlib
 import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
@@ -25,18 +25,7 @@ _TRACEPARENT = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
 EXPORT_TIMEOUT_S = 1
 
 
-class Span(Protocol):
-    """The part of a span that services use."""
-
-    def set_attribute(self, key: str, value: str | float | bool) -> object: ...
-
-
-class _NoSpan:
-    def set_attribute(self, key: str, value: str | float | bool) -> None:
-        pass
-
-
-_OFF = contextlib.nullcontext(_NoSpan())
+_OFF = contextlib.nullcontext()
 
 
 class Tracer:
@@ -51,7 +40,7 @@ class Tracer:
         *,
         parent: str = "",
         attributes: Mapping[str, str | int | float | bool] | None = None,
-    ) -> contextlib.AbstractContextManager[Span]:
+    ) -> contextlib.AbstractContextManager[object]:
         """Opens a span for a `with` block and records an exception in it.
 
         `parent` is traceparent text. Without a valid one the current span is the parent.
@@ -59,7 +48,7 @@ class Tracer:
         api = _api()
         if api is None:
             return _OFF
-        span: contextlib.AbstractContextManager[Span] = api.get_tracer(
+        span: contextlib.AbstractContextManager[object] = api.get_tracer(
             self._name
         ).start_as_current_span(name, context=_context(api, parent), attributes=attributes)
         return span

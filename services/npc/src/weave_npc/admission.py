@@ -170,7 +170,7 @@ class Admission:
             for each in self._admitted.values()
         ):
             return
-        log.info("pod %s runs already: its policies apply from now on", pod.key)
+        log.info("pod %s is already running: its policies apply from now on", pod.key)
         name = ContainerId(f"{pod.key.namespace}.{pod.key.name}")
         self.admit(AttachmentKey(_FOUND, name, "eth0"), pod, pod.addresses)
 

@@ -67,7 +67,7 @@ class Config(StoreOptions):
     staging: Staging = option(
         Staging.NONE,
         help=f"which policies the annotation {ANNOTATION} turns into reports: none (false), "
-        "all but ClusterNetworkPolicies of the Admin tier (true), or these, too (admin)",
+        "all but ClusterNetworkPolicies of the Admin tier (true), or all policies (admin)",
     )
     verify_interval: timedelta = option(
         timedelta(seconds=60),

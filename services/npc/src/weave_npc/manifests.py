@@ -110,5 +110,5 @@ def _policy(place: str, raw: Mapping[str, Any], namespace: str) -> Parsed:
         parsed = parse_cluster_policy(raw)
     if ANNOTATION not in (raw["metadata"].get("annotations") or {}):
         return parsed
-    note = f"the annotation {ANNOTATION} is left out: this is what it does when it is enforced"
+    note = f"the annotation {ANNOTATION} is left out: the result shows the policy as enforced"
     return parsed._replace(problems=(*parsed.problems, note))

@@ -15,7 +15,7 @@ log = logging.getLogger(__name__)
 
 
 class Problem(NamedTuple):
-    """Why a policy does not do what it says."""
+    """Why a policy is not enforced as written."""
 
     about: PolicyObject
     texts: tuple[str, ...]
@@ -39,7 +39,7 @@ class Policies:
         if texts:
             self.problems[ref] = Problem(found.about, texts)
             if known is None or known.texts != texts:
-                log.warning("%s does not do what it says: %s", ref, "; ".join(texts))
+                log.warning("%s is not enforced as written: %s", ref, "; ".join(texts))
             self.problems_changed.set()
         self.staged.pop(ref, None)
         if policy.is_staged:

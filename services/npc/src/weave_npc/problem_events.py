@@ -1,4 +1,4 @@
-"""Creates an Event at each policy that does not do what it says."""
+"""Creates an Event at each policy that is not enforced as written."""
 
 from __future__ import annotations
 

@@ -133,7 +133,7 @@ class Config(StoreOptions):
         help="directory of writable kernel settings; in a container, a mount of the host's",
     )
     drift: Drift = option(
-        Drift.REPAIR, help="if kernel objects were changed: repair or only observe"
+        Drift.REPAIR, help="reaction to changed kernel objects: repair or observe"
     )
     resync_interval: timedelta = option(
         timedelta(seconds=60),

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import suppress
 from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError
@@ -106,9 +105,7 @@ class Records:
         """Writes pending records forever. One transaction takes all that are pending."""
         while True:
             await is_set_within(self._wake, _RETRY_S if self._is_failing else None)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_GATHER_S):
-                    await self._is_urgent.wait()
+            await is_set_within(self._is_urgent, _GATHER_S)
             self._wake.clear()
             self._is_urgent.clear()
             batch, self._pending = self._pending, {}

@@ -96,7 +96,7 @@ class OpenCalls(CallsServicer):
 
 async def _result(handler: Any, payload: bytes, context: Context) -> bytes:
     if handler is None or handler.unary_unary is None:
-        raise Refusal(grpc.StatusCode.UNIMPLEMENTED, f"{context.method} is not an unary method")
+        raise Refusal(grpc.StatusCode.UNIMPLEMENTED, f"{context.method} is not a unary method")
     read, write = handler.request_deserializer, handler.response_serializer
     try:
         request = read(payload) if read else payload

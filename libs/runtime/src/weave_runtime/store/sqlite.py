@@ -170,7 +170,7 @@ def _inspect(path: Path) -> None:
     with path.open("rb") as file:
         header = file.read(100)
     if not header.startswith(b"SQLite format 3\0"):
-        raise StoreError(f"{path} is damaged or no state of this program: {_MOVE_AWAY}")
+        raise StoreError(f"{path} is damaged, or is not a state file of this program: {_MOVE_AWAY}")
     if int.from_bytes(header[68:72], "big") != _APPLICATION_ID:
         raise StoreError(f"{path} belongs to another program: {_MOVE_AWAY}")
     with contextlib.closing(_connect(path, "ro")) as db:

@@ -162,7 +162,7 @@ class IpamServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Prime(self, request, context):
-        """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED.
+        """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED. A caller may repeat it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,7 +178,7 @@ class IpamServicer:
 
     def Check(self, request, context):
         """Finds allocations without a running pod, and running pods without an allocation. Repair only
-        releases addresses that are certainly unused.
+        releases addresses that are certainly unused. A caller may repeat it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -73,14 +73,14 @@ class IpamStub:
     nothing has changed; or the peer that got them was lost before it had them), DEADLINE_EXCEEDED.
     """
     Prime: _grpc.UnaryUnaryMultiCallable[_ipam_pb2.PrimeRequest, _ipam_pb2.PrimeResponse]
-    """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED."""
+    """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED. A caller may repeat it."""
     WatchRing: _grpc.UnaryStreamMultiCallable[_ipam_pb2.WatchRingRequest, _ipam_pb2.WatchRingResponse]
     """Snapshot, synced, changes: the ring as the router needs it. Each `RingView` replaces the
     previous one of its family.
     """
     Check: _grpc.UnaryUnaryMultiCallable[_ipam_pb2.CheckRequest, _ipam_pb2.CheckResponse]
     """Finds allocations without a running pod, and running pods without an allocation. Repair only
-    releases addresses that are certainly unused.
+    releases addresses that are certainly unused. A caller may repeat it.
     """
     GetStatus: _grpc.UnaryUnaryMultiCallable[_ipam_pb2.GetStatusRequest, _ipam_pb2.GetStatusResponse]
     """Returns what `weave status ipam` shows. Changes nothing. Answers at any time: while ipam starts,
@@ -129,14 +129,14 @@ class IpamAsyncStub(IpamStub):
     nothing has changed; or the peer that got them was lost before it had them), DEADLINE_EXCEEDED.
     """
     Prime: _aio.UnaryUnaryMultiCallable[_ipam_pb2.PrimeRequest, _ipam_pb2.PrimeResponse]  # type: ignore[assignment]
-    """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED."""
+    """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED. A caller may repeat it."""
     WatchRing: _aio.UnaryStreamMultiCallable[_ipam_pb2.WatchRingRequest, _ipam_pb2.WatchRingResponse]  # type: ignore[assignment]
     """Snapshot, synced, changes: the ring as the router needs it. Each `RingView` replaces the
     previous one of its family.
     """
     Check: _aio.UnaryUnaryMultiCallable[_ipam_pb2.CheckRequest, _ipam_pb2.CheckResponse]  # type: ignore[assignment]
     """Finds allocations without a running pod, and running pods without an allocation. Repair only
-    releases addresses that are certainly unused.
+    releases addresses that are certainly unused. A caller may repeat it.
     """
     GetStatus: _aio.UnaryUnaryMultiCallable[_ipam_pb2.GetStatusRequest, _ipam_pb2.GetStatusResponse]  # type: ignore[assignment]
     """Returns what `weave status ipam` shows. Changes nothing. Answers at any time: while ipam starts,
@@ -230,7 +230,7 @@ class IpamServicer(metaclass=_abc_1.ABCMeta):
         request: _ipam_pb2.PrimeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_ipam_pb2.PrimeResponse, _abc.Awaitable[_ipam_pb2.PrimeResponse]]:
-        """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED."""
+        """Returns when a ring exists (weave prime), or with DEADLINE_EXCEEDED. A caller may repeat it."""
 
     @_abc_1.abstractmethod
     def WatchRing(
@@ -249,7 +249,7 @@ class IpamServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_ipam_pb2.CheckResponse, _abc.Awaitable[_ipam_pb2.CheckResponse]]:
         """Finds allocations without a running pod, and running pods without an allocation. Repair only
-        releases addresses that are certainly unused.
+        releases addresses that are certainly unused. A caller may repeat it.
         """
 
     @_abc_1.abstractmethod

@@ -142,7 +142,7 @@ class GetStatusResponse(_message.Message):
 
     @_typing.final
     class Problem(_message.Message):
-        """A policy that does not do what it says: a part is not understood and allows nothing, or it asks
+        """A policy that is not enforced as written: a part is not understood and allows nothing, or it asks
         for staging, which is not allowed.
         """
 

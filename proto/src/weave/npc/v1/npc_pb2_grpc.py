@@ -125,7 +125,8 @@ class NpcServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Verify(self, request, context):
-        """Compares the table in the kernel with the policies, and repairs it. Errors: UNAVAILABLE.
+        """Compares the table in the kernel with the policies, and repairs it. A caller may repeat it.
+        Errors: UNAVAILABLE (not all policies are known yet).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -50,7 +50,9 @@ class NpcStub:
     protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
     """
     Verify: _grpc.UnaryUnaryMultiCallable[_npc_pb2.VerifyRequest, _npc_pb2.VerifyResponse]
-    """Compares the table in the kernel with the policies, and repairs it. Errors: UNAVAILABLE."""
+    """Compares the table in the kernel with the policies, and repairs it. A caller may repeat it.
+    Errors: UNAVAILABLE (not all policies are known yet).
+    """
     DryRun: _grpc.UnaryUnaryMultiCallable[_npc_pb2.DryRunRequest, _npc_pb2.DryRunResponse]
     """Returns which connections would be denied or allowed if these policies were applied. Changes
     nothing. Errors: INVALID_ARGUMENT (with the document and the field), NOT_FOUND (a policy to
@@ -94,7 +96,9 @@ class NpcAsyncStub(NpcStub):
     protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
     """
     Verify: _aio.UnaryUnaryMultiCallable[_npc_pb2.VerifyRequest, _npc_pb2.VerifyResponse]  # type: ignore[assignment]
-    """Compares the table in the kernel with the policies, and repairs it. Errors: UNAVAILABLE."""
+    """Compares the table in the kernel with the policies, and repairs it. A caller may repeat it.
+    Errors: UNAVAILABLE (not all policies are known yet).
+    """
     DryRun: _aio.UnaryUnaryMultiCallable[_npc_pb2.DryRunRequest, _npc_pb2.DryRunResponse]  # type: ignore[assignment]
     """Returns which connections would be denied or allowed if these policies were applied. Changes
     nothing. Errors: INVALID_ARGUMENT (with the document and the field), NOT_FOUND (a policy to
@@ -165,7 +169,9 @@ class NpcServicer(metaclass=_abc_1.ABCMeta):
         request: _npc_pb2.VerifyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_npc_pb2.VerifyResponse, _abc.Awaitable[_npc_pb2.VerifyResponse]]:
-        """Compares the table in the kernel with the policies, and repairs it. Errors: UNAVAILABLE."""
+        """Compares the table in the kernel with the policies, and repairs it. A caller may repeat it.
+        Errors: UNAVAILABLE (not all policies are known yet).
+        """
 
     @_abc_1.abstractmethod
     def DryRun(

@@ -223,8 +223,9 @@ class RouterServicer:
 
     def SetEncryption(self, request, context):
         """Chooses the mode of encryption for all nodes (docs/adr/0020). Returns before they have changed.
-        Each node changes as soon as no packet is lost by it; GetStatus shows how far they are.
+        Each node changes as soon as that loses no packet; GetStatus shows how far they are.
         FAILED_PRECONDITION: this node cannot encrypt. UNAVAILABLE: the other nodes are not known yet.
+        A caller may repeat it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -233,7 +234,7 @@ class RouterServicer:
     def RotateKeys(self, request, context):
         """All nodes encrypt packets with new keys (docs/adr/0020). Returns before they have changed. No
         packet is lost. FAILED_PRECONDITION: this node does not encrypt, or the last change has not
-        ended.
+        ended. A repeated call after that end changes the keys again.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -92,13 +92,14 @@ class RouterStub:
     """
     SetEncryption: _grpc.UnaryUnaryMultiCallable[_router_pb2.SetEncryptionRequest, _router_pb2.SetEncryptionResponse]
     """Chooses the mode of encryption for all nodes (docs/adr/0020). Returns before they have changed.
-    Each node changes as soon as no packet is lost by it; GetStatus shows how far they are.
+    Each node changes as soon as that loses no packet; GetStatus shows how far they are.
     FAILED_PRECONDITION: this node cannot encrypt. UNAVAILABLE: the other nodes are not known yet.
+    A caller may repeat it.
     """
     RotateKeys: _grpc.UnaryUnaryMultiCallable[_router_pb2.RotateKeysRequest, _router_pb2.RotateKeysResponse]
     """All nodes encrypt packets with new keys (docs/adr/0020). Returns before they have changed. No
     packet is lost. FAILED_PRECONDITION: this node does not encrypt, or the last change has not
-    ended.
+    ended. A repeated call after that end changes the keys again.
     """
     Reset: _grpc.UnaryUnaryMultiCallable[_router_pb2.ResetRequest, _router_pb2.ResetResponse]
     """Removes all objects of the router from the kernel. Attached sandboxes lose their network.
@@ -176,13 +177,14 @@ class RouterAsyncStub(RouterStub):
     """
     SetEncryption: _aio.UnaryUnaryMultiCallable[_router_pb2.SetEncryptionRequest, _router_pb2.SetEncryptionResponse]  # type: ignore[assignment]
     """Chooses the mode of encryption for all nodes (docs/adr/0020). Returns before they have changed.
-    Each node changes as soon as no packet is lost by it; GetStatus shows how far they are.
+    Each node changes as soon as that loses no packet; GetStatus shows how far they are.
     FAILED_PRECONDITION: this node cannot encrypt. UNAVAILABLE: the other nodes are not known yet.
+    A caller may repeat it.
     """
     RotateKeys: _aio.UnaryUnaryMultiCallable[_router_pb2.RotateKeysRequest, _router_pb2.RotateKeysResponse]  # type: ignore[assignment]
     """All nodes encrypt packets with new keys (docs/adr/0020). Returns before they have changed. No
     packet is lost. FAILED_PRECONDITION: this node does not encrypt, or the last change has not
-    ended.
+    ended. A repeated call after that end changes the keys again.
     """
     Reset: _aio.UnaryUnaryMultiCallable[_router_pb2.ResetRequest, _router_pb2.ResetResponse]  # type: ignore[assignment]
     """Removes all objects of the router from the kernel. Attached sandboxes lose their network.
@@ -329,8 +331,9 @@ class RouterServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_router_pb2.SetEncryptionResponse, _abc.Awaitable[_router_pb2.SetEncryptionResponse]]:
         """Chooses the mode of encryption for all nodes (docs/adr/0020). Returns before they have changed.
-        Each node changes as soon as no packet is lost by it; GetStatus shows how far they are.
+        Each node changes as soon as that loses no packet; GetStatus shows how far they are.
         FAILED_PRECONDITION: this node cannot encrypt. UNAVAILABLE: the other nodes are not known yet.
+        A caller may repeat it.
         """
 
     @_abc_1.abstractmethod
@@ -341,7 +344,7 @@ class RouterServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_router_pb2.RotateKeysResponse, _abc.Awaitable[_router_pb2.RotateKeysResponse]]:
         """All nodes encrypt packets with new keys (docs/adr/0020). Returns before they have changed. No
         packet is lost. FAILED_PRECONDITION: this node does not encrypt, or the last change has not
-        ended.
+        ended. A repeated call after that end changes the keys again.
         """
 
     @_abc_1.abstractmethod

@@ -17,6 +17,7 @@ from weave_router.core.rules.packet_trace import Journey, Place, culprit, names
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.node import Node
 from weave_router.problems import Problem
+from weave_runtime.backoff import Backoff
 from weave_runtime.cancelling import in_thread
 from weave_runtime.waits import is_set_within
 
@@ -49,7 +50,7 @@ class TunnelCheck:
         self._health: TunnelHealth | None = None
         self._listened_at = -PAUSE_S
         self._problem: Problem | None = None
-        self._pause_alone_s = PAUSE_ALONE_S
+        self._pause_alone = Backoff(PAUSE_ALONE_S, MAX_PAUSE_ALONE_S)
         self._alone_since = clock()
 
     async def look(self, *, at_once: bool = False) -> bool:
@@ -99,16 +100,17 @@ class TunnelCheck:
         early when `wake` is set."""
         now = self._clock()
         if self._node.mesh.present - {self._node.own.name}:
-            self._alone_since, self._pause_alone_s = now, PAUSE_ALONE_S
+            self._alone_since = now
+            self._pause_alone.reset()
             self._node.problems.tell("mesh port", [])
-        elif now - self._alone_since >= self._pause_alone_s:
+        elif now - self._alone_since >= self._pause_alone.wait_s:
             syn = f"tcp dport {MESH_PORT} tcp flags & (syn | ack) == syn"
             journeys = await self._watch([syn], LISTEN_ALONE_S, wake)
             callers = [journey for journey in journeys if journey.origin is Place.PREROUTING]
             if callers:
                 self._node.problems.tell("mesh port", explain_callers(callers))
             self._alone_since = self._clock()
-            self._pause_alone_s = min(2 * self._pause_alone_s, MAX_PAUSE_ALONE_S)
+            self._pause_alone.next_s()
 
     async def _watch(
         self, matches: Iterable[str], seconds: float, wake: asyncio.Event

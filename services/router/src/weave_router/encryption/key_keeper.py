@@ -33,7 +33,7 @@ class KeyKeeper:
             raise Conflict("this node does not encrypt packets, so it has no keys to change")
         if facts.keys.round >= MAX_KEY_ROUND:
             raise Conflict(
-                "no number is left for another change: turn encryption off, and boot all nodes"
+                "the number of changes is at its limit: turn encryption off, and boot all nodes"
             )
         late = [
             mesh.title(peer)

@@ -60,7 +60,7 @@ class Connector:
         if now < self._overlay_due:
             return
         while (link := self._overlay.shed(now)) is not None:
-            reason = "one connection too many; others lead here"
+            reason = "too many connections; this peer is reachable through others"
             self.close(link, Refusal(RefusalCode.SHED, reason, self._overlay.alternatives()))
         dials, self._overlay_due = self._overlay.dial(now)
         for dial in dials:

@@ -118,7 +118,7 @@ class _Question(NamedTuple):
         match peer:
             case PodGroup(namespaces, pods):
                 if self.candidate is None:
-                    return ["it allows pods, and the other end is none"]
+                    return ["it allows pods, and the other end is not a pod"]
                 return self._reasons_against_pod(namespaces, pods, self.candidate)
             case Networks(blocks):
                 return [f"it allows {', '.join(map(str, blocks))}"]

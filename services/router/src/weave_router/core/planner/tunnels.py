@@ -18,10 +18,10 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.mtu import MIN_IPV6_MTU, TUNNEL_OVERHEAD
 from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.core.state import Address, FdbEntry, KernelState, Link, LinkKind, Neighbour, Vxlan
 
 VNI = 6784
-TUNNEL_PORT = 6784
 # RFC 4291 section 2.5.6.
 _LINK_LOCAL_LENGTH = 64
 

@@ -54,6 +54,8 @@ CLOSED = (
     Closed(Place.OUTSIDE, _PORTS_IN_USE),
     Closed(Place.OUTSIDE, MESH_PORTS, only_translated=True),
 )
+# Each port that the table names, for any protocol and destination.
+CLOSED_PORTS = sorted({port for row in CLOSED for ports in row.ports.values() for port in ports})
 
 
 def is_closed(protocol: int, port: int, places: Iterable[Place], *, is_translated: bool) -> bool:

@@ -6,7 +6,8 @@ import struct
 from dataclasses import dataclass, replace
 
 from weave_router.core.planner.flow_cache import Counters
-from weave_router.core.planner.tunnels import TUNNEL_PORT, VNI
+from weave_router.core.planner.tunnels import VNI
+from weave_router.core.rules.closed_ports import TUNNEL_PORT
 
 # After this time one packet of a connection takes the normal path.
 LEASE_NS = 100_000_000

@@ -8,7 +8,8 @@ import socket
 import struct
 import time
 
-from weave_router.core.planner.tunnels import TUNNEL_PORT, VNI
+from weave_router.core.planner.tunnels import VNI
+from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.kernel.flow_cache.layout import FIRST, PEER, Config, Connection, flow
 from weave_router.kernel.flow_cache.library import Library, Loaded
 

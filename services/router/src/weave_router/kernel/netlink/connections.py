@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from weave_model.prefix import Prefix
 from weave_netlink import wire
 from weave_netlink.wire import Message, Request
-from weave_router.core.rules.closed_ports import ALL_PORTS
+from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import Connection
 
 _SUBSYSTEM = 1
@@ -49,7 +49,7 @@ _ENDS = tuple(_ends_of_length(length, ends) for length, ends in zip((4, 16), _IP
 # A source port of the mesh. In a reply this is the port that the connection leads to.
 _FROM_MESH_PORT = re.compile(
     re.escape(wire.ATTRIBUTE.pack(wire.ATTRIBUTE.size + _PORT.size, _PROTO_SOURCE_PORT))
-    + b"(?:%b)" % b"|".join(re.escape(_PORT.pack(p)) for p in ALL_PORTS),
+    + b"(?:%b)" % b"|".join(re.escape(_PORT.pack(p)) for p in CLOSED_PORTS),
     re.DOTALL,
 )
 
