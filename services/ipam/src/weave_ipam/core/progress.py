@@ -125,7 +125,7 @@ class Progress:
         if self._missing:
             return "the documents of the other peers: gossip has not answered"
         if self._epoch is None:
-            return "Coordination to report whether this peer was removed"
+            return "Coordination, which knows whether this peer was removed"
         if self.needs_adoption:
             return "the addresses in use: the router has not answered"
         if self._listening.is_running:
