@@ -29,7 +29,14 @@ class Faults:
             peer.lose_state()
             self._books.fates[number].forgot_at = self._world.now
         self._pause(number)
+        # A node that has never met another one must start like a new node (`Operators.join`).
+        is_new = not peer.state.documents and not peer.replica.heard_of
+        needs_others = is_new and self._stage.lacks_ring
+        if needs_others:
+            self._world.heal()
         peer.start()
+        if needs_others:
+            self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
         if not lose_state:
             self._books.check_durability(number)
 

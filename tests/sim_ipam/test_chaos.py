@@ -10,6 +10,8 @@ pytestmark = pytest.mark.sim
 
 # Seeds that failed once, with their number of operations and the cause.
 FOUND = {
+    (60017426, 1000): "a returned peer lost its state, and registered only its first life again",
+    (60018241, 1000): "the simulation let a new node restart alone while the first ring was lost",
     (40004643, 1000): "two nodes passed an address to each other forever, and virtual time stopped",
     (9, 300): "a crash between loss of state and adoption passed for knowledge",
     (3000154, 1000): "blocks were granted to a life that had not begun, so no removal ended it",

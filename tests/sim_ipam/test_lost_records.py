@@ -126,3 +126,37 @@ def test_claim_waits_for_a_returned_peer_whose_lost_fence_was_just_written_again
 
     assert twins(world) == set()
     comes_to_rest(world, 1, 3, 4)
+
+
+def returned_without_state() -> World:
+    """Peer 2 is in its second life, and reaches no other peer. It has just lost its state, and
+    Coordination its records."""
+    world = sixteen(1, 2, speed=Speed(start_s=0.3))
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.start_node(2)
+    fill(world, 2, 2)
+    world.partition([2])
+    world.peers[2].crash()
+    world.peers[2].lose_state()
+    world.coordination.lose_records()
+    world.peers[2].start()
+    world.run(2.0)
+    return world
+
+
+def test_peer_registers_the_life_of_its_restored_document() -> None:
+    """Otherwise a claim would not wait for it, and take the addresses of its pods."""
+    world = returned_without_state()
+
+    assert world.coordination.returns[peer_name(2)] == 1
+
+
+def test_peer_that_forgot_its_removal_registers_again_when_its_fence_comes_back() -> None:
+    world = returned_without_state()
+
+    world.coordination.lose_records()
+    world.coordination.swap(Fence(peer_name(2), Epoch(1), peer_name(1)), FIRST)
+    world.run(0.1)
+
+    assert world.coordination.returns.get(peer_name(2)) == 1

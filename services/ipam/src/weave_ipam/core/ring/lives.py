@@ -122,7 +122,10 @@ class OwnLife:
     def step(self, now: float, written: Epoch) -> None:
         """Sends the next question to Coordination if it is due. `written` is the life that wrote
         the stored documents of this peer."""
-        self._epoch = max(self._epoch, written)
+        if written > self._epoch:
+            # After a loss of state, this peer may have registered an earlier life.
+            self._epoch = written
+            self.register()
         if self._is_over and not self._is_registering and self.deadline is None:
             self.deadline = now
         if self.deadline is None or now < self.deadline:
@@ -143,7 +146,7 @@ class OwnLife:
             return
         if fence is not None and self._lives.fence_read(fence):
             self._claimant = self._peers.label(fence.claimant)
-        elif fence is not None and fence.epoch <= self._epoch and not fence.is_back:
+        if fence is not None and fence.epoch <= self._epoch and not fence.is_back:
             # Coordination has lost the registration, and then another peer wrote the fence again.
             self._register(self._epoch)
         elif self._registered is None:
