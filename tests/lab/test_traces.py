@@ -10,7 +10,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
@@ -44,28 +44,26 @@ def node() -> Iterator[Node]:
 
 
 @pytest.fixture
-def collector(node: Node) -> Iterator[subprocess.Popen[str]]:
-    """A collector on the loopback device of the node."""
+def arriving(node: Node) -> Iterator[queue.SimpleQueue[Received]]:
+    """The spans that a collector on the loopback device of the node gets, as they arrive."""
     enter = ["nsenter", f"--net=/proc/{node.holder.pid}/ns/net", "--"]
     command = [*enter, sys.executable, "-m", "tests.otlp", COLLECTOR]
+    spans: queue.SimpleQueue[Received] = queue.SimpleQueue()
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout
         assert process.stdout.readline() == "listening\n"
-        yield process
+        reader = threading.Thread(target=pump, args=(process.stdout, spans))
+        reader.start()
+        yield spans
         process.kill()
+        reader.join()
 
 
-def pump(collector: subprocess.Popen[str]) -> queue.SimpleQueue[Received]:
-    """The spans that the collector prints, as they arrive."""
-    spans: queue.SimpleQueue[Received] = queue.SimpleQueue()
-
-    def read() -> None:
-        assert collector.stdout
-        for line in collector.stdout:
+def pump(lines: Iterable[str], spans: queue.SimpleQueue[Received]) -> None:
+    for line in lines:
+        # The collector may be killed in the middle of its last line.
+        if line.endswith("\n"):
             spans.put(Received(**json.loads(line)))
-
-    threading.Thread(target=read, daemon=True).start()
-    return spans
 
 
 def add_until_one_is_whole(node: Node, arriving: queue.SimpleQueue[Received]) -> list[Received]:
@@ -87,9 +85,9 @@ def add_until_one_is_whole(node: Node, arriving: queue.SimpleQueue[Received]) ->
 
 
 def test_add_creates_one_trace_through_all_services(
-    node: Node, collector: subprocess.Popen[str]
+    node: Node, arriving: queue.SimpleQueue[Received]
 ) -> None:
-    spans = add_until_one_is_whole(node, pump(collector))
+    spans = add_until_one_is_whole(node, arriving)
 
     by_id = {span.span: span for span in spans}
     (root,) = (span for span in spans if not span.parent)

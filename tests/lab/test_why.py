@@ -50,6 +50,7 @@ FAULTS = [
     *service_faults.FAULTS,
 ]
 VARIATIONS = healthy.VARIATIONS
+CONCLUSION = "The connection fails: "
 
 
 @pytest.fixture(scope="module")
@@ -78,9 +79,9 @@ def test_why_names_the_cause(lab: Lab, stage: Stage, fault: Fault) -> None:
         fault.cause(made)
         wait_until(lambda: not made.connects())
 
-        status, text = made.why_names(lab.node(fault.asked), fault.blame)
+        status, text = made.why_names(lab.node(fault.asked), fault.blame, CONCLUSION)
 
-    conclusion = text.partition("The connection fails: ")[2]
+    conclusion = text.partition(CONCLUSION)[2]
     assert fault.blame in conclusion, text
     assert status == 1
 

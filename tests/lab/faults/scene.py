@@ -152,12 +152,17 @@ class Scene:
         done = node.exec(["weave", "why", *options, *self.words, asked])
         return done.returncode, done.stdout + done.stderr
 
-    def why_names(self, node: Node, blame: str) -> tuple[int, str]:
-        """The first answer with these words, or the last one. Services notice some faults late."""
+    def why_names(self, node: Node, blame: str, after: str = "") -> tuple[int, str]:
+        """The first answer with `blame` behind the words `after`, or the last answer.
+
+        Services notice the beginning and the end of some faults late.
+        """
         end = time.monotonic() + _SOON_S
-        while blame not in (answer := self.why(node))[1] and time.monotonic() < end:
+        while True:
+            status, text = self.why(node)
+            if (after in text and blame in text[text.index(after) :]) or time.monotonic() > end:
+                return status, text
             time.sleep(0.1)
-        return answer
 
     def request(self, method: str, path: str, item: dict[str, Any] | None = None) -> None:
         """Changes an object in the API server."""
