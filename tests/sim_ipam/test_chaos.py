@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.sim_ipam.broken import Broken
 from tests.sim_ipam.chaos import NEWER, Chaos
 
 pytestmark = pytest.mark.sim
@@ -36,6 +37,13 @@ FOUND = {
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
 def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
+
+
+@pytest.mark.xfail(raises=Broken, reason="a limit of the protocol, see docs/adr/0018")
+def test_node_without_files_does_not_use_what_it_granted_to_a_removed_peer() -> None:
+    """It gets an old version of its document first. The receiver of its later grant was removed by
+    mistake, so no document names that grant any more. Pods of the receiver still run."""
+    Chaos(70002040, 1000).run()
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
