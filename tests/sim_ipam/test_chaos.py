@@ -32,6 +32,12 @@ FOUND = {
     (6772, 1000): "an old grant to a claimant passed for the newest claim",
     (1553, 1000): "a leaving peer had one for an address that it no longer asked back",
 }
+# Seeds that still fail.
+OPEN = {
+    70002040: "a node without files uses what it granted to a peer that was removed since",
+    70008622: "a peer without blocks forgets the first ring at a restart, and creates another one",
+    70012684: "a peer forgets a removal with its state, and the removed one's claim delays a grant",
+}
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
@@ -39,11 +45,10 @@ def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
 
 
-@pytest.mark.xfail(raises=Broken, reason="a limit of the protocol, see docs/adr/0018")
-def test_node_without_files_does_not_use_what_it_granted_to_a_removed_peer() -> None:
-    """It gets an old version of its document first. The receiver of its later grant was removed by
-    mistake, so no document names that grant any more. Pods of the receiver still run."""
-    Chaos(70002040, 1000).run()
+@pytest.mark.xfail(raises=Broken, reason="limits of the protocol, see docs/adr/0018")
+@pytest.mark.parametrize("seed", OPEN)
+def test_seeds_with_open_defects_pass(seed: int) -> None:
+    Chaos(seed, 1000).run()
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
