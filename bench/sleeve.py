@@ -17,7 +17,7 @@ from bench.throughput import Way
 from services.sleeve.tests.test_interoperation import PROGRAM
 from tests.debian_kernel.encrypted_nodes import mtu, tunnels_of
 from tests.debian_kernel.pings import pinging, reaches
-from tests.debian_kernel.tcp_paths import take_tcp, tcp_path
+from tests.debian_kernel.tcp_paths import leave_tcp, take_tcp, tcp_path
 from tests.debian_kernel.underlay import ALL_UDP, firewall
 from tests.kernel.cluster import Cluster
 from tests.sleeve.nodes import Carriers, encrypting_nodes, restart
@@ -91,7 +91,10 @@ def _by_tcp(nodes: Cluster, rounds: int) -> list[Row]:
         take_tcp(a, tunnel, port)
         assert reaches(a.pods[0], b.pods[0].ip)
         measure = "TCP where a firewall blocks all UDP"
-        return throughput.compare(measure, _ours(nodes), clear, rounds, print, _RATE_GOAL)
+        rows = throughput.compare(measure, _ours(nodes), clear, rounds, print, _RATE_GOAL)
+    leave_tcp(a, tunnel)
+    assert reaches(b.pods[0], a.pods[0].ip)
+    return rows
 
 
 def _memory(carriers: Carriers) -> Row:
