@@ -41,7 +41,7 @@ mesh:
 # Encrypts packets of pods between nodes with WireGuard: `off`, `permissive` (to each node that can) or `on` (no unencrypted packet passes).
 # Nodes need no kernel module for it. Experimental. See docs/operations.md.
 encryption: "off"
-# Leaves room for encryption in the MTU of pods (60 bytes), so that turning it on later disturbs no connection. It needs a mesh secret.
+# Leaves room for encryption in the MTU of pods (60 bytes), so that the MTU stays the same when you turn it on. It needs a mesh secret.
 # It has no effect with `mtu`, `direct` or `fastPath`. After a change, create all pods again.
 reserveMtu: true
 

@@ -102,8 +102,8 @@ class Config(StoreOptions):
     reserve_mtu: bool = option(
         False,
         parse=parse_bool,
-        help="leave room for encryption in the MTU of pods while encryption is off; then running "
-        "connections lose no large packet when it is turned on",
+        help="leave room for encryption in the MTU of pods while encryption is off; then the MTU "
+        "stays the same when it is turned on",
     )
     sleeve_socket: Path | None = option(
         None,
