@@ -11,8 +11,8 @@ Some histories are left out. docs/operations.md warns of them:
   starts with its old disk, or a new node starts that reaches no other.
 - A copy of a machine starts where it does not reach the original, or the original is the only peer.
 - Coordination loses its records while a node does not reach it that was removed by mistake.
-- All files of a node are deleted, and it starts where it reaches no peer that has its documents. Or
-  it reboots before it has them again.
+- All files of a node are deleted, and it reboots before ipam has seen the addresses in use. Or it
+  starts where it reaches no peer that has its documents, and Coordination loses its records.
 - Nodes are installed again while another one is off, and that one starts with its old disk.
 
 No node gets another range or another name here. Tests in `test_starts.py` and
@@ -50,6 +50,9 @@ RETRIED = 0.2
 # From this seed on there are more kinds of operations. Earlier seeds keep theirs, so that they
 # repeat the histories that found defects.
 NEWER = 10_000_000
+NEWEST = 80_000_000
+# The share of clusters whose Coordination loses its records.
+LOSES_RECORDS = 0.3
 
 
 class Chaos:
@@ -63,7 +66,14 @@ class Chaos:
         self.world = World(seed=seed, links=links, speed=speed, journal=journal)
         self.rng = self.world.rng
         self.books = Books(self.world)
-        self.stage = Stage(self.world, self.books, is_newer=seed >= NEWER)
+        self.stage = Stage(
+            self.world,
+            self.books,
+            is_newer=seed >= NEWER,
+            is_newest=seed >= NEWEST,
+            are_records_losable=self.rng.random() < LOSES_RECORDS,
+        )
+        self.world.coordination.shows_returns = self.stage.is_newest
         self.callers = Callers(self.stage)
         self.faults = Faults(self.stage, self.callers)
         self.operators = Operators(self.stage, self.callers, self.faults)

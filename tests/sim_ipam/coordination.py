@@ -30,6 +30,8 @@ class Coordination:
     geneses: dict[Family, Genesis] = field(default_factory=dict)
     # The last epoch in a fence of each peer, also after a loss of the records.
     removed: dict[PeerName, Epoch] = field(default_factory=dict)
+    # Whether a peer gets the registrations of all peers when it has registered.
+    shows_returns: bool = False
     cut_off: set[PeerName] = field(default_factory=set)
     # Called when the fence of a peer may have changed.
     watches: dict[PeerName, list[Callable[[], None]]] = field(default_factory=dict)

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from tests.sim_ipam.coordination import Coordination
 from weave_ipam.core.coordination_inputs import CoordinationInputs
-from weave_ipam.core.documents import Fence
+from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.effects import (
     ProposeGenesis,
     ReadFence,
@@ -84,6 +84,9 @@ class CoordinationClient:
             for other in effect.others:
                 returns.setdefault(other.peer, other.epoch)
             self._soon(self._registered, epoch)
+            if self._coordination.shows_returns:
+                found = [Registration(*each) for each in returns.items()]
+                self._tell(lambda inputs, now: inputs.peers_registered(found, now))
 
     def _registered(self, epoch: Epoch) -> None:
         self._tell(lambda inputs, now: inputs.return_registered(epoch, now))

@@ -6,6 +6,7 @@ from tests.sim_ipam.callers import Callers
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import peer_name
 from weave_ipam.core.documents import TOPIC_RING
+from weave_ipam.core.listening import SEARCH_S
 from weave_model.ring import FIRST
 
 
@@ -29,8 +30,8 @@ class Faults:
             peer.lose_state()
             self._books.fates[number].forgot_at = self._world.now
         self._pause(number)
-        # A node that has never met another one must start like a new node (`Operators.join`).
-        is_new = not peer.state.documents and not peer.replica.heard_of
+        # A node that knows no ring and no peer must start like a new node (`Operators.join`).
+        is_new = not (peer.state.documents or peer.state.geneses or peer.replica.heard_of)
         needs_others = is_new and self._stage.lacks_ring
         if needs_others:
             self._world.heal()
@@ -44,8 +45,8 @@ class Faults:
         self.restart(lose_state=True)
 
     def restart_without_files(self) -> None:
-        """All files of a node are deleted while its containers run. The others must reach it, and
-        send back its documents.
+        """All files of a node are deleted while its containers run. If Coordination may lose its
+        records, the others must reach the node, and send back its documents.
 
         A real node has an address of its own, from which ipam sees that the node has run before.
         Here a container must stand for it.
@@ -57,19 +58,25 @@ class Faults:
         if is_cut_off or not self._world.peers[number].containers:
             return
         replica = self._world.peers[number].replica
-        self._world.heal()
-        if not self._world.mesh.has_spread(replica, TOPIC_RING):
-            return
+        needs_others = self._stage.are_records_losable or not self._stage.is_newest
+        if needs_others:
+            self._world.heal()
+            if not self._world.mesh.has_spread(replica, TOPIC_RING):
+                return
         self._stage.note("delete files", f"{number}")
         self.crash(number)
         self._world.lose_files(number)
         self._books.fates[number].forgot_at = self._world.now
         self._pause(number)
-        self._world.heal()
+        if needs_others:
+            self._world.heal()
         self._world.start_services(number)
         self._callers.rush()
         peer = self._world.peers[number]
-        self._world.settle(lambda: bool(peer.state.documents), 10.0)
+        if not needs_others and self._world.rng.random() < 0.5:
+            self._world.run(5.0)
+            self._world.heal()
+        self._world.settle(lambda: peer.state.name is not None, SEARCH_S + 10.0)
 
     def _pause(self, number: int) -> None:
         """Lets time pass while the services of a node are down. If the node was just removed by

@@ -12,9 +12,6 @@ from tests.sim_ipam.invariants import Fate
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, peer_name
 
-# The share of clusters whose Coordination loses its records.
-LOSES_RECORDS = 0.3
-
 
 class Operators:
     """Actions of operators. Each selects its nodes at random."""
@@ -25,8 +22,6 @@ class Operators:
         self._books = stage.books
         self._callers = callers
         self._faults = faults
-        # Only some clusters lose their records. Afterwards no node may start behind a partition.
-        self._are_losable = stage.world.rng.random() < LOSES_RECORDS
         self._backup: Copy | None = None
 
     def remove(self) -> None:
@@ -138,7 +133,7 @@ class Operators:
     def lose_records(self) -> None:
         """Coordination is deleted."""
         rings = [self._world.owners(number) for number in self._books.up()]
-        if not self._are_losable or not all(rings) or self._is_one_cut_off:
+        if not self._stage.are_records_losable or not all(rings) or self._is_one_cut_off:
             return
         self._stage.note("lose records")
         self._stage.has_lost_records = True
@@ -147,7 +142,7 @@ class Operators:
     def restore_records(self) -> None:
         """Makes a backup of Coordination, or restores the last one."""
         rings = [self._world.owners(number) for number in self._books.up()]
-        if not self._are_losable or not all(rings) or self._is_one_cut_off:
+        if not self._stage.are_records_losable or not all(rings) or self._is_one_cut_off:
             return
         if self._backup is None:
             self._backup = self._world.coordination.copy()

@@ -19,6 +19,10 @@ class Stage:
     late: InitMode = field(default_factory=Observer)
     # Whether the seed is a newer one, with more kinds of operations.
     is_newer: bool = False
+    # Whether nodes also lose their files behind a partition, and see the registrations.
+    is_newest: bool = False
+    # Whether Coordination may lose its records. Afterwards no node may start behind a partition.
+    are_records_losable: bool = False
     # Whether Coordination has lost its records. From then on only the other peers know them.
     has_lost_records: bool = False
     # The time, name and details of each operation.

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.broken import Broken
-from tests.sim_ipam.chaos import NEWER, Chaos
+from tests.sim_ipam.chaos import NEWEST, Chaos
 
 pytestmark = pytest.mark.sim
 
@@ -31,12 +30,9 @@ FOUND = {
     (1_000_003, 300): "an address that was asked back a second time had a deadline in the past",
     (6772, 1000): "an old grant to a claimant passed for the newest claim",
     (1553, 1000): "a leaving peer had one for an address that it no longer asked back",
-}
-# Seeds that still fail.
-OPEN = {
-    70002040: "a node without files uses what it granted to a peer that was removed since",
-    70008622: "a peer without blocks forgets the first ring at a restart, and creates another one",
-    70012684: "a peer forgets a removal with its state, and the removed one's claim delays a grant",
+    (70002040, 1000): "a node without files used what it granted to a peer that was removed since",
+    (70008622, 1000): "a peer without blocks forgot the first ring, and created another one",
+    (70012684, 1000): "a peer forgot a removal, and the removed peer's claim delayed a grant",
 }
 
 
@@ -45,11 +41,5 @@ def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
 
 
-@pytest.mark.xfail(raises=Broken, reason="limits of the protocol, see docs/adr/0018")
-@pytest.mark.parametrize("seed", OPEN)
-def test_seeds_with_open_defects_pass(seed: int) -> None:
-    Chaos(seed, 1000).run()
-
-
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
-    Chaos(NEWER + sim_seed, 500).run()
+    Chaos(NEWEST + sim_seed, 500).run()

@@ -78,13 +78,12 @@ def test_the_second_life_can_be_removed_too() -> None:
     assert everybody_agrees(world, 1, 2)
 
 
-def test_peer_without_state_continues_the_life_in_its_document() -> None:
+def test_peer_without_state_begins_a_life_after_the_one_in_its_document() -> None:
     world = cluster("10.0.0.0/26", 1, 2)
     dead(world, 2)
     removed(world, 1, 2)
     world.start_node(2)
     fill(world, 2, 4)
-    before = world.owners(1)
     peer = world.peers[2]
     peer.crash()
     peer.lose_state()
@@ -94,8 +93,8 @@ def test_peer_without_state_continues_the_life_in_its_document() -> None:
     peer.start()
     fill(world, 2, 4, "q")
 
-    assert document(world, 2).epoch == 1
-    assert world.owners(1) == world.owners(2) == before
+    assert document(world, 2).epoch == 2
+    assert world.owners(1) == world.owners(2)
     assert not any("was removed" in note for note in peer.notes)
     assert len(peer.containers) == 8
 

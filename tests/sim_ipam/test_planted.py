@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from tests.sim_ipam.chaos import NEWER, Chaos
+from tests.sim_ipam.chaos import NEWER, NEWEST, Chaos
 from tests.sim_ipam.clusters import cluster, dead, twins
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.test_election import trial
 from tests.sim_ipam.world import World
 from weave_ipam.core.effects import Persist
-from weave_ipam.core.listening import Listening
 from weave_ipam.core.pool.space import Space
+from weave_ipam.core.recovery import Recovery
 from weave_ipam.core.requests.allocations import Allocations
 from weave_ipam.core.requests.queue import RequestQueue
 from weave_ipam.core.ring.lives import OwnLife
@@ -25,7 +25,7 @@ from weave_model.prefix import Prefix, coalesce
 pytestmark = pytest.mark.sim
 
 Plant = Callable[[pytest.MonkeyPatch], None]
-MORE_SEEDS = 40
+MORE_SEEDS = 200
 OPERATIONS = 300
 
 
@@ -85,9 +85,9 @@ def containers_keep_lost_addresses(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RequestQueue, "_check_kept", lambda self, allocation, waiting: None)
 
 
-def peers_without_files_begin_at_once(patch: pytest.MonkeyPatch) -> None:
-    """A peer without files uses its share of the first ring, and does not wait for its document."""
-    patch.setattr(Listening, "_lacks_document", property(lambda self: False))
+def lost_state_ends_no_life(patch: pytest.MonkeyPatch) -> None:
+    """A peer without files trusts its share of the first ring, or an old document."""
+    patch.setattr(Recovery, "_notice_loss", lambda self: None)
 
 
 def any_voter_is_a_quorum(patch: pytest.MonkeyPatch) -> None:
@@ -100,20 +100,28 @@ def chaos(seed: int) -> None:
 
 
 def removals_at_once(seed: int) -> None:
-    """Two peers remove the same dead ones at the same time, and use all space that they get."""
+    """Two peers in a divided mesh remove the same dead ones, and use all space that they get."""
     world = World(
         "10.0.0.0/28", seed=seed, links=Links(delay_s=0.2), speed=Speed(coordination_s=0.1)
     )
     cluster("10.0.0.0/28", 1, 2, 3, 4, world=world)
     world.run(3.0)
+    world.partition([1])
     dead(world, 3, 4)
     for number, victims in ((1, (3, 4)), (2, (4, 3))):
         for victim in victims:
             world.reclaim(number, victim)
+    world.run(3.0)
+    world.heal()
     for pod in range(16):
         world.allocate(1 + pod % 2, f"p{pod}")
     world.run(20.0)
     assert twins(world) == set()
+
+
+def test_rival_claims_give_no_address_twice_without_a_planted_defect() -> None:
+    for seed in range(1, 21):
+        removals_at_once(seed)
 
 
 def election_of_three(seed: int) -> None:
@@ -131,7 +139,7 @@ def election_of_three(seed: int) -> None:
         (no_quarantine, chaos, 1),
         (allocation_is_not_durable, chaos, 1),
         (containers_keep_lost_addresses, chaos, NEWER + 1),
-        (peers_without_files_begin_at_once, chaos, NEWER + 1),
+        (lost_state_ends_no_life, chaos, NEWEST + 54),
         (any_voter_is_a_quorum, election_of_three, 1),
     ],
 )

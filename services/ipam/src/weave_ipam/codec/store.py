@@ -15,7 +15,7 @@ from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, address_from_bytes
-from weave_model.ring import Epoch, RingDocument
+from weave_model.ring import Epoch, Genesis, RingDocument
 from weave_runtime.messages import read_key, read_workload, write_key, write_workload
 from weave_runtime.store import Format
 
@@ -100,6 +100,8 @@ def _entry_of(record: Record) -> tuple[str, bytes | None]:
             return f"quarantine/{address.to_bytes().hex()}", None
         case records.AcceptorRecord(family, state):
             return f"paxos/{family_key(family)}", encode_acceptor(state)
+        case records.GenesisRecord(universe, genesis):
+            return f"genesis/{universe}", encode_ring(RingDocument(universe, genesis))
         case records.CounterRecord(generation):
             return GENERATION, str(generation).encode()
         case records.EndedRecord(peer, epoch):
@@ -115,6 +117,7 @@ class _Draft:
         self._allocations: dict[AttachmentKey, Allocation] = {}
         self._quarantine: dict[Prefix, float] = {}
         self._acceptors: dict[Family, AcceptorState] = {}
+        self._geneses: dict[Prefix, Genesis] = {}
         self._generation = 1
         self._ended: dict[PeerName, Epoch] = {}
 
@@ -140,6 +143,9 @@ class _Draft:
                 self._quarantine[address] = message.until_unix_s
             case "ring":
                 self._documents[_family(rest)] = decode_ring(value)
+            case "genesis":
+                empty = decode_ring(value)
+                self._geneses[empty.universe] = empty.genesis
             case "paxos":
                 self._acceptors[_family(rest)] = decode_acceptor(value)
             case _:
@@ -155,6 +161,7 @@ class _Draft:
             acceptors=self._acceptors,
             generation=self._generation,
             ended=self._ended,
+            geneses=self._geneses,
         )
 
 

@@ -19,11 +19,11 @@ from collections.abc import Iterable
 from weave_ipam.core.assembly import assemble
 from weave_ipam.core.clock import SteadyClock
 from weave_ipam.core.coordination_inputs import CoordinationInputs
-from weave_ipam.core.effects import Answer, Effect, Persist, RequestId
+from weave_ipam.core.effects import Answer, Effect, RequestId
 from weave_ipam.core.gossip_inputs import GossipInputs
 from weave_ipam.core.options import Options
 from weave_ipam.core.progress import LEAVING, Progress
-from weave_ipam.core.records import Allocation, NameRecord, State
+from weave_ipam.core.records import Allocation, State
 from weave_ipam.core.requests.checks import by_family, check_requested
 from weave_ipam.core.requests.kinds import AllocateRequest, ClaimRequest
 from weave_ipam.core.results import InUse, Released, Status
@@ -199,9 +199,6 @@ class Allocator:
         self._allocations.adopt((found for found in in_use if found.key not in self._ended), now)
         self._ended.clear()
         if self._progress.needs_adoption:
-            # The name is stored last. After a crash before this point, the next start waits for
-            # `adopt` again.
-            self._effects.append(Persist((NameRecord(self._peers.me),)))
             self._progress.adopted(has_addresses=len(self._allocations.ledger) > 0)
         self._progress.touch()
 

@@ -28,6 +28,7 @@ class Parts:
     """The parts of an allocator. All of them add their effects to the same list."""
 
     peers: Peers
+    lives: Lives
     pools: dict[Family, Pool]
     allocations: Allocations
     queue: RequestQueue
@@ -53,6 +54,7 @@ def assemble(
         initial = Initial(
             family_options.universe, options.name, options.init, acceptor, rng, effects
         )
+        initial.remember(fit.geneses.get(family_options.universe))
         own = fit.documents.get(family)
         if own is not None:
             # If this peer left the cluster before, its document says that its own life is over.
@@ -67,4 +69,4 @@ def assemble(
     allocations.load(fit.quarantine, now, options.quarantine_s)
     takeovers = Takeovers(peers, lives, pools, rng, effects)
     leaving = Leaving(peers, all_pools, takeovers, effects)
-    return Parts(peers, pools, allocations, queue, takeovers, leaving)
+    return Parts(peers, lives, pools, allocations, queue, takeovers, leaving)

@@ -14,6 +14,9 @@ MEET_S = 3.0
 # After the first contact, the other peers send their documents within this time. Then this peer
 # knows if it was removed while its machine was off.
 HEAR_S = 1.0
+# A peer without files waits this long for a first contact, if it knows that there are other peers.
+# It has no free addresses without them anyway. After this time an operator can remove dead peers.
+SEARCH_S = 60.0
 
 
 class Listening:
@@ -26,7 +29,7 @@ class Listening:
         self, peers: Peers, pools: Iterable[Pool], clock: SteadyClock, *, has_rebooted: bool
     ) -> None:
         self._peers = peers
-        self._pools = tuple(pools)
+        self._rings = [pool.ring for pool in pools]
         self._clock = clock
         self._has_rebooted = has_rebooted
         # Whether addresses were in use on this node although the store was empty. The address of
@@ -50,15 +53,20 @@ class Listening:
         return self._is_meeting or self._awaits_news
 
     @property
-    def hides_own(self) -> bool:
-        """Whether this peer must not write its first document yet. It would replace the one that
-        the other peers may have."""
-        return self._lacks_document and self._awaits_news
-
-    @property
     def ends_at(self) -> float:
         """The time at which this peer has heard all news, or stops waiting for them."""
-        return MEET_S if self._met_at is None else self._met_at + HEAR_S
+        if self._met_at is not None:
+            return self._met_at + HEAR_S
+        return SEARCH_S if self._misses_others else MEET_S
+
+    @property
+    def _misses_others(self) -> bool:
+        """Whether this peer has lost its documents, and other peers may have them."""
+        if not self._has_lost_state or all(ring.own is not None for ring in self._rings):
+            return False
+        peers = self._peers
+        owners = [owner for ring in self._rings for owner in ring.owners]
+        return any(peer != peers.me for peer in (*peers.names, *peers.registered, *owners))
 
     @property
     def _is_meeting(self) -> bool:
@@ -70,12 +78,7 @@ class Listening:
         """Whether the other peers may still send what this peer must know.
 
         After a reboot this is the end of its life. After a loss of state it is the document of this
-        peer, which says what it has granted since the first ring. The first copy may be an old one.
-        Then this peer learns of its later grants from the documents of their receivers.
+        peer. Without it, the pods of this peer would lose their routes for some seconds.
         """
         awaits = (self._has_rebooted and self._met_at is not None) or self._has_lost_state
         return awaits and self._clock.now < self.ends_at
-
-    @property
-    def _lacks_document(self) -> bool:
-        return self._has_lost_state and any(pool.ring.own is None for pool in self._pools)

@@ -12,6 +12,7 @@ from weave_ipam.core.effects import Answer, Effect, Persist, RequestId
 from weave_ipam.core.listening import Listening
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.records import QuarantineGone
+from weave_ipam.core.recovery import Recovery
 from weave_ipam.core.requests.queue import Conditions
 from weave_ipam.core.results import Primed
 from weave_model.prefix import Prefix
@@ -39,7 +40,7 @@ class Progress:
         needs_adoption: bool,
         has_rebooted: bool,
     ) -> None:
-        self.needs_adoption = needs_adoption
+        self._recovery = Recovery(parts, effects, needs_adoption=needs_adoption)
         # The topics of which gossip has not delivered all documents yet.
         self._missing = set(TOPICS_NEEDED)
         # The waiting `prime` requests. They get their answer when each family has a ring.
@@ -61,6 +62,11 @@ class Progress:
         """The current time of `SteadyClock`."""
         return self._clock.now
 
+    @property
+    def needs_adoption(self) -> bool:
+        """Whether the allocator waits for `adopt`."""
+        return self._recovery.needs_adoption
+
     def advance(self, wall: float) -> None:
         """Begins an input at this wall time. The next `run` makes a pass."""
         self._clock.advance(wall)
@@ -73,7 +79,7 @@ class Progress:
 
     def adopted(self, *, has_addresses: bool) -> None:
         """Ends the wait for `adopt`. `has_addresses` says whether any address was in use."""
-        self.needs_adoption = False
+        self._recovery.adopted(has_addresses=has_addresses)
         if has_addresses:
             self._listening.lost_state()
 
@@ -124,12 +130,16 @@ class Progress:
         None: it lacks nothing."""
         if self._missing:
             return "the documents of the other peers: gossip has not answered"
+        if self._recovery.is_renewing:
+            return "Coordination to register this peer again: it has lost its state"
         if self._epoch is None:
             return "Coordination, which knows whether this peer was removed"
-        if self.needs_adoption:
+        if self._recovery.needs_adoption:
             return "the addresses in use: the router has not answered"
         if self._listening.is_running:
             return "contact with another peer: this one has just started"
+        if self._recovery.is_running:
+            return f"the ring: this peer has lost its state ({self.no_ring()})"
         return None
 
     def no_ring(self) -> str:
@@ -152,7 +162,7 @@ class Progress:
         return min(deadlines) if deadlines else None
 
     def _pass(self, now: float) -> None:
-        parts, may_write = self._parts, not self._missing
+        parts = self._parts
         self._listening.step()
         self._expire(now)
         is_due = self._needs_takeovers or (self._due is not None and now >= self._due)
@@ -162,16 +172,20 @@ class Progress:
             written = max([FIRST] + [each.epoch for each in own if each is not None])
             parts.takeovers.own_life.step(now, written)
             self._epoch = parts.takeovers.own_life.epoch
-        hides_own = self.needs_adoption or self._listening.hides_own
+        if self._recovery.step(has_heard=not (self._missing or self._listening.is_running)):
+            self._epoch = parts.takeovers.own_life.epoch
+            self.touch()
+        may_write = not (self._missing or self._recovery.is_running)
+        may_gain = may_write and not parts.leaving.is_leaving
         for pool in self._pools:
-            if pool.refresh(self._epoch if may_write and not hides_own else None):
+            if pool.refresh(self._epoch if may_write else None):
                 self.touch()
             if pool.ring.take_loss():
                 parts.takeovers.own_life.check()
-            if may_write and (pool.ring.view is None or pool.ring.initial.must_check(now)):
+            if not self._missing and (pool.ring.view is None or pool.ring.initial.must_check(now)):
                 self._create_ring(pool, now)
         if is_due:
-            self._take_over(now)
+            self._take_over(now, may_claim=may_gain)
         # This peer grants its blocks only after it knows that its life is not over. Otherwise
         # another peer may own them now.
         if may_write and self._epoch is not None and parts.leaving.step(now):
@@ -181,16 +195,14 @@ class Progress:
         for pool in self._pools:
             if may_donate and pool.has_postponed:
                 pool.donate_postponed(now, parts.queue.needs(pool.family))
-            pool.ask(
-                parts.queue.wanted_prefixes(pool.family), now, recover=not parts.leaving.is_leaving
-            )
+            pool.ask(parts.queue.wanted_prefixes(pool.family), now, recover=may_gain)
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
         self._answer_primes()
 
-    def _take_over(self, now: float) -> None:
+    def _take_over(self, now: float, *, may_claim: bool) -> None:
         takeovers = self._parts.takeovers
-        if takeovers.step(now, may_claim=not self._missing and not self._parts.leaving.is_leaving):
+        if takeovers.step(now, may_claim=may_claim):
             self.touch()
         self._due = takeovers.deadline()
 

@@ -12,7 +12,7 @@ from weave_ipam.core.documents import AcceptorState
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_model.ring import Epoch, RingDocument
+from weave_model.ring import Epoch, Genesis, RingDocument
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +99,14 @@ class AcceptorRecord:
 
 
 @dataclass(frozen=True, slots=True)
+class GenesisRecord:
+    """The first ring of a range, as Coordination had it. The store has one for each range."""
+
+    universe: Prefix
+    genesis: Genesis
+
+
+@dataclass(frozen=True, slots=True)
 class CounterRecord:
     """All generations of allocations below `generation` may have been used."""
 
@@ -123,6 +131,7 @@ Record = (
     | QuarantineRecord
     | QuarantineGone
     | AcceptorRecord
+    | GenesisRecord
     | CounterRecord
     | EndedRecord
 )
@@ -142,3 +151,5 @@ class State:
     generation: int = 1
     # All lives of a peer before this epoch are over.
     ended: Mapping[PeerName, Epoch] = field(default_factory=dict)
+    # The first ring of each range, as Coordination had it.
+    geneses: Mapping[Prefix, Genesis] = field(default_factory=dict)

@@ -10,7 +10,7 @@ from weave_ipam.core.records import DocumentGone, Record, State
 
 
 def fitting(state: State, options: Options, effects: list[Effect]) -> State:
-    """Returns the state without the documents and votes of another peer name, and without the
+    """Returns the state without the rings and votes of another peer name, and without the
     documents of another range.
 
     Allocations and quarantined addresses always stay, because pods may still use them. The log
@@ -18,11 +18,12 @@ def fitting(state: State, options: Options, effects: list[Effect]) -> State:
     """
     records: list[Record] = []
     documents, acceptors = dict(state.documents), dict(state.acceptors)
+    geneses = state.geneses
     ranges = {option.family: option.universe for option in options.families}
     if state.name is not None and state.name != options.name:
         effects.append(_note(f"Deleting persisted data for peername {state.name}"))
         records += [DocumentGone(family) for family in documents]
-        documents, acceptors = {}, {}
+        documents, acceptors, geneses = {}, {}, {}
     for family, document in list(documents.items()):
         ours = ranges.get(family)
         if document.universe != ours:
@@ -38,7 +39,7 @@ def fitting(state: State, options: Options, effects: list[Effect]) -> State:
         effects.append(Note(Severity.INFO, "No valid persisted data"))
     elif documents:
         effects.append(Note(Severity.INFO, "Initialising with persisted data"))
-    return replace(state, documents=documents, acceptors=acceptors)
+    return replace(state, documents=documents, acceptors=acceptors, geneses=geneses)
 
 
 def _note(text: str) -> Note:

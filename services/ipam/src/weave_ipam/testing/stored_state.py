@@ -13,6 +13,7 @@ from weave_ipam.core.records import (
     DocumentGone,
     DocumentRecord,
     EndedRecord,
+    GenesisRecord,
     NameRecord,
     QuarantineGone,
     QuarantineRecord,
@@ -30,10 +31,8 @@ def with_records(state: State, records: Iterable[Record]) -> State:
     ended = dict(state.ended)
     for record in records:
         match record:
-            case NameRecord():
-                state = replace(state, name=record.name)
-            case CounterRecord():
-                state = replace(state, generation=record.generation)
+            case NameRecord() | CounterRecord() | GenesisRecord():
+                state = _with_rare(state, record)
             case DocumentRecord():
                 documents[record.family] = record.document
             case DocumentGone():
@@ -50,7 +49,18 @@ def with_records(state: State, records: Iterable[Record]) -> State:
                 quarantine.pop(record.address, None)
             case AcceptorRecord():
                 acceptors[record.family] = record.state
-    return State(state.name, documents, allocations, quarantine, acceptors, state.generation, ended)
+    name, generation, geneses = state.name, state.generation, state.geneses
+    return State(name, documents, allocations, quarantine, acceptors, generation, ended, geneses)
+
+
+def _with_rare(state: State, record: NameRecord | CounterRecord | GenesisRecord) -> State:
+    match record:
+        case NameRecord():
+            return replace(state, name=record.name)
+        case CounterRecord():
+            return replace(state, generation=record.generation)
+        case GenesisRecord():
+            return replace(state, geneses={**state.geneses, record.universe: record.genesis})
 
 
 def _end_lives(ended: dict[PeerName, Epoch], record: EndedRecord) -> None:

@@ -170,6 +170,21 @@ def take(own: RingDocument, prefixes: Iterable[Prefix], generation: int) -> Ring
     return replace(own, blocks=coalesced([*own.blocks, *blocks]))
 
 
+def renewed(view: View, me: PeerName, epoch: Epoch, used: Iterable[Prefix]) -> RingDocument:
+    """Returns the first document of the life `epoch`, after a loss of state.
+
+    It keeps the `used` single addresses that this peer owns in `view`. A donor never grants an
+    address in use. So these are safe even if `view` has an old document of this peer.
+    """
+    blocks = [
+        Block(address, segment.generation)
+        for address in used
+        for segment in view.within(address)
+        if segment.owner == me and segment.generation < MAX_GENERATION
+    ]
+    return RingDocument(view.universe, view.genesis, coalesced(blocks), epoch=epoch)
+
+
 def held(own: RingDocument) -> list[Prefix]:
     """Returns the prefixes of all blocks."""
     return [block.prefix for block in own.blocks]

@@ -11,7 +11,7 @@ from dataclasses import replace
 from weave_ipam.core.documents import TOPIC_PAXOS, AcceptorState, family_key
 from weave_ipam.core.effects import Effect, Persist, ProposeGenesis, Publish
 from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Seeded
-from weave_ipam.core.records import AcceptorRecord
+from weave_ipam.core.records import AcceptorRecord, GenesisRecord
 from weave_ipam.core.ring.genesis import MAX_SEEDS
 from weave_ipam.core.ring.limits import incompatible
 from weave_ipam.core.ring.paxos import Election
@@ -54,6 +54,7 @@ class Initial:
         self._rng = rng
         self._effects = effects
         self._agreed: Genesis | None = None
+        self._stored: Genesis | None = None
         self._ask_at: float | None = None
         self._looks = 0
         self._election: Election | None = None
@@ -75,7 +76,9 @@ class Initial:
         """The first ring that counts if no ring document names one. None: it is not known yet."""
         if isinstance(self.mode, Seeded):
             return self.mode.genesis
-        return self._election.decided() if self._election is not None else self._agreed
+        if self._election is not None:
+            return self._election.decided()
+        return self._agreed or self._stored
 
     def contradicts(self, genesis: Genesis) -> Genesis | None:
         """Returns the configured seeds if the current ring has others. None: it has the same, or
@@ -94,11 +97,20 @@ class Initial:
         """The time at which `step` must run. None: it need not run before the next input."""
         return self._election.deadline if self._election is not None else self._ask_at
 
+    def remember(self, genesis: Genesis | None) -> None:
+        """Takes the first ring that Coordination had before the restart. Without it, a peer that
+        has no document would create a second ring when Coordination loses its records."""
+        if self.is_recorded:
+            self._stored = genesis
+
     def agree(self, genesis: Genesis) -> bool:
         """Takes the first ring that Coordination has. Returns whether it is new."""
         changed = isinstance(self.mode, Agreed) and self._agreed != genesis
         if changed:
             self._agreed = genesis
+        if changed and genesis != self._stored:
+            self._stored = genesis
+            self._effects.append(Persist((GenesisRecord(self._universe, genesis),)))
         return changed
 
     def receive(self, voter: PeerName, state: AcceptorState) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable, Mapping
+from itertools import islice
 
 from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.effects import (
@@ -27,6 +28,8 @@ from weave_model.ring import FIRST, Ended, Epoch, RingDocument
 
 # Gossip also remembers only the last 4096 removals.
 MAX_ENDED = 4096
+# Peers check that Coordination still has the fences of this many removed peers.
+MAX_LAST = 64
 # This peer cannot allocate addresses before Coordination has answered, so it asks again soon.
 READ_AGAIN_S = 1.0
 
@@ -42,6 +45,8 @@ class Lives:
         self.changes = 0
         self.ended = dict(ended)
         self.fences: dict[PeerName, Fence] = {}
+        # The peers in `ended` whose next life has written a document, in any family.
+        self._begun: set[PeerName] = set()
         self._effects = effects
 
     def before(self, peer: PeerName) -> Epoch:
@@ -51,6 +56,21 @@ class Lives:
     def is_over(self, writer: PeerName, document: RingDocument) -> bool:
         """Returns whether the life that wrote the document is over."""
         return document.epoch < self.ended.get(writer, FIRST)
+
+    def has_begun(self, peer: PeerName) -> bool:
+        """Returns whether a life of the peer is over, and the next one has written a document."""
+        return peer in self._begun
+
+    def document_seen(self, writer: PeerName, epoch: Epoch) -> None:
+        """Takes the life that wrote a document. All earlier lives of the writer are over."""
+        self.learn([Ended(writer, epoch)])
+        if epoch == self.ended.get(writer):
+            self._begun.add(writer)
+
+    def last_removed(self, me: PeerName) -> list[PeerName]:
+        """Returns the other peers that were removed last and are not back, the newest one first."""
+        removed = (peer for peer in reversed(self.ended) if peer != me and peer not in self._begun)
+        return list(islice(removed, MAX_LAST))
 
     def fence_read(self, fence: Fence) -> bool:
         """Takes a fence from Coordination. Returns whether its ended life was not known before."""
@@ -67,11 +87,13 @@ class Lives:
         news = [each for each in ended if each.epoch > self.before(each.peer)]
         for each in news:
             self.ended.pop(each.peer, None)
+            self._begun.discard(each.peer)
             self.ended[each.peer] = each.epoch
             self._effects.append(Persist((EndedRecord(each.peer, each.epoch),)))
         while len(self.ended) > MAX_ENDED:
             oldest = next(iter(self.ended))
             del self.ended[oldest]
+            self._begun.discard(oldest)
             self._effects.append(Persist((EndedRecord(oldest, FIRST),)))
         self.changes += len(news)
         return bool(news)
@@ -90,6 +112,8 @@ class OwnLife:
         # The epoch of this peer's fence in Coordination. `FIRST` if there is none.
         self._fenced = FIRST
         self._epoch = FIRST
+        # The life that this peer begins because it has lost its state.
+        self._wanted = FIRST
         self._peers = peers
         self._lives = lives
         self._rng = rng
@@ -119,6 +143,11 @@ class OwnLife:
         may have been removed."""
         self.deadline = 0.0
 
+    def renew(self) -> None:
+        """Makes the next `step` register a life that is later than all known ones."""
+        registered = self._peers.registered.get(self._peers.me)
+        self._wanted = Epoch(max(self._epoch, registered.epoch if registered else FIRST) + 1)
+
     def step(self, now: float, written: Epoch) -> None:
         """Sends the next question to Coordination if it is due. `written` is the life that wrote
         the stored documents of this peer."""
@@ -133,7 +162,7 @@ class OwnLife:
         self.deadline = None
         if self._is_over and self._is_read:
             self._is_registering = True
-            self._register(self._lives.before(self._peers.me))
+            self._register(self._next)
         else:
             self._effects.append(ReadFence(self._peers.me))
 
@@ -165,6 +194,8 @@ class OwnLife:
         if epoch <= self._epoch:
             return
         self._epoch = epoch
+        if epoch > self._lives.before(self._peers.me):
+            return  # This peer was not removed.
         by = f" by {self._claimant}" if self._claimant else ""
         text = f"This peer was removed{by}: it begins again without addresses and asks for new ones"
         self._effects.append(Note(Severity.WARNING, text))
@@ -207,5 +238,9 @@ class OwnLife:
             self._effects.append(WriteFence(fence, self._fenced))
 
     @property
+    def _next(self) -> Epoch:
+        return max(self._lives.before(self._peers.me), self._wanted)
+
+    @property
     def _is_over(self) -> bool:
-        return self._lives.before(self._peers.me) > self._epoch and not self.has_left
+        return self._next > self._epoch and not self.has_left

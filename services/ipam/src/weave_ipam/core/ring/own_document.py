@@ -78,14 +78,6 @@ class OwnDocument:
         """Stores the next version, and then publishes it."""
         self._put(self._completed(document))
 
-    def restore(self, document: RingDocument) -> None:
-        """Takes the version that other peers have, because the store of this peer has lost it."""
-        self._replicas.put_own(document)
-        self._lives.learn(document.ended)
-        self._effects.append(Persist((DocumentRecord(document),)))
-        text = "The ring document of this peer was lost here, and restored from other peers"
-        self._note(Severity.WARNING, text)
-
     def publish(self) -> None:
         """Publishes the current version, if there is one."""
         own = self._replicas.own

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from weave_ipam.core.documents import AcceptorState, DocumentVersion, Unreadable
 from weave_ipam.core.effects import Effect, Note, Severity
 from weave_ipam.core.peers import Peers
+from weave_ipam.core.ring.changes import renewed
 from weave_ipam.core.ring.genesis import differing, standing
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.limits import document_fault
@@ -42,6 +43,7 @@ class Ring:
         self._lives = lives
         self._effects = effects
         self._is_stale = True
+        self._is_restored = False
         # The number of ended lives, and the life of this peer, at the last `refresh`.
         self._seen: tuple[int, Epoch | None] = 0, None
         # The documents from which `view` was computed.
@@ -99,7 +101,8 @@ class Ring:
     ) -> None:
         """Takes a new or newer document.
 
-        A document of this peer counts only if the store has lost it.
+        A document of this peer counts only if the store has lost it. It may be an old version, so
+        it is not stored, and the caller must not allocate from it (`take_restored`).
         """
         if writer != self._peers.me:
             self._is_stale |= self.replicas.receive(writer, value, version)
@@ -107,14 +110,16 @@ class Ring:
                 # If a peer grants a block to a later life of this peer, the current life is over.
                 # This holds even if Coordination has lost its fence.
                 ours = [Ended(g.to, g.epoch) for g in document.grants if g.to == self._peers.me]
-                self._lives.learn((*document.ended, *ours, Ended(writer, document.epoch)))
+                self._lives.learn((*document.ended, *ours))
+                self._lives.document_seen(writer, document.epoch)
         elif (
             self.own is None
             and isinstance(value, RingDocument)
             and document_fault(self.universe, value) is None
         ):
-            self._is_stale = True
-            self._document.restore(value)
+            self._is_stale = self._is_restored = True
+            self.replicas.put_own(value)
+            self._lives.learn(value.ended)
 
     def remove(self, writer: PeerName) -> None:
         """Gossip has dropped the document of a peer. If it is the one of this peer, it is published
@@ -145,6 +150,17 @@ class Ring:
         """Stores a new document of this peer, and then publishes it."""
         self._is_stale = True
         self._document.write(document)
+
+    def renew(self, epoch: Epoch, used: Iterable[Prefix]) -> None:
+        """Writes the first document of the life `epoch`. It lists those of the `used` addresses
+        that the former life owns in `view`."""
+        if self.view is not None:
+            self.write(renewed(self.view, self._peers.me, epoch, used))
+
+    def take_restored(self) -> bool:
+        """Returns whether gossip has delivered a lost document of this peer since the last call."""
+        is_restored, self._is_restored = self._is_restored, False
+        return is_restored
 
     def take_loss(self) -> bool:
         """Returns whether this peer has lost a block to another peer since the last call."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection, Iterable, Mapping
-from itertools import chain, islice
+from itertools import chain
 
 from weave_ipam.core.documents import Acknowledgement, ClaimQuestion, Fence
 from weave_ipam.core.effects import (
@@ -37,9 +37,6 @@ SETTLE_S = 2.0
 # the other, in the order of their names.
 PATIENCE_S = 30.0
 MAX_TURNS = 20
-# The mesh forgets a removed peer that still runs behind a partition. So this peer also reads the
-# fences of the peers that were removed last.
-MAX_FORGOTTEN = 64
 # A claim has at most this many blocks. The next claim takes the rest.
 MAX_PREFIXES = 1024
 
@@ -70,6 +67,7 @@ class Claimant:
         self._round: Round | None = None
         self._reaches = peers.is_reachable
         self._is_wanted = False
+        self._within: list[Prefix] | None = None
         self._unowned_since: float | None = None
 
     @property
@@ -77,9 +75,10 @@ class Claimant:
         """The current claim, without the parts that belong to other peers."""
         return self._round.free if self._round is not None else []
 
-    def want(self) -> None:
-        """Makes the next `step` claim space at once, because a peer was removed."""
-        self._is_wanted = True
+    def want(self, within: list[Prefix] | None = None) -> None:
+        """Makes the next `step` claim space at once, because a life is over. The claim stays inside
+        `within`, if that is given."""
+        self._is_wanted, self._within = True, within
 
     def step(self, now: float) -> bool:
         """Begins, continues or ends a claim. Returns whether the document of this peer has changed
@@ -90,8 +89,11 @@ class Claimant:
             return self._consider(unowned, now)
         if not overlap(unowned, current.claim.prefixes):
             return self._end()
-        if current.lives != self._lives.changes:
-            return self._begin(unowned, now)
+        # Other peers take no grant inside a claim, so it must not keep space that has an owner.
+        if current.lives != self._lives.changes or subtract(current.claim.prefixes, unowned):
+            # Many lives may end at once, and each new claim costs a message to each peer.
+            self.deadline = current.began + ASK_AGAIN_S
+            return now >= self.deadline and self._begin(unowned, now)
         missing = self.missing()
         if not missing and now < current.began + SETTLE_S:
             self.deadline = current.began + SETTLE_S
@@ -160,17 +162,17 @@ class Claimant:
         return {each.claimant for each in fences if each.epoch > named.get(each.peer, FIRST)}
 
     def _unconfirmed(self, current: Round) -> list[PeerName]:
-        """Returns the removed peers whose fence this peer must still read."""
-        ended = self._lives.ended
-        known = ended.keys() & {*self._peers.names, *self._ring.replicas.writers}
-        last = islice(reversed(ended), MAX_FORGOTTEN)
-        return sorted({*known, *last} - current.fenced - {self._peers.me})
+        """Returns the removed peers whose fence this peer must still read. The mesh may have
+        forgotten one that still runs behind a partition, so these include the last ones."""
+        lives, me = self._lives, self._peers.me
+        known = lives.ended.keys() & {*self._peers.names, *self._ring.replicas.writers}
+        removed = {*known, *lives.last_removed(me)} - current.fenced - {me}
+        return sorted(peer for peer in removed if not lives.has_begun(peer))
 
     def _is_missing(self, peer: PeerName, current: Round) -> bool:
-        ended, document = self._lives.before(peer), self._ring.replicas.documents.get(peer)
-        life = max(ended, document.epoch if document is not None else ended)
-        is_over = ended > 0 and (document is None or document.epoch < ended)
-        is_back = self._reaches(peer) or (current.returns or {}).get(peer, -1) >= ended
+        life = self._lives.before(peer)
+        is_over = life > FIRST and not self._lives.has_begun(peer)
+        is_back = self._reaches(peer) or (current.returns or {}).get(peer, -1) >= life
         answer = current.answers.get(peer)
         return (is_back or not is_over) and (answer is None or answer.epoch < life)
 
@@ -184,8 +186,10 @@ class Claimant:
         names = sorted({self._peers.me, *self._peers.reachable})
         turn = min(names.index(self._peers.me), MAX_TURNS)
         self.deadline = self._unowned_since + PATIENCE_S * (1 + turn)
-        if not self._is_wanted and now < self.deadline:
-            return False
+        if not self._is_wanted:
+            if now < self.deadline:
+                return False
+            self._within = None
         self._is_wanted = False
         if forgotten:
             self._unowned_since = now
@@ -194,18 +198,16 @@ class Claimant:
         return self._begin(unowned, now)
 
     def _forgotten(self) -> list[PeerName]:
-        """Returns the owners that the mesh does not know. They were removed, or gossip has not
-        delivered them yet."""
-        names, writers = self._peers.names, self._ring.replicas.writers
-        return sorted(
-            owner
-            for owner in self._ring.owners
-            if owner not in writers and owner not in names and owner != self._peers.me
-        )
+        """Returns the peers that hold up space, and may have been removed. These are owners that
+        the mesh does not know, and unreachable claimants."""
+        names, replicas = self._peers.names, self._ring.replicas
+        unknown = [o for o in self._ring.owners if o not in replicas.writers and o not in names]
+        return sorted(p for p in {*unknown, *replicas.claims_of_others()} if not self._reaches(p))
 
     def _begin(self, unowned: list[Prefix], now: float) -> bool:
         claimed = chain.from_iterable(self._ring.replicas.claims_of_others().values())
-        prefixes = subtract(unowned, claimed)[:MAX_PREFIXES]
+        wanted = unowned if self._within is None else intersect(unowned, self._within)
+        prefixes = subtract(wanted, claimed)[:MAX_PREFIXES]
         if not prefixes:
             return self._end() if self._round is not None else False
         claim = Claim(self._rng.getrandbits(62), tuple(prefixes))

@@ -8,7 +8,6 @@ whether Coordination still has them.
 from __future__ import annotations
 
 import random
-from itertools import islice
 
 from weave_ipam.core.documents import Fence
 from weave_ipam.core.effects import Effect, ReadFence, WriteFence
@@ -19,8 +18,6 @@ from weave_model.ring import FIRST
 
 # On average, one of the peers looks after this time.
 CHECK_S = 10.0
-# If a fence is lost, the peers write the fences of the peers that were removed last.
-MAX_CHECKED = 64
 
 
 class FenceCheck:
@@ -80,8 +77,7 @@ class FenceCheck:
 
     def _removed(self) -> list[PeerName]:
         """Returns the peers that were removed last, the newest one at the end."""
-        last = islice(reversed(self._lives.ended), MAX_CHECKED)
-        return [peer for peer in last if peer != self._peers.me][::-1]
+        return self._lives.last_removed(self._peers.me)[::-1]
 
     def _pause(self) -> float:
         """The more peers there are, the less often each of them looks."""

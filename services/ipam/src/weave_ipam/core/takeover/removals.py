@@ -110,6 +110,7 @@ class Removals:
             return
         documents = [ring.replicas.documents.get(peer) for ring, _ in self._families.values()]
         lives = [document.epoch for document in documents if document is not None]
+        lives += [self._lives.before(peer)] if self._lives.has_begun(peer) else []
         # A peer may get blocks for its next life, and die before it registers that life.
         lives += [
             epoch for ring, _ in self._families.values() for epoch in ring.replicas.granted_to(peer)

@@ -15,7 +15,7 @@ from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.fence_check import FenceCheck
 from weave_ipam.core.takeover.removals import Removals
 from weave_model.peer import PeerName
-from weave_model.prefix import Family, cover, intersect
+from weave_model.prefix import Family, Prefix, cover, intersect
 from weave_model.ring import Ended, Epoch
 
 # A message has room for this many blocks. If there are more, the answer names the whole claim.
@@ -68,12 +68,16 @@ class Takeovers:
         planned = [when for when in deadlines if when is not None]
         return min(planned) if planned else None
 
+    def claim_at_once(self, family: Family, within: list[Prefix]) -> None:
+        """Makes the next `step` claim the space inside `within` that has no owner."""
+        self._claimants[family].want(within)
+
     def troubles(self, family: Family) -> str:
         """Returns a text with the reason if a claim cannot end, so that space stays unused. Empty
         if there is no such claim."""
         size = sum(prefix.size for prefix in self._pools[family].ring.unowned())
         waits = self.removals.missing() if size else ""
-        return f"{size} IPs of removed peers are unused: waiting for {waits}" if waits else ""
+        return f"{size} IPs without an owner are unused: waiting for {waits}" if waits else ""
 
     def leave(self, receiver: PeerName) -> None:
         """Ends the life of this peer permanently. It has granted all its blocks to `receiver`.
