@@ -142,6 +142,7 @@ fn lost(protocol: &Protocol, state: &State) -> Option<String> {
 
 fn rank(step: &Step) -> u8 {
     match step {
+        Step::Register(_) | Step::WriteAgain { .. } => 6,
         Step::Remove { .. } => 5,
         Step::Receive { .. } => 4,
         Step::Complete(_) => 3,
@@ -246,23 +247,30 @@ fn main() -> ExitCode {
         .map_or(1.5, |text| text.parse().expect("millions of states, as a number"));
     let limit = (millions * 1e6_f64) as usize;
     let mut has_failed = false;
-    let small = Scope {
+    let tiny = Scope {
         peers: 3,
         addresses: 1,
-        grants: 3,
-        crashes: 2,
-        removals: 2,
-        claims: 2,
+        grants: 1,
+        crashes: 1,
+        removals: 1,
+        claims: 1,
+        lost_states: 0,
+        lost_records: 0,
     };
-    for defect in [
-        Defect::Hasty,
-        Defect::Twice,
-        Defect::Revenant,
-        Defect::Unregistered,
-        Defect::Legacy,
-        Defect::Rivals,
+    let small = Scope { grants: 3, crashes: 2, removals: 2, claims: 2, ..tiny };
+    let without_state = Scope { lost_states: 1, ..tiny };
+    let without_records = Scope { lost_records: 1, ..tiny };
+    for (defect, scope) in [
+        (Defect::Hasty, small),
+        (Defect::Twice, small),
+        (Defect::Revenant, small),
+        (Defect::Unregistered, small),
+        (Defect::Legacy, small),
+        (Defect::Rivals, small),
+        (Defect::Trusting, without_state),
+        (Defect::Unconfirmed, Scope { crashes: 2, removals: 2, claims: 1, ..without_records }),
     ] {
-        let outcome = explore(small, defect, limit);
+        let outcome = explore(scope, defect, limit);
         match outcome.fault {
             Some((text, way)) => println!(
                 "without one rule ({defect:?}): {text} after {} steps, {} states, {:.1} s\n    {way:?}",
@@ -280,49 +288,26 @@ fn main() -> ExitCode {
         }
     }
     for scope in [
-        Scope {
-            peers: 3,
-            addresses: 1,
-            grants: 1,
-            crashes: 1,
-            removals: 1,
-            claims: 1,
-        },
-        Scope {
-            peers: 3,
-            addresses: 1,
-            grants: 2,
-            crashes: 1,
-            removals: 1,
-            claims: 1,
-        },
+        tiny,
+        Scope { grants: 2, ..tiny },
+        Scope { crashes: 0, removals: 0, claims: 2, ..without_state },
+        without_records,
         small,
-        Scope {
-            peers: 3,
-            addresses: 2,
-            grants: 2,
-            crashes: 2,
-            removals: 2,
-            claims: 2,
-        },
-        Scope {
-            peers: 4,
-            addresses: 1,
-            grants: 3,
-            crashes: 3,
-            removals: 3,
-            claims: 3,
-        },
+        Scope { addresses: 2, grants: 2, lost_states: 1, lost_records: 1, ..small },
+        Scope { peers: 4, crashes: 3, removals: 3, claims: 3, ..small },
     ] {
         let outcome = explore(scope, Defect::None, limit);
         println!(
-            "{} peers, {} addresses, {} grants, {} crashes, {} removals, {} claims: {} states, depth {}{}, {:.1} s",
+            "{} peers, {} addresses, {} grants, {} crashes, {} removals, {} claims, \
+             {} lost states, {} losses of Coordination: {} states, depth {}{}, {:.1} s",
             scope.peers,
             scope.addresses,
             scope.grants,
             scope.crashes,
             scope.removals,
             scope.claims,
+            scope.lost_states,
+            scope.lost_records,
             outcome.states,
             outcome.depth,
             if outcome.is_complete { ", all of them" } else { "" },

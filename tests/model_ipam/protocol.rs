@@ -3,6 +3,9 @@
 //! A peer acts on the documents that have reached it. A document may arrive late, from a third peer, or never, so a
 //! partition is a history in which nothing arrives. Time, address families and block sizes do not exist here: an
 //! address is a bit.
+//!
+//! After a loss of Coordination the operator keeps two rules of docs/operations.md. A removed peer starts only when its
+//! fence is back. A peer in a later life runs until it has registered again.
 
 /// Peers in the model at most; a smaller scope leaves the last ones out.
 pub const PEERS: usize = 4;
@@ -51,22 +54,28 @@ pub struct Peer {
     pub free: Addresses,
 }
 
-/// What Coordination says of a peer: its lives before `epoch` are over; the next one has begun.
+/// What Coordination says of a peer.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
 pub struct Record {
+    /// The fence: lives before this one are over.
     pub epoch: u8,
-    pub is_back: bool,
+    /// The registered life, plus one; 0: none.
+    pub registered: u8,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
 pub struct State {
     pub peers: [Peer; PEERS],
     pub records: [Record; PEERS],
+    /// The latest fence of each peer, also after Coordination has lost it.
+    pub removed: Epochs,
     /// How often each of these may still happen.
     pub grants: u8,
     pub crashes: u8,
     pub removals: u8,
     pub claims: u8,
+    pub lost_states: u8,
+    pub lost_records: u8,
 }
 
 /// How large the model is: how many peers and addresses there are, and how often something may happen.
@@ -78,6 +87,8 @@ pub struct Scope {
     pub crashes: u8,
     pub removals: u8,
     pub claims: u8,
+    pub lost_states: u8,
+    pub lost_records: u8,
 }
 
 /// A rule that the protocol needs. `None` is the protocol itself; the others leave one rule out.
@@ -96,6 +107,10 @@ pub enum Defect {
     Legacy,
     /// Two peers that claim the same address both take it.
     Rivals,
+    /// A peer that has lost its state continues with the version of its document that it gets back.
+    Trusting,
+    /// A claimant does not read the fences again, so it misses that Coordination has lost its records.
+    Unconfirmed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,6 +123,11 @@ pub enum Step {
     Claim(usize),
     Acknowledge { from: usize, to: usize },
     Complete(usize),
+    /// The peer starts without files, and gets its document from another one.
+    LoseState { peer: usize, from: usize },
+    LoseRecords,
+    Register(usize),
+    WriteAgain { by: usize, victim: usize },
 }
 
 pub struct Protocol {
@@ -124,6 +144,8 @@ impl Protocol {
             crashes,
             removals,
             claims,
+            lost_states,
+            lost_records,
             ..
         } = scope;
         let mut state = State {
@@ -131,8 +153,13 @@ impl Protocol {
             crashes,
             removals,
             claims,
+            lost_states,
+            lost_records,
             ..State::default()
         };
+        for record in &mut state.records[..self.peers] {
+            record.registered = 1;
+        }
         for peer in &mut state.peers[..self.peers] {
             peer.is_up = true;
             peer.documents[0].blocks = self.universe;
@@ -143,17 +170,36 @@ impl Protocol {
     /// All that may happen next.
     pub fn steps(&self, state: &State, found: &mut Vec<Step>) {
         found.clear();
+        let is_in_first_life = |i: usize| state.peers[i].documents[i].epoch == 0;
+        let is_running = |i: usize| state.peers[i].is_up || is_in_first_life(i) || !self.lives(state, i);
+        // Without a fence or a later life, the records hold nothing that a step depends on.
+        let matters = state.records.iter().any(|record| record.epoch > 0 || record.registered > 1);
+        if state.lost_records > 0 && matters && (0..self.peers).all(is_running) {
+            found.push(Step::LoseRecords);
+        }
         for i in 0..self.peers {
             let peer = &state.peers[i];
             if !peer.is_up {
-                found.push(Step::Restart(i));
+                if self.lives(state, i) || state.records[i].epoch >= state.removed[i] {
+                    found.push(Step::Restart(i));
+                }
                 continue;
             }
-            if state.crashes > 0 {
+            if state.records[i].registered == 0 && self.defect != Defect::Unregistered {
+                found.push(Step::Register(i));
+            }
+            let is_known = is_in_first_life(i) || state.records[i].registered > 0;
+            if state.crashes > 0 && (is_known || self.defect == Defect::Unregistered) {
                 found.push(Step::Crash(i));
             }
             for k in (0..self.peers).filter(|&k| k != i) {
                 self.arrivals(state, i, k, found);
+                if state.lost_states > 0 && state.peers[k].is_up && state.records[i].registered > 0 {
+                    found.push(Step::LoseState { peer: i, from: k });
+                }
+                if self.ended(peer, k) > state.records[k].epoch {
+                    found.push(Step::WriteAgain { by: i, victim: k });
+                }
                 if !state.peers[k].is_up && self.can_remove(state, i, k) {
                     found.push(Step::Remove { by: i, victim: k });
                 }
@@ -216,9 +262,10 @@ impl Protocol {
                 if self.lives(&state, victim) {
                     state.removals -= 1;
                     let epoch = state.peers[victim].documents[victim].epoch + 1;
-                    state.records[victim] = Record { epoch, is_back: false };
+                    state.removed[victim] = epoch;
                 }
-                let epoch = state.records[victim].epoch;
+                let epoch = state.removed[victim];
+                state.records[victim] = Record { epoch, registered: 0 };
                 write(&mut state.peers[by], by, |own| own.ended[victim] = epoch);
                 self.settle(&mut state.peers[by], by);
             }
@@ -231,6 +278,19 @@ impl Protocol {
             Step::Complete(i) => {
                 let gained = state.peers[i].free & !self.owned(&state.peers[i], i, PEERS);
                 self.end_claim(&mut state.peers[i], i, gained);
+            }
+            Step::LoseState { peer, from } => self.lose_state(&mut state, peer, from),
+            Step::LoseRecords => {
+                state.lost_records -= 1;
+                state.records = Default::default();
+            }
+            Step::Register(i) => self.register(&mut state, i),
+            Step::WriteAgain { by, victim } => {
+                state.records[victim].epoch = self.ended(&state.peers[by], victim);
+                // A peer watches its fence, and a claim waits long enough for its answer.
+                if state.peers[victim].is_up {
+                    self.register(&mut state, victim);
+                }
             }
         }
         state
@@ -251,7 +311,7 @@ impl Protocol {
 
     /// Is there a life of the peer that no fence has ended?
     pub fn lives(&self, state: &State, i: usize) -> bool {
-        state.peers[i].documents[i].epoch >= state.records[i].epoch
+        state.peers[i].documents[i].epoch >= state.removed[i]
     }
 
     /// Does a removal say anything new, in Coordination or to the peer that is told to?
@@ -259,7 +319,7 @@ impl Protocol {
         if self.lives(state, victim) {
             return state.removals > 0;
         }
-        self.ended(&state.peers[by], victim) < state.records[victim].epoch
+        self.ended(&state.peers[by], victim) < state.removed[victim]
     }
 
     /// Lives of `k` before this one are over, as far as the peer knows.
@@ -363,11 +423,34 @@ impl Protocol {
                 };
                 next.ended[i] = record.epoch;
             });
-            state.records[i].is_back = self.defect != Defect::Unregistered;
         } else if own.claim != 0 {
             self.end_claim(peer, i, 0);
         }
+        self.register(state, i);
         self.settle(&mut state.peers[i], i);
+    }
+
+    fn register(&self, state: &mut State, i: usize) {
+        if self.defect != Defect::Unregistered {
+            state.records[i].registered = state.peers[i].documents[i].epoch + 1;
+        }
+    }
+
+    /// The peer forgets all documents, and begins a life after the registered one. The real peer keeps the addresses of
+    /// its pods. It cannot have granted those, and the model has no pods.
+    fn lose_state(&self, state: &mut State, i: usize, from: usize) {
+        state.lost_states -= 1;
+        let (lost, restored) = (state.peers[i].documents[i], state.peers[from].documents[i]);
+        let mut peer = Peer { is_up: true, ..Peer::default() };
+        peer.documents[0].blocks = self.universe;
+        let mut own = Document { epoch: state.records[i].registered, ..Document::default() };
+        own.ended[i] = own.epoch;
+        if self.defect == Defect::Trusting {
+            own = Document { claim: 0, ..restored };
+        }
+        peer.documents[i] = Document { version: lost.version + 1, claims: lost.claims, ..own };
+        state.peers[i] = peer;
+        self.register(state, i);
     }
 
     /// Is `k` asked by `i`, and has it seen what for?
@@ -403,8 +486,11 @@ impl Protocol {
             let ended = self.ended(peer, k);
             let is_living = peer.documents[k].epoch >= ended;
             let needed = peer.documents[k].epoch.max(ended);
-            let is_asked = (is_living && self.defect != Defect::Hasty) || state.records[k].is_back;
-            !is_asked || peer.acknowledged[k] > needed
+            let record = state.records[k];
+            let is_back = ended > 0 && record.registered > ended;
+            let is_asked = (is_living && self.defect != Defect::Hasty) || is_back;
+            let is_confirmed = record.epoch >= ended || self.defect == Defect::Unconfirmed;
+            is_confirmed && (!is_asked || peer.acknowledged[k] > needed)
         })
     }
 
