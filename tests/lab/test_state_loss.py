@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.waiting import wait_until
 from weave_lab import Lab, Node, Pod, traffic
 from weave_lab.services import ALL, SERVICES, selected
 
@@ -53,3 +54,33 @@ def test_node_keeps_its_name_and_addresses_after_loss_of_state(
     assert reached == []
     assert len({pod.address for pod in (*added, *pods)}) == len(added) + len(pods)
     assert peer_name(n1) == name
+
+
+def test_node_without_state_works_while_a_silent_peer_delays_its_claim(
+    cluster: Lab, n1: Node, pods: list[Pod]
+) -> None:
+    here, _, far = pods
+    silent = cluster.node("n3")
+
+    def status() -> str:
+        return n1.exec(["weave", "status", "ipam"]).stdout
+
+    silent.kill("ipam")
+    try:
+        with traffic.flowing([(here, far), (far, here)], PING_INTERVAL_S) as stop:
+            n1.kill("ipam")
+            n1.exec(["sh", "-c", "rm -rf /var/lib/weave/ipam/*"])
+            n1.start("ipam")
+            n1.wait_ready()
+            added = n1.add_pod("l-new")
+            wait_until(lambda: not traffic.unreachable_pairs([added, far]))
+            n1.delete_pod(added.name)
+            waiting = status()
+            flows = stop()
+    finally:
+        silent.start("ipam")
+        silent.wait_ready()
+
+    assert [flow.lost for flow in flows] == [0, 0]
+    assert "IPs without an owner are unused: waiting for" in waiting
+    wait_until(lambda: "without an owner" not in status())

@@ -177,6 +177,7 @@ class Chaos:
             for key in list(self.world.peers[number].containers):
                 if self.rng.random() < 0.5:
                     self.callers.stop(number, key)
+        self._revive_ring()
         # While they may take the other machine for alive, they take over nothing.
         self.world.run(COLLISION_S + 20.0)
         for number, fate in self.books.fates.items():
@@ -189,6 +190,18 @@ class Chaos:
         self._remove(dead)
         self.callers.retry_releases()
         self.world.run(CALM_S)
+
+    def _revive_ring(self) -> None:
+        """Starts dead nodes again if only they know the ring. An observer cannot create one."""
+        if not isinstance(self.stage.late, Observer):
+            return
+        for _ in self.world.peers:
+            up = self.books.up()
+            has_pods = any(self.world.peers[number].containers for number in up)
+            if not has_pods or any(self.world.owners(number) for number in up):
+                return
+            self.faults.revive()
+            self.world.run(20.0)
 
     def _remove(self, dead: list[int]) -> None:
         """Removes all dead peers at once, because one would wait for the other. Any live peer can

@@ -26,6 +26,7 @@ RECORDS = st.one_of(
     st.builds(records.QuarantineRecord, own.hosts, st.floats(0, 1e12)),
     st.builds(records.QuarantineGone, own.hosts),
     st.builds(records.AcceptorRecord, own.families, own.acceptor_states),
+    st.builds(records.GenesisRecord, own.prefixes(), own.geneses),
     st.builds(records.CounterRecord, own.UINT64),
     st.builds(records.EndedRecord, own.peer_names, own.epochs),
 )

@@ -6,9 +6,10 @@ imports only packages below it in this table; import-linter checks that.
 | package    | what it decides                                                          |
 |------------|--------------------------------------------------------------------------|
 | `requests` | which address a caller gets, and when a waiting call is answered         |
-| `takeover` | which peer gets the space of a removed peer, or of one that leaves       |
+| `takeover` | which peer gets the space of a removed peer                              |
 | `pool`     | which addresses of this node are free, and which peer is asked for more  |
 | `ring`     | which peer owns which block, and what this peer writes into its document |
 
-The modules next to them hold plain values: documents, records, effects, options, results.
+`leaving` and `recovery` end the life of this peer: when it leaves, and when it has lost its state.
+Most other modules next to them hold plain values: documents, records, effects, options, results.
 """

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from weave_ipam.core.documents import AcceptorState
 from weave_ipam.core.effects import Effect
+from weave_ipam.core.leaving import Leaving
 from weave_ipam.core.options import Options
 from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
@@ -18,7 +19,6 @@ from weave_ipam.core.restart import fitting
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.ring import Ring
-from weave_ipam.core.takeover.leaving import Leaving
 from weave_ipam.core.takeover.takeovers import Takeovers
 from weave_model.prefix import Family
 

@@ -21,10 +21,9 @@ from weave_ipam.core.effects import (
     WriteFence,
 )
 from weave_ipam.core.peers import Peers
-from weave_ipam.core.pool.space import Space
+from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.ring.changes import give, take
 from weave_ipam.core.ring.lives import Lives
-from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.takeover.round import ASK_AGAIN_S, Round
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, intersect, overlap, subtract
@@ -46,20 +45,14 @@ class Claimant:
     number of the last one that is over."""
 
     def __init__(
-        self,
-        ring: Ring,
-        space: Space,
-        peers: Peers,
-        lives: Lives,
-        rng: random.Random,
-        effects: list[Effect],
+        self, pool: Pool, peers: Peers, lives: Lives, rng: random.Random, effects: list[Effect]
     ) -> None:
         self.begun = 0
         self.done = 0
         # The time of the next `step`. None: no step is needed before the next input.
         self.deadline: float | None = None
-        self._ring = ring
-        self._space = space
+        self._ring = pool.ring
+        self._space = pool.space
         self._peers = peers
         self._lives = lives
         self._rng = rng

@@ -39,8 +39,7 @@ class Takeovers:
         self._effects = effects
         self.own_life = OwnLife(peers, lives, rng, effects)
         self._claimants = {
-            family: Claimant(pool.ring, pool.space, peers, lives, rng, effects)
-            for family, pool in pools.items()
+            family: Claimant(pool, peers, lives, rng, effects) for family, pool in pools.items()
         }
         self._is_claiming = False
         self._fence_check = FenceCheck(peers, lives, self.own_life, rng, effects)
