@@ -41,6 +41,8 @@ mesh:
 # Encrypts packets of pods between nodes with WireGuard: `off`, `permissive` (to each node that can) or `on` (no unencrypted packet passes).
 # Nodes need no kernel module for it. Experimental. See docs/operations.md.
 encryption: "off"
+# Subnets of the underlay, such as `10.0.1.0/24`. Packets of pods are NOT encrypted between two nodes that have all their addresses in them.
+trustedSubnets: []
 # Leaves room for encryption in the MTU of pods (60 bytes), so that the MTU stays the same when you turn it on. It needs a mesh secret.
 # It has no effect with `mtu`, `direct` or `fastPath`. After a change, create all pods again.
 reserveMtu: true

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from cli.tests.command import Weave
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2, router_pb2
+from weave_cli import status
 from weave_cli.answers import Answers
 from weave_cli.encryption import encryption
 from weave_client.testing.node import FakeNode
@@ -72,3 +75,24 @@ def test_set_sends_the_mode(node: FakeNode, weave: Weave) -> None:
 
 def test_encryption_status_is_the_status_of_encryption(weave: Weave) -> None:
     assert weave("encryption", "status") == weave("status", "encryption")
+
+
+def test_status_names_trusted_peers_and_why_the_others_are_not() -> None:
+    asked = answers(peer_sends_clear=False)
+    assert asked.router is not None
+    asked.router.trusted_subnets.append("10.0.1.0/24")
+    asked.router.paths[0].trusted = asked.router.paths[0].peer_trusts = True
+    asked.router.paths.add(peer="y", encrypted=True, not_trusted_reason="it is far away")
+
+    said = encryption(asked).splitlines()
+    summary = status.summary(replace(asked, problems={"ipam": "down", "cni": "down"}))
+
+    assert [line.endswith("except to trusted nodes") for line in said[:3]] == [True, True, False]
+    assert said[3:] == [
+        "Trusted subnets of this node: 10.0.1.0/24",
+        "  x() is trusted: packets to it are NOT encrypted",
+        "  y() is not trusted: it is far away",
+        "All nodes encrypt their packets to other nodes, except to trusted ones.",
+    ]
+    assert "pod packets encrypted to 1 peers only (1 of 2 peers in trusted subnets)" in summary
+    assert "TrustedSubnets: 10.0.1.0/24" in summary

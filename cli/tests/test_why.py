@@ -42,6 +42,12 @@ def test_why_says_that_the_path_is_encrypted(pods: FakeNode, weave: Weave) -> No
     assert "packets reach n2 directly, encrypted, 0.4ms" in weave("why", "shop/web", REMOTE).out
 
 
+def test_why_says_that_the_path_is_in_a_trusted_subnet(pods: FakeNode, weave: Weave) -> None:
+    pods.answers["router", "GetStatus"].paths[0].trusted = True
+
+    assert "n2 directly, not encrypted (trusted subnet), " in weave("why", "shop/web", REMOTE).out
+
+
 def test_why_names_a_node_that_is_out_of_reach(pods: FakeNode, weave: Weave) -> None:
     done = weave("why", "shop/web", OF_N3)
 

@@ -30,11 +30,15 @@ Status = router_pb2.GetStatusResponse
 
 @contextmanager
 def encrypted_lab(
-    name: str, secret: str, nodes: int = 2, wiring: Callable[[Lab], None] = lambda _: None
+    name: str,
+    secret: str,
+    nodes: int = 2,
+    wiring: Callable[[Lab], None] = lambda _: None,
+    variables: Mapping[str, str] | None = None,
 ) -> Iterator[Lab]:
     """Nodes that have encrypted since they booted, with a pod on each. `wiring` changes the network
-    between them before the services start."""
-    environment = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "on"}
+    between them before the services start. All services get the `variables`."""
+    environment = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "on", **(variables or {})}
     in_user_space = not WireguardDevices.is_possible()
     if in_user_space:
         environment["WEAVE_SLEEVE_SOCKET"] = f"/run/weave/{_SLEEVE_SOCKET}"

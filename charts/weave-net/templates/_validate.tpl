@@ -7,6 +7,7 @@
 {{- if and (ne $encryption "off") .Values.direct }}
 {{- fail (printf "encryption=%s with direct=true: packets without a tunnel cannot be encrypted; set direct=false." $encryption) }}
 {{- end }}
+{{- range .Values.trustedSubnets }}{{ $_ := include "weave-net.range" (list "trustedSubnets" .) }}{{ end }}
 {{- include "weave-net.onePerFamily" (list "ipam.ranges" .Values.ipam.ranges) }}
 {{- include "weave-net.onePerFamily" (list "ipam.defaultSubnets" .Values.ipam.defaultSubnets) }}
 {{- range .Values.ipam.ranges }}{{ include "weave-net.usable" (list "ipam.ranges" .) }}{{ end }}
@@ -68,6 +69,7 @@
   "IPALLOC_RANGE" "ipam.ranges" "IPALLOC_DEFAULT_SUBNET" "ipam.defaultSubnets" "IPALLOC_INIT" "ipam.ranges"
   "WEAVE_MTU" "mtu" "NO_MASQ_LOCAL" "noMasqLocal" "WEAVE_DIRECT" "direct" "WEAVE_FAST_PATH" "fastPath"
   "WEAVE_ENCRYPTION" "encryption" "WEAVE_SLEEVE_SOCKET" "encryption" "WEAVE_RESERVE_MTU" "reserveMtu"
+  "WEAVE_TRUSTED_SUBNETS" "trustedSubnets" "WEAVE_KUBE_TRUSTED_SUBNETS" "trustedSubnets"
   "CONN_LIMIT" "mesh.connLimit" "WEAVE_CLUSTER_ID" "mesh.clusterId"
   "WEAVE_PASSWORD" "mesh.secret.existingSecret" "WEAVE_PASSWORD_PREVIOUS" "mesh.secret.existingSecret"
   "EXPECT_NPC" "networkPolicy.enabled" "WEAVE_UNKNOWN_PODS" "networkPolicy.unknownPods"

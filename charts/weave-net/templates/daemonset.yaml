@@ -156,6 +156,9 @@ spec:
             {{- end }}
             - {name: CONN_LIMIT, value: {{ .Values.mesh.connLimit | int64 | quote }}}
             - {name: WEAVE_CLUSTER_ID, value: {{ .Values.mesh.clusterId | quote }}}
+            {{- with .Values.trustedSubnets }}
+            - {name: WEAVE_KUBE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
+            {{- end }}
             {{- with .Values.kubernetes.startupTaint }}
             - {name: WEAVE_KUBE_STARTUP_TAINT, value: {{ . | quote }}}
             {{- end }}
@@ -234,6 +237,9 @@ spec:
             # YAML reads an unquoted `off` as false.
             - {name: WEAVE_FAST_PATH, value: {{ .Values.fastPath | default "off" | quote }}}
             - {name: WEAVE_ENCRYPTION, value: {{ include "weave-net.encryption" . | quote }}}
+            {{- with .Values.trustedSubnets }}
+            - {name: WEAVE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
+            {{- end }}
             - {name: WEAVE_RESERVE_MTU, value: {{ and (.Values.reserveMtu | default false) .Values.mesh.secret.enabled (not .Values.direct) (ne (toString .Values.fastPath) "auto") | quote }}}
             {{- if $encrypts }}
             # Where the kernel has no WireGuard, the pods of weave-net-sleeve do its work.

@@ -125,6 +125,13 @@ def test_mtu_is_reserved_where_encryption_can_be_turned_on(
     assert environment(containers(values)["router"])["WEAVE_RESERVE_MTU"] == reserves
 
 
+def test_trusted_subnets_reach_the_router_and_the_writer_of_events() -> None:
+    found = containers({"encryption": "on", "trustedSubnets": ["10.0.1.0/24", "fd00::/64"]})
+
+    assert environment(found["router"])["WEAVE_TRUSTED_SUBNETS"] == "10.0.1.0/24,fd00::/64"
+    assert environment(found["gossip"])["WEAVE_KUBE_TRUSTED_SUBNETS"] == "10.0.1.0/24,fd00::/64"
+
+
 def test_ranges_of_both_families_reach_all_services_that_need_them() -> None:
     found = containers({"ipam": {"ranges": ["10.32.0.0/12", "fd32::/48"]}})
 

@@ -25,5 +25,11 @@ def test_notes_name_the_limits_of_the_protection() -> None:
     assert "NetworkPolicy is NOT enforced" in without_policies
 
 
+def test_notes_name_the_trusted_subnets() -> None:
+    said = notes({"encryption": "on", "trustedSubnets": ["10.0.1.0/24", "fd00::/64"]})
+
+    assert "NOT encrypted between nodes in 10.0.1.0/24, fd00::/64 (trustedSubnets)." in said
+
+
 def test_an_open_mesh_is_warned_of() -> None:
     assert "WARNING: mesh.secret.enabled=false" in notes({"mesh": {"secret": {"enabled": False}}})

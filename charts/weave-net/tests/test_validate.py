@@ -24,6 +24,8 @@ def _redis(url: str, **more: str) -> Object:
             {"encryption": "permissive", "direct": True},
             "encryption=permissive with direct=true",
         ),
+        ({"trustedSubnets": ["10.0.1.5/24"]}, "trustedSubnets: 10.0.1.5/24 has host bits set"),
+        ({"trustedSubnets": ["office"]}, "trustedSubnets"),
         (
             {"ipam": {"ranges": ["10.0.0.0/16", "10.1.0.0/16"]}},
             "ipam.ranges: 10.0.0.0/16 and 10.1.0.0/16 are of one address family",

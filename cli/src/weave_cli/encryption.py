@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+
 from weave.router.v1 import documents_pb2, router_pb2
 from weave_cli import text
 from weave_cli.answers import Answers, nicknames_of
@@ -42,15 +44,18 @@ def encryption(answers: Answers) -> str:
     if not router.paths:
         return "There are no other nodes."
     nicknames = nicknames_of(answers)
-    lines = [_line("this node", router.encryption, sends_clear=router.sends_clear)]
+    trusts = any(path.trusted for path in router.paths)
+    lines = [_line("this node", router.encryption, sends_clear=router.sends_clear, trusts=trusts)]
     lines += [
         _line(
             text.peer(path.peer, nicknames.get(path.peer, "")),
             path.peer_encryption,
             sends_clear=path.peer_sends_clear,
+            trusts=path.peer_trusts,
         )
         for path in router.paths
     ]
+    lines += _trust(router, nicknames)
     if router.chosen_encryption != router.encryption:
         chosen = _MODES.get(router.chosen_encryption, "?")
         lines.append(f"This node changes to `{chosen}` as soon as that loses no packet.")
@@ -62,11 +67,28 @@ def encryption(answers: Answers) -> str:
         lines.append(
             f"{clear} of {len(router.paths) + 1} nodes send unencrypted packets to other nodes."
         )
+    elif trusts or any(path.peer_trusts for path in router.paths):
+        lines.append("All nodes encrypt their packets to other nodes, except to trusted ones.")
     else:
         lines.append("All nodes encrypt their packets to other nodes.")
     return "\n".join(lines)
 
 
-def _line(name: str, mode: documents_pb2.Encryption.ValueType, *, sends_clear: bool) -> str:
-    sent = "sends unencrypted packets" if sends_clear else "encrypts"
+def _trust(router: router_pb2.GetStatusResponse, nicknames: Mapping[str, str]) -> Iterator[str]:
+    """Which peers this node trusts, and why it does not trust the others."""
+    if router.trusted_subnets:
+        yield f"Trusted subnets of this node: {' '.join(router.trusted_subnets)}"
+    for path in router.paths:
+        name = text.peer(path.peer, nicknames.get(path.peer, ""))
+        if path.trusted:
+            yield f"  {name} is trusted: packets to it are NOT encrypted"
+        elif path.not_trusted_reason:
+            yield f"  {name} is not trusted: {path.not_trusted_reason}"
+
+
+def _line(
+    name: str, mode: documents_pb2.Encryption.ValueType, *, sends_clear: bool, trusts: bool
+) -> str:
+    encrypts = "encrypts, except to trusted nodes" if trusts else "encrypts"
+    sent = "sends unencrypted packets" if sends_clear else encrypts
     return f"{name:<37} {_MODES.get(mode, '?'):<10} {sent}"

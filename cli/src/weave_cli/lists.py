@@ -116,6 +116,8 @@ def _path_attributes(
         attributes.append(f"loss={path.loss_percent}%")
     if path.via:
         attributes.append(f"via={text.peer(path.via, nicknames.get(path.via, ''))}")
+    if path.trusted:
+        attributes.append("(trusted subnet)")
     if path.last_error:
         attributes.append(f"({path.last_error})")
     return attributes

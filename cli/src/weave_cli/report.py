@@ -52,6 +52,7 @@ def _mesh(
         # As in Weave Net, this is about packets of pods.
         "Encryption": bool(paths) and all(path.encrypted for path in paths.values()),
         "MeshEncryption": gossip.encrypted,
+        "TrustedSubnets": list(router.trusted_subnets) if router else [],
         "PeerDiscovery": gossip.discovery,
         "Name": gossip.name,
         "NickName": gossip.nickname,
@@ -165,6 +166,8 @@ def _data_path(router: router_pb2.GetStatusResponse | None) -> Json:
                 "RTT": path.rtt_s,
                 "LossPercent": path.loss_percent,
                 "LastError": path.last_error,
+                "Trusted": path.trusted,
+                "NotTrustedReason": path.not_trusted_reason,
             }
             for path in router.paths
         ],

@@ -48,6 +48,8 @@ def _mesh(answers: Answers) -> list[str]:
             "Peers", _with_detail(len(gossip.peers), by_link and f"with {by_link} connections")
         ),
     ]
+    if answers.router and answers.router.trusted_subnets:
+        lines.append(text.field("TrustedSubnets", " ".join(answers.router.trusted_subnets)))
     lines += [
         text.field("Quarantined", f"{item.topic}/{item.key} of {item.writer}: {item.reason}")
         for item in gossip.quarantined[:_MAX_QUARANTINED]
@@ -66,6 +68,8 @@ def _encryption(answers: Answers) -> str:
     pods = "are NOT encrypted"
     if any(encrypted):
         pods = "encrypted" if all(encrypted) else f"encrypted to {sum(encrypted)} peers only"
+    if trusted := sum(path.trusted for path in answers.router.paths):
+        pods += f" ({trusted} of {len(encrypted)} peers in trusted subnets)"
     return f"mesh links {links}; pod packets {pods}"
 
 

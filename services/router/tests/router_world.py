@@ -55,12 +55,17 @@ class World:
         knows: bool = True,
         encryption: Mode = Mode.OFF,
         fast_path: FastPath = FastPath.OFF,
+        trusted: tuple[Prefix, ...] = (),
     ) -> AsyncIterator[Router]:
         """A running router. With `knows`, it has all facts from ipam and gossip."""
         store = await Store.open(self.backend, Format())
         records = Records(store)
         config = Config(
-            ipalloc_range=(V4,), drift=drift, encryption=encryption, fast_path=fast_path
+            ipalloc_range=(V4,),
+            drift=drift,
+            encryption=encryption,
+            fast_path=fast_path,
+            trusted_subnets=trusted,
         )
         router = Router(config, self.kernel, records)
         await router.start()

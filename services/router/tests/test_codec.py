@@ -13,6 +13,7 @@ from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.trust import Consent
 
 NAME = "02:00:00:00:00:02"
 GOOD = Prefix.parse("10.99.0.2")
@@ -76,3 +77,32 @@ def test_an_endpoint_with_too_many_changes_of_keys_is_invalid() -> None:
 def test_an_endpoint_with_too_many_secrets_is_invalid() -> None:
     with pytest.raises(Invalid, match="9 mesh secrets"):
         codec.read_endpoint(documents_pb2.Endpoint(secret_ids=["id"] * 9).SerializeToString())
+
+
+def test_trust_survives_the_document() -> None:
+    subnets = (Prefix.parse("10.99.0.0/24"), Prefix.parse("fd99::/64"))
+    offer = Offer(Mode.ON, consent=Consent(subnets, b"abcdef", is_used=True))
+
+    payload = codec.write_endpoint(Endpoint((), 1390, offer=offer), b"").SerializeToString()
+
+    assert codec.read_endpoint(payload).offer == offer
+
+
+@pytest.mark.parametrize(
+    ("subnets", "peers", "reason"),
+    [
+        ([(bytes(4), 0)] * 65, b"", "65 trusted subnets"),
+        ([(bytes(4), 33)], b"", "prefix length 33"),
+        ([(bytes(5), 8)], b"", "4 or 16 bytes"),
+        ([], b"abcde", "trusted peers of 5 bytes"),
+    ],
+)
+def test_read_endpoint_refuses_impossible_trust(
+    subnets: list[tuple[bytes, int]], peers: bytes, reason: str
+) -> None:
+    message = documents_pb2.Endpoint(trust=documents_pb2.Trust(accepted_peers=peers))
+    for address, length in subnets:
+        message.trust.subnets.add(address=address, length=length)
+
+    with pytest.raises(Invalid, match=reason):
+        codec.read_endpoint(message.SerializeToString())

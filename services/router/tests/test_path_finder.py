@@ -13,11 +13,12 @@ import pytest
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_router.core.encryption import Mode
+from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.prober import Target
 from weave_router.core.planner.inputs import Endpoint, Path, PathKind, Peer
+from weave_router.core.trust import Consent, Trust
 from weave_router.core.underlay import Underlay, Uplink
 from weave_router.node.facts import OwnPeer, Settings
 from weave_router.node.node import Node
@@ -249,4 +250,25 @@ async def test_strict_node_uses_no_relay_that_sends_unencrypted_packets(rig: Rig
     await eventually(lambda: rig.node.paths.chosen.get(C) == Path(PathKind.RELAY, via=B))
 
     rig.tell(endpoints={})
+    await eventually(lambda: rig.node.paths.chosen[C].kind is PathKind.VXLAN)
+
+
+async def test_node_uses_no_relay_that_forms_a_trusted_pair_with_either_end(rig: Rig) -> None:
+    """One half of the way would be unencrypted."""
+    relayed = Path(PathKind.RELAY, via=B)
+    b, c = (Endpoint((), 0, offer=Offer(consent=Consent(packed=other))) for other in (C, B))
+    rig.tunnel.silent.add(address(3))
+    rig.tell(reaches={B: Reach()}, endpoints={B: b, C: Endpoint((), 0)})
+    await eventually(lambda: rig.node.paths.chosen.get(C) == relayed)
+
+    rig.tell(endpoints={B: b, C: c})
+    await eventually(lambda: rig.node.paths.chosen[C].kind is PathKind.VXLAN)
+
+    # A node behind NAT stays in this state, and needs its relay.
+    rig.node.encryption.trust.decide({B: Trust.ACCEPTED})
+    rig.tell(endpoints={})
+    await eventually(lambda: rig.node.paths.chosen[C] == relayed)
+
+    rig.node.encryption.trust.decide({B: Trust.AGREED})
+    rig.tell()
     await eventually(lambda: rig.node.paths.chosen[C].kind is PathKind.VXLAN)

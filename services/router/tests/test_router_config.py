@@ -17,6 +17,9 @@ from weave_runtime.config import ConfigError, load
         ("--proc-sys=/proc", "expected the host's /proc/sys"),
         ("--resync-interval=0s", "at least 10ms"),
         ("--state-dir=/sys", "interface of the kernel"),
+        ("--trusted-subnets=10.0.0.0/8,10.0.1.5/24", "10.0.1.5/24 has host bits set"),
+        ("--trusted-subnets=office", "'office' is not an address range"),
+        ("--trusted-subnets=" + ",".join(f"10.{n}.0.0/16" for n in range(65)), "at most 64"),
         ("--mtu=100", "576 to 65535"),
     ],
 )

@@ -154,3 +154,23 @@ def test_peer_with_the_key_of_another_one_does_not_change_its_shared_key(
         WireguardDevices(played).arrange("weave-wg", tunnels, 1000)
 
         assert played.peers[KEY].shared_key == pair_key(NEW, b"own", KEY)
+
+
+def test_address_that_the_router_chose_is_no_source_before_the_next_handshake() -> None:
+    """The router looks for a silent peer behind NAT at the peer's own address."""
+    played: Any = PlayedClient()
+    device = WireguardDevices(played)
+    own, gateway = Prefix.parse("10.99.0.2"), Prefix.parse("192.0.2.1")
+    tunnel = Tunnel(KEY, (own,), ())
+    assert device.arrange("weave-wg", [tunnel], 1000).sources == {}
+    outside = Endpoint(gateway.to_bytes(), 40000)
+    played.peers[KEY] = replace(played.peers[KEY], endpoint=outside, handshake_at=1001)
+    assert device.arrange("weave-wg", [tunnel], 1002).sources == {KEY: gateway}
+
+    device.arrange("weave-wg", [replace(tunnel, is_silent=True)], 1010)
+    played.peers[KEY] = replace(played.peers[KEY], handshake_at=1001)
+
+    assert played.peers[KEY].endpoint.address == own.to_bytes()
+    assert device.arrange("weave-wg", [tunnel], 1011).sources == {}
+    played.peers[KEY] = replace(played.peers[KEY], handshake_at=1012)
+    assert device.arrange("weave-wg", [tunnel], 1013).sources == {KEY: own}

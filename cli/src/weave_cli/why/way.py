@@ -132,7 +132,8 @@ def _path(case: Case, name: str, found: Path) -> Step:
     way = f"through {nickname(case.answers, found.via)}" if found.via else "directly"
     trip = f", {text.rtt(found.rtt_s)}" if found.rtt_s else ""
     lost = f"; {found.loss_percent} % of the test packets are lost" if found.loss_percent else ""
-    secret = ", encrypted" if found.encrypted else ""
+    clear = ", not encrypted (trusted subnet)" if found.trusted else ""
+    secret = ", encrypted" if found.encrypted else clear
     return passes(
         "path", f"packets reach {name} {way}{secret}{trip}, up to {found.mtu} bytes{lost}"
     )

@@ -199,6 +199,11 @@ class Config(StoreOptions, MetricsOptions):
     kube_startup_taint: str = option(
         "", parse=_parse_label, help="key of a taint to remove from the Node when its network works"
     )
+    kube_trusted_subnets: tuple[Prefix, ...] = option(
+        (),
+        parse=Prefix.parse,
+        help="the router's option trusted-subnets; gossip only names them in an Event",
+    )
 
     def __post_init__(self) -> None:
         if self.resume and self.peers:

@@ -9,6 +9,7 @@ from weave_gossip.kubernetes.notices import (
     Sight,
 )
 from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 
 PEER = PeerName(bytes([0, 0, 0, 0, 0, 9]))
 WELL = Sight("")
@@ -22,6 +23,16 @@ def test_notices_report_readiness_once() -> None:
     notices = Notices()
 
     assert reasons(notices, WELL, 0) == ["WeaveReady"]
+    assert reasons(notices, WELL, 1) == []
+
+
+def test_notices_name_the_trusted_subnets_once() -> None:
+    notices = Notices([Prefix.parse("10.0.1.0/24")])
+
+    _, told = notices.look(WELL, 0)
+
+    assert (told.reason, told.is_warning) == ("WeaveTrustedSubnets", False)
+    assert "NOT encrypted between nodes in the trusted subnets 10.0.1.0/24" in told.message
     assert reasons(notices, WELL, 1) == []
 
 

@@ -23,6 +23,7 @@ from weave_router.core.key_change import MAX_KEY_ROUND, Progress
 from weave_router.core.mtu import MIN_IPV4_MTU
 from weave_router.core.paths.path_choice import MAX_EXCEPTIONS, Reach
 from weave_router.core.planner.inputs import Endpoint, Peer
+from weave_router.core.trust import MAX_SUBNETS, NAME_BYTES, NO_CONSENT, Consent
 from weave_runtime.messages import (
     read_address,
     read_all,
@@ -125,6 +126,7 @@ def write_endpoint(endpoint: Endpoint, tunnel_mac: bytes) -> documents_pb2.Endpo
         secret_ids=endpoint.offer.secret_ids,
         sends_clear=endpoint.sends_clear,
         encryption_choice=write_choice(endpoint.choice),
+        trust=_write_consent(endpoint.offer.consent),
     )
 
 
@@ -204,7 +206,28 @@ def _read_offer(message: documents_pb2.Endpoint) -> Offer:
         message.next_wireguard_key,
         Progress(message.key_round, bool(message.next_wireguard_key), message.uses_next_key),
         tuple(message.secret_ids),
+        _read_consent(message.trust),
     )
+
+
+def _write_consent(consent: Consent) -> documents_pb2.Trust | None:
+    if consent == NO_CONSENT:
+        return None
+    subnet = documents_pb2.Trust.Subnet
+    return documents_pb2.Trust(
+        subnets=[subnet(address=each.to_bytes(), length=each.length) for each in consent.subnets],
+        accepted_peers=consent.packed,
+        used=consent.is_used,
+    )
+
+
+def _read_consent(message: documents_pb2.Trust) -> Consent:
+    if len(message.subnets) > MAX_SUBNETS:
+        raise Invalid(f"{len(message.subnets)} trusted subnets, at most {MAX_SUBNETS} are allowed")
+    if (size := len(message.accepted_peers)) % NAME_BYTES:
+        raise Invalid(f"trusted peers of {size} bytes, expected {NAME_BYTES} for each")
+    subnets = _valid(lambda: [Prefix.from_bytes(s.address, s.length) for s in message.subnets])
+    return Consent(tuple(subnets), message.accepted_peers, message.used)
 
 
 def write_reach(reach: Reach) -> documents_pb2.Paths:

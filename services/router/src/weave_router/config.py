@@ -12,6 +12,7 @@ from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import FastPath
+from weave_router.core.trust import MAX_SUBNETS
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_bool, parse_count, parse_folder, parse_interval
@@ -99,6 +100,12 @@ class Config(StoreOptions):
         env="WEAVE_ENCRYPTION",
         help="experimental encryption between nodes: off, permissive (if the peer can) or on",
     )
+    trusted_subnets: tuple[Prefix, ...] = option(
+        (),
+        parse=Prefix.parse,
+        help="subnets of the underlay; packets of pods are not encrypted between two nodes that "
+        "both trust all addresses of the other one",
+    )
     reserve_mtu: bool = option(
         False,
         parse=parse_bool,
@@ -149,6 +156,10 @@ class Config(StoreOptions):
     def __post_init__(self) -> None:
         if self.direct and self.encryption is not Mode.OFF:
             raise ValueError("option direct: packets without a tunnel cannot be encrypted")
+        if (count := len(self.trusted_subnets)) > MAX_SUBNETS:
+            raise ValueError(
+                f"option trusted-subnets: {count} subnets, at most {MAX_SUBNETS} are allowed"
+            )
         families = [prefix.family for prefix in self.ipalloc_range]
         if len(families) != len(set(families)):
             ranges = ", ".join(map(str, self.ipalloc_range))

@@ -35,6 +35,11 @@ class RouterCollector(Collector):
         """All metric families, each complete."""
         router, node = self._router, self._router.node
         yield self._connections()
+        yield _gauge(
+            "weave_trusted_peers",
+            "Peers that get unencrypted packets of pods, because they are in a trusted subnet.",
+            sum(node.encryption.trust.is_clear(peer.name) for peer in node.others),
+        )
         # Counts paths that carry less than both ends allow. A small MTU of a peer
         # is not a fault of the path.
         paths = node.paths

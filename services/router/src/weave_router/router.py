@@ -22,6 +22,7 @@ from weave_router.kernel_events import KernelEvents
 from weave_router.node.encryption import Encryption
 from weave_router.node.facts import Settings
 from weave_router.node.node import Node
+from weave_router.node.trust_facts import TrustFacts
 from weave_router.reconciler import Reconciler
 from weave_router.records import Records
 from weave_router.threads import Threads
@@ -46,7 +47,7 @@ class Router:
                 repairs_drift=config.drift is Drift.REPAIR,
                 resync_interval_s=config.resync_interval.total_seconds(),
             ),
-            encryption=Encryption(config.encryption),
+            encryption=Encryption(config.encryption, trust=TrustFacts(config.trusted_subnets)),
             on_change=self._on_change,
         )
         self._on_facts: Callable[[], None] = lambda: None

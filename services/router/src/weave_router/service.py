@@ -197,6 +197,9 @@ class RouterService(RouterServicer):
                     peer_encryption=codec.write_mode(endpoint.offer.mode if endpoint else Mode.OFF),
                     peer_sends_clear=endpoint is None or endpoint.sends_clear,
                     peer_changes_keys=endpoint is not None and bool(endpoint.offer.next_key),
+                    trusted=status.is_trusted,
+                    not_trusted_reason=node.encryption.trust.obstacle(status.peer),
+                    peer_trusts=endpoint is not None and endpoint.offer.consent.is_used,
                 )
                 for status in path_statuses(router.node)
                 for endpoint in [node.mesh.endpoints.get(status.peer)]
@@ -216,6 +219,7 @@ class RouterService(RouterServicer):
             fast_path=_fast_path(node.fast_path.found),
             changes_keys=node.encryption.keys.is_changing,
             key_round=node.encryption.keys.round,
+            trusted_subnets=map(str, node.encryption.trust.subnets),
             problems=[
                 pb.GetStatusResponse.Problem(kind=p.kind, text=p.text, stops_pods=p.stops_pods)
                 for p in node.problems

@@ -57,6 +57,7 @@ class Endpoint(_message.Message):
     SECRET_IDS_FIELD_NUMBER: _builtins.int
     SENDS_CLEAR_FIELD_NUMBER: _builtins.int
     ENCRYPTION_CHOICE_FIELD_NUMBER: _builtins.int
+    TRUST_FIELD_NUMBER: _builtins.int
     tunnel_mac: _builtins.bytes
     """6 bytes: the address of this node's VXLAN devices."""
     mtu: _builtins.int
@@ -75,7 +76,7 @@ class Endpoint(_message.Message):
     uses_next_key: _builtins.bool
     """The node sends no packet by the device of `wireguard_key` any more."""
     sends_clear: _builtins.bool
-    """Packets to some peer are not encrypted."""
+    """Packets to some peer are not encrypted, although it is not trusted."""
     @_builtins.property
     def overlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """4 or 16 bytes each, at most one per family."""
@@ -89,6 +90,10 @@ class Endpoint(_message.Message):
     @_builtins.property
     def encryption_choice(self) -> Global___EncryptionChoice:
         """The latest choice that the node knows. Absent: each node has the mode of its own option."""
+
+    @_builtins.property
+    def trust(self) -> Global___Trust:
+        """Absent: the node has no trusted subnets, or its mode is `off`."""
 
     def __init__(
         self,
@@ -106,14 +111,68 @@ class Endpoint(_message.Message):
         secret_ids: _abc.Iterable[_builtins.str] | None = ...,
         sends_clear: _builtins.bool = ...,
         encryption_choice: Global___EncryptionChoice | None = ...,
+        trust: Global___Trust | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["encryption_choice", b"encryption_choice"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["encryption_choice", b"encryption_choice", "trust", b"trust"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Endpoint: _TypeAlias = Endpoint  # noqa: Y015
+
+@_typing.final
+class Trust(_message.Message):
+    """The peers that may send unencrypted packets to a node although it encrypts (docs/adr/0020)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Subnet(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ADDRESS_FIELD_NUMBER: _builtins.int
+        LENGTH_FIELD_NUMBER: _builtins.int
+        address: _builtins.bytes
+        """4 or 16 bytes."""
+        length: _builtins.int
+        def __init__(
+            self,
+            *,
+            address: _builtins.bytes = ...,
+            length: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "length", b"length"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    SUBNETS_FIELD_NUMBER: _builtins.int
+    ACCEPTED_PEERS_FIELD_NUMBER: _builtins.int
+    USED_FIELD_NUMBER: _builtins.int
+    accepted_peers: _builtins.bytes
+    """The peers whose unencrypted packets the node accepts now: 6 bytes for each name, sorted."""
+    used: _builtins.bool
+    """The node sends unencrypted packets to one of them."""
+    @_builtins.property
+    def subnets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Trust.Subnet]:
+        """At most 64."""
+
+    def __init__(
+        self,
+        *,
+        subnets: _abc.Iterable[Global___Trust.Subnet] | None = ...,
+        accepted_peers: _builtins.bytes = ...,
+        used: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_peers", b"accepted_peers", "subnets", b"subnets", "used", b"used"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Trust: _TypeAlias = Trust  # noqa: Y015
 
 @_typing.final
 class EncryptionChoice(_message.Message):

@@ -1107,6 +1107,9 @@ class GetStatusResponse(_message.Message):
         PEER_SENDS_CLEAR_FIELD_NUMBER: _builtins.int
         PEER_CHANGES_KEYS_FIELD_NUMBER: _builtins.int
         LOSS_PERCENT_FIELD_NUMBER: _builtins.int
+        TRUSTED_FIELD_NUMBER: _builtins.int
+        NOT_TRUSTED_REASON_FIELD_NUMBER: _builtins.int
+        PEER_TRUSTS_FIELD_NUMBER: _builtins.int
         peer: _builtins.str
         kind: Global___PathKind.ValueType
         via: _builtins.str
@@ -1123,11 +1126,17 @@ class GetStatusResponse(_message.Message):
         peer_encryption: _documents_pb2.Encryption.ValueType
         """The mode that the peer publishes."""
         peer_sends_clear: _builtins.bool
-        """The peer sends unencrypted packets to some node."""
+        """The peer sends unencrypted packets to some node that it does not trust."""
         peer_changes_keys: _builtins.bool
         """The peer has not ended the change of keys."""
         loss_percent: _builtins.int
         """The loss among the latest 100 probes since the last failure of the path."""
+        trusted: _builtins.bool
+        """Packets of pods to this peer are not encrypted, because both nodes are in trusted subnets."""
+        not_trusted_reason: _builtins.str
+        """Why the peer is not trusted. Empty: it is, or this node has no trusted subnets, or is `off`."""
+        peer_trusts: _builtins.bool
+        """The peer sends unencrypted packets to some node that it trusts."""
         def __init__(
             self,
             *,
@@ -1144,10 +1153,13 @@ class GetStatusResponse(_message.Message):
             peer_sends_clear: _builtins.bool = ...,
             peer_changes_keys: _builtins.bool = ...,
             loss_percent: _builtins.int = ...,
+            trusted: _builtins.bool = ...,
+            not_trusted_reason: _builtins.str = ...,
+            peer_trusts: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "rtt_s", b"rtt_s", "state", b"state", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "trusted", b"trusted", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1284,6 +1296,7 @@ class GetStatusResponse(_message.Message):
     FAST_PATH_FIELD_NUMBER: _builtins.int
     CHANGES_KEYS_FIELD_NUMBER: _builtins.int
     KEY_ROUND_FIELD_NUMBER: _builtins.int
+    TRUSTED_SUBNETS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """True while Prepare would succeed and no problem stops the packets of pods."""
     reason: _builtins.str
@@ -1298,7 +1311,7 @@ class GetStatusResponse(_message.Message):
     encryption: _documents_pb2.Encryption.ValueType
     """The mode of this node."""
     sends_clear: _builtins.bool
-    """This node sends unencrypted packets to some peer."""
+    """This node sends unencrypted packets to some peer that it does not trust."""
     chosen_encryption: _documents_pb2.Encryption.ValueType
     """The mode that this node changes to. It is the current one if no change is in progress."""
     changes_keys: _builtins.bool
@@ -1319,6 +1332,10 @@ class GetStatusResponse(_message.Message):
 
     @_builtins.property
     def fast_path(self) -> Global___GetStatusResponse.FastPath: ...
+    @_builtins.property
+    def trusted_subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The option of this node: "192.0.2.0/24"."""
+
     def __init__(
         self,
         *,
@@ -1339,10 +1356,11 @@ class GetStatusResponse(_message.Message):
         fast_path: Global___GetStatusResponse.FastPath | None = ...,
         changes_keys: _builtins.bool = ...,
         key_round: _builtins.int = ...,
+        trusted_subnets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

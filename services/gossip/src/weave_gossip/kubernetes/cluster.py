@@ -46,7 +46,7 @@ class Cluster:
         taint = config.kube_startup_taint
         status = NodeStatus(api, config.kube_node, membership.own_uid, taint, READY_PORT)
         writer = EventWriter(api, config.kube_node, membership.own_uid)
-        observer = Observer(membership, writer, READY_PORT)
+        observer = Observer(membership, writer, READY_PORT, config.kube_trusted_subnets)
         start = await membership.start()
         return cls(membership, status, observer, start, config.underlay_address)
 

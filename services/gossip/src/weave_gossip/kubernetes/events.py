@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
 from weave_gossip.core.status import Connection, ConnectionState
@@ -16,6 +16,7 @@ from weave_gossip.kubernetes.nodes import NodeFacts
 from weave_gossip.kubernetes.notices import Notice, Notices, Sight
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_model.prefix import Prefix
 from weave_runtime.logs import once_per
 
 log = logging.getLogger(__name__)
@@ -77,14 +78,21 @@ class EventWriter:
 class Observer:
     """Checks readiness, mesh and Nodes regularly, and reports changes."""
 
-    def __init__(self, membership: Membership, writer: EventWriter, ready_port: int) -> None:
+    def __init__(
+        self,
+        membership: Membership,
+        writer: EventWriter,
+        ready_port: int,
+        trusted_subnets: Sequence[Prefix] = (),
+    ) -> None:
         self._membership = membership
         self._writer = writer
         self._ready_port = ready_port
+        self._trusted_subnets = trusted_subnets
 
     async def run(self, views: Views, driver: Driver) -> None:
         """Runs until cancelled."""
-        notices = Notices()
+        notices = Notices(self._trusted_subnets)
         while True:
             for notice in notices.look(await self._see(views, driver), driver.now()):
                 await self._writer.tell(notice)

@@ -5,10 +5,11 @@ It reports only changes: when a fault has lasted for a while, and when it is ove
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 
 # Longer than a rolling update of a node takes.
 NOT_READY_FOR_S = 30.0
@@ -44,7 +45,8 @@ class Sight:
 class Notices:
     """Remembers what was reported."""
 
-    def __init__(self) -> None:
+    def __init__(self, trusted_subnets: Sequence[Prefix] = ()) -> None:
+        self._untold_subnets = trusted_subnets
         self._was_ready = False
         self._not_ready_since: float | None = None
         self._told_not_ready = False
@@ -59,7 +61,16 @@ class Notices:
             *self._readiness(sight.why_not_ready, now),
             *self._reach(sight.unreached, now),
             *self._departures(sight.departed),
+            *self._trust(),
         ]
+
+    def _trust(self) -> list[Notice]:
+        subnets, self._untold_subnets = self._untold_subnets, ()
+        text = (
+            "Packets of pods are NOT encrypted between nodes in the trusted subnets "
+            f"{', '.join(map(str, subnets))}. `weave encryption status` names these nodes"
+        )
+        return [Notice("WeaveTrustedSubnets", text)] if subnets else []
 
     def _readiness(self, why_not: str, now: float) -> list[Notice]:
         if not why_not:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from weave_model.peer import PeerName
 from weave_router.core.key_change import START, Progress
+from weave_router.core.trust import NO_CONSENT, Consent
 
 
 class Mode(enum.StrEnum):
@@ -31,11 +32,18 @@ class Stage(enum.Enum):
     SEND = "send"
     # Only in this state the node drops unencrypted packets of the peer.
     REFUSE = "refuse"
+    # Replaces the two states above if both nodes trust each other (`trust`).
+    TRUSTED = "trusted"
 
     @property
     def is_encrypted(self) -> bool:
         """Are packets to the peer encrypted? Without a key of the peer none are sent then."""
         return self in (Stage.SEND, Stage.REFUSE)
+
+    @property
+    def is_protected(self) -> bool:
+        """Are packets to the peer encrypted, or in a trusted subnet? The mode `on` allows both."""
+        return self.is_encrypted or self is Stage.TRUSTED
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +58,7 @@ class Offer:
     progress: Progress = START
     # The mesh secrets that it accepts, the current one first. An earlier release names none.
     secret_ids: tuple[str, ...] = ()
+    consent: Consent = NO_CONSENT
 
     def key_of(self, round_: int) -> bytes:
         """The key of its device for this round; empty: it has none."""
@@ -75,14 +84,15 @@ def stage(
         return Stage.LISTEN
     if offer is None:
         # Gossip may have lost its memory. Unencrypted packets must not come back for that.
-        return Stage.SEND if before.is_encrypted else Stage.LISTEN
+        return Stage.SEND if before.is_protected else Stage.LISTEN
     if offer.mode is Mode.OFF or not offer.key:
         return Stage.LISTEN
-    if is_answered or before.is_encrypted or offer.mode is Mode.ON:
+    if is_answered or before.is_protected or offer.mode is Mode.ON:
         return Stage.SEND
     return Stage.TRY
 
 
 def sends_clear(stages: Mapping[PeerName, Stage]) -> bool:
-    """Does this node send unencrypted packets to any peer? Then the cluster cannot become `on`."""
-    return any(not each.is_encrypted for each in stages.values())
+    """Does this node send unencrypted packets to a peer that it does not trust? Then the cluster
+    cannot become `on`."""
+    return any(not each.is_protected for each in stages.values())

@@ -17,9 +17,11 @@ from weave_router.core.planner import tunnels, wireguard
 from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.state import KernelState
+from weave_router.core.trust import Trust
 from weave_router.encryption.key_keeper import KeyKeeper
 from weave_router.encryption.mode_keeper import ModeKeeper
 from weave_router.encryption.secret_check import secret_problems
+from weave_router.encryption.trust_keeper import TrustKeeper
 from weave_router.kernel.api import Kernel
 from weave_router.node.encryption import Decisions, Device
 from weave_router.node.node import Node
@@ -45,6 +47,7 @@ class Encryptor:
     ) -> None:
         self.modes = ModeKeeper(node)
         self.keys = KeyKeeper(node)
+        self._trust = TrustKeeper(node)
         self._node = node
         self._facts = node.encryption
         self._kernel = kernel
@@ -62,6 +65,7 @@ class Encryptor:
         devices = (naming.wireguard_round(link.name) for link in found.links)
         self._facts.adopt(sorted(each for each in devices if each is not None))
         self._adopted = wireguard.encrypted_macs(found.fdb, self._node.universes)
+        self._trust.adopt(found)
         await self._look_for_wireguard()
 
     def refresh(self) -> None:
@@ -100,9 +104,11 @@ class Encryptor:
     async def _apply(self) -> None:
         """Waits until the kernel follows the decisions."""
         wanted = Decisions(self._facts.mode, self._facts.stages, self._facts.keys.moved)
-        if wanted != self._facts.applied:
+        trust = self._facts.trust.decided
+        if wanted != self._facts.applied or trust != self._facts.trust.applied:
             await self._reconciler.settled()
             self._facts.apply(wanted)
+            self._facts.trust.apply(trust)
             # The next step to the chosen mode may depend on it.
             self._wake.set()
 
@@ -143,6 +149,7 @@ class Encryptor:
             return
         rounds = self._facts.progress.rounds
         are_known = self._tunnels(self._facts.keys.round) is not None
+        witnesses = self._trust.witnesses()
         try:
             try:
                 found = [await self._arranged(each) for each in rounds]
@@ -157,6 +164,7 @@ class Encryptor:
         self._tell("")
         if self._facts.learn_tcp_needs(found):
             self._on_tcp_needs()
+        self._trust.learn(found, witnesses)
         has_changed = self._facts.learn_devices(found, are_peers_known=are_known)
         if self._decide() or has_changed:
             self._reconciler.request()
@@ -177,7 +185,8 @@ class Encryptor:
             frozenset(peer for peer, tunnel in tunnels if tunnel.key in keys)
             for keys in (found.answered, found.by_tcp, found.unreached)
         )
-        return Device(found.key, connected, by_tcp, unreached)
+        sources = {peer: found.sources[t.key] for peer, t in tunnels if t.key in found.sources}
+        return Device(found.key, connected, by_tcp, unreached, sources)
 
     def _tunnels(self, round_: int) -> dict[PeerName, Tunnel] | None:
         node = self._node
@@ -220,6 +229,7 @@ class Encryptor:
         before = self._facts.stages
         if self._facts.is_pending:
             return False
+        self._trust.decide()
         self._facts.decide({peer: self._stage(peer) for peer in self._others()})
         for peer, now in self._facts.stages.items():
             if before.get(peer, Stage.LISTEN) is not now:
@@ -230,6 +240,8 @@ class Encryptor:
         return [peer.name for peer in self._node.others]
 
     def _stage(self, peer: PeerName) -> Stage:
+        if self._facts.trust.decided.get(peer) is Trust.CLEAR:
+            return Stage.TRUSTED
         was_encrypted = naming.tunnel_mac(peer) in self._adopted
         endpoint = self._node.mesh.endpoints.get(peer)
         return stage(

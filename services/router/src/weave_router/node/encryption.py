@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import NamedTuple
 
 from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 from weave_router.core import naming
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer, Stage, sends_clear
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.shared_keys import MeshSecret, common_secret
+from weave_router.core.trust import NO_CONSENT
 from weave_router.node.tcp_facts import Need, TcpFacts
+from weave_router.node.trust_facts import TrustFacts
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +42,8 @@ class Device(NamedTuple):
     # Peers whose packets take TCP, and those that no UDP port answers for.
     by_tcp: frozenset[PeerName] = frozenset()
     unreached: frozenset[PeerName] = frozenset()
+    # The addresses that their packets come from.
+    sources: Mapping[PeerName, Prefix] = MappingProxyType({})
 
 
 NO_DEVICE = Device(b"", frozenset())
@@ -94,6 +100,7 @@ class Encryption:
     secrets: tuple[MeshSecret, ...] | None = None
     keys: Keys = field(default_factory=Keys)
     tcp: TcpFacts = field(default_factory=TcpFacts)
+    trust: TrustFacts = field(default_factory=TrustFacts)
     stages: Mapping[PeerName, Stage] = field(default_factory=dict)
     # The decisions that the kernel follows. Other nodes rely on them, so only these are published.
     applied: Decisions = Decisions(Mode.OFF)
@@ -119,6 +126,7 @@ class Encryption:
             self.keys.next_public,
             self.progress,
             tuple(secret.id for secret in self.secrets or ()),
+            self.trust.consent if self.applied.mode is not Mode.OFF else NO_CONSENT,
         )
 
     @property
@@ -135,7 +143,7 @@ class Encryption:
 
     @property
     def sends_clear(self) -> bool:
-        """Does this node send unencrypted packets to any peer?"""
+        """Does this node send unencrypted packets to a peer that it does not trust?"""
         return sends_clear({peer: self.applied.stage(peer) for peer in self.stages})
 
     def adopt(self, rounds: Sequence[int]) -> None:
@@ -224,7 +232,8 @@ class Encryption:
 
     def is_encrypted(self, peer: PeerName) -> bool:
         """Do packets to the peer enter WireGuard, and does it answer there?"""
-        return peer in self.sessions and self.applied.stage(peer).is_encrypted
+        is_inside = self.applied.stage(peer).is_encrypted and not self.trust.is_clear(peer)
+        return peer in self.sessions and is_inside
 
     def stage(self, peer: PeerName) -> Stage:
         """The state of a peer."""

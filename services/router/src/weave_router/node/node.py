@@ -81,7 +81,7 @@ class Node:
 
     @property
     def sends_clear(self) -> bool:
-        """Does this node send unencrypted packets to any peer?"""
+        """Does this node send unencrypted packets to a peer that it does not trust?"""
         return self.encryption.sends_clear or self.fast_path.is_there
 
     @property
@@ -206,6 +206,7 @@ class Node:
             fast_path=self.fast_path.is_possible,
             wireguards=self.encryption.devices,
             encrypts_by_process=self.encryption.is_process,
+            trusted_subnets=self.encryption.trust.subnets,
         )
 
     def endpoint(self) -> Endpoint:
@@ -249,6 +250,8 @@ class Node:
             separated=self.separated,
             encrypted=self.encrypted(),
             moved=self.encryption.keys.moved,
+            trusted=self.encryption.trust.accepted,
+            trusting=self.encryption.trust.mutual,
         )
 
     def encrypted(self) -> dict[PeerName, tuple[Prefix, ...]]:

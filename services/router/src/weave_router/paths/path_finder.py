@@ -177,12 +177,16 @@ class PathFinder:
 def _relays(node: Node) -> Mapping[PeerName, Reach]:
     """What the peers publish that may relay packets of this node. If it sends no unencrypted
     packets, its relays must not do so either."""
-    if node.encryption.mode is not Mode.ON:
-        return node.mesh.reaches
     endpoints = node.mesh.endpoints
+    consents = {peer: e.offer.consent for peer, e in endpoints.items() if e.offer.consent.packed}
+    reaches = path_choice.encrypted_relays(
+        node.mesh.reaches, node.paths.verdicts, consents, node.encryption.trust.mutual
+    )
+    if node.encryption.mode is not Mode.ON:
+        return reaches
     return {
         peer: reach
-        for peer, reach in node.mesh.reaches.items()
+        for peer, reach in reaches.items()
         if peer in endpoints and not endpoints[peer].sends_clear
     }
 

@@ -44,6 +44,8 @@ class PathStatus:
     is_sleeve: bool = False
     # They take TCP, because no UDP port of the peer answers.
     is_tcp: bool = False
+    # They are not encrypted, because both nodes are in trusted subnets.
+    is_trusted: bool = False
 
 
 def path_statuses(node: Node) -> list[PathStatus]:
@@ -82,6 +84,7 @@ def path_statuses(node: Node) -> list[PathStatus]:
                 is_encrypted=is_encrypted,
                 is_sleeve=is_sleeve,
                 is_tcp=is_tcp,
+                is_trusted=path.via is None and node.encryption.trust.is_clear(peer.name),
             )
         )
     return statuses

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
+from weave_model.prefix import Prefix
 from weave_router.core.planner.wireguard import Found, Tunnel
 
 
@@ -22,6 +23,8 @@ class FakeWireguard:
     answering: set[bytes] = field(default_factory=set)
     # Those of them that answer only over TCP, until gossip says that UDP is open.
     behind_tcp: set[bytes] = field(default_factory=set)
+    # Peers behind NAT, with the address that their packets come from.
+    gateways: dict[bytes, Prefix] = field(default_factory=dict)
 
     def key(self, name: str) -> bytes:
         """The public key of a device."""
@@ -38,10 +41,12 @@ class FakeWireguard:
         self.behind_tcp -= {key for key, path in paths.items() if path.is_udp_open}
         by_tcp = self.behind_tcp & paths.keys()
         unreached = self.behind_tcp & known.keys() - by_tcp
+        answered = self.answering & known.keys() - unreached
         return Found(
             self.key(name),
-            frozenset(self.answering & known.keys() - unreached),
+            frozenset(answered),
             self.is_process,
             by_tcp=frozenset(by_tcp),
             unreached=frozenset(unreached),
+            sources={k: self.gateways.get(k, known[k].underlay[0]) for k in answered - by_tcp},
         )

@@ -25,6 +25,7 @@ from weave_model.peer import PeerName
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.trust import NO_CONSENT, Consent
 
 # With more exceptions the node itself is cut off and useless as a relay. The limit keeps the
 # document below 5 kB.
@@ -48,6 +49,12 @@ class Reach:
         if not self.complete:
             return 0
         return min(limit, self.exceptions.get(peer, limit))
+
+    def without(self, peers: Collection[PeerName]) -> Reach:
+        """The same, but it relays no packets to these peers."""
+        if not peers:
+            return self
+        return Reach({**self.exceptions, **dict.fromkeys(peers, 0)}, self.complete)
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +113,28 @@ def own_reach(verdicts: Mapping[PeerName, Verdict], present: Collection[PeerName
     }
     listed = dict(list(exceptions.items())[:MAX_EXCEPTIONS])
     return Reach(listed, complete=len(listed) == len(exceptions))
+
+
+def encrypted_relays(
+    reaches: Mapping[PeerName, Reach],
+    verdicts: Mapping[PeerName, Verdict],
+    consents: Mapping[PeerName, Consent],
+    trusted: Collection[PeerName],
+) -> dict[PeerName, Reach]:
+    """`reaches` without the ways that have a trusted pair of nodes as one of their two halves.
+
+    `consents`: what the peers publish. `trusted`: the peers that form such a pair with this node.
+    """
+    known = ((p, v) for p, v in verdicts.items() if v.state is not State.UNKNOWN)
+    needy = [peer for peer, verdict in known if not _is_good(verdict) and peer in consents]
+    return {
+        relay: reach.without(
+            [p for p in needy if consent.accepts(p) and consents[p].accepts(relay)]
+        )
+        for relay, reach in reaches.items()
+        if relay not in trusted
+        for consent in [consents.get(relay, NO_CONSENT)]
+    }
 
 
 def describe(path: Path, title: Callable[[PeerName], str] = str) -> str:

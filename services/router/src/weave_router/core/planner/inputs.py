@@ -56,7 +56,7 @@ class Endpoint:
     is_direct: bool = False
     has_ipv6: bool = True
     offer: Offer = NO_OFFER
-    # Packets to some peer are not encrypted.
+    # Packets to some peer are not encrypted, although it is not trusted.
     sends_clear: bool = True
     choice: Choice | None = None
 
@@ -89,6 +89,8 @@ class Options:
     wireguards: tuple[str, ...] = ()
     # A process does the work of the kernel's WireGuard (services/sleeve).
     encrypts_by_process: bool = False
+    # Peers in these subnets may get unencrypted packets.
+    trusted_subnets: tuple[Prefix, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,3 +119,6 @@ class Inputs:
     encrypted: Mapping[PeerName, tuple[Prefix, ...]] = field(default_factory=dict)
     # Those of them whose packets are encrypted with the next keys.
     moved: frozenset[PeerName] = frozenset()
+    # Peers whose unencrypted packets pass in mode `on`, and those of them that accept ours, too.
+    trusted: frozenset[PeerName] = frozenset()
+    trusting: frozenset[PeerName] = frozenset()

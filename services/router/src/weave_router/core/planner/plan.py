@@ -72,6 +72,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                     options.wireguards,
                     refuses_clear=options.encryption is Mode.ON,
                     is_process=options.encrypts_by_process,
+                    trusts=bool(options.trusted_subnets),
                 ),
                 fast_path=options.fast_path,
             )

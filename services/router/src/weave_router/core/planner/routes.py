@@ -66,13 +66,16 @@ def found_block_routes(inputs: Inputs, found: KernelState) -> list[Route]:
 
 
 def relayed(inputs: Inputs) -> list[Prefix] | None:
-    """Blocks of the peers that are reached through a relay. None: still unknown."""
+    """Blocks that this node relays no packets to. None: still unknown.
+
+    Their owners are reached through a relay, or they get unencrypted packets as trusted peers.
+    """
     if inputs.rings is None or inputs.peers is None:
         return None
     return [
         block
         for name, blocks in blocks_by_owner(inputs.rings).items()
-        if inputs.paths.get(name, Path()).kind is PathKind.RELAY
+        if inputs.paths.get(name, Path()).kind is PathKind.RELAY or name in inputs.trusting
         for block in blocks
     ]
 

@@ -14,6 +14,7 @@ from weave_router.core.planner.inputs import Inputs, Path, PathKind
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.connections import Masquerade
 from weave_router.core.state import Element, KernelState
+from weave_router.core.trust import covers
 
 
 def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]]:
@@ -32,7 +33,9 @@ def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]
     sets["ends4"] = frozenset(
         address for _, address in inputs.probe_ends.values() if address.family is Family.IPV4
     )
+    trusted = _trusted(inputs, found)
     for family in Family:
+        sets[f"trusted{family}"] = frozenset(a for a in trusted if a.family is family)
         name = ports.binding_set(family)
         sets[name] = frozenset(
             element
@@ -45,7 +48,12 @@ def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]
 
 def peers(of: Mapping[str, frozenset[Element]]) -> frozenset[Prefix]:
     """The addresses of peers in these sets."""
-    names = [f"peers{family}" for family in Family]
+    return addresses("peers", of)
+
+
+def addresses(stem: str, of: Mapping[str, frozenset[Element]]) -> frozenset[Prefix]:
+    """The addresses in the two sets, one for each family, whose names begin with `stem`."""
+    names = [f"{stem}{family}" for family in Family]
     found = (element for name in names for element in of.get(name, ()))
     return frozenset(element for element in found if isinstance(element, Prefix))
 
@@ -79,6 +87,15 @@ def _is_direct(inputs: Inputs, owner: PeerName, block: Prefix) -> bool:
     """Whether the block is reached without a tunnel. An IPv6 block never is."""
     path = inputs.paths.get(owner, Path())
     return path.kind is PathKind.DIRECT and block.family is Family.IPV4
+
+
+def _trusted(inputs: Inputs, found: KernelState) -> list[Prefix]:
+    """The addresses of trusted peers. A smaller subnet applies even while the peers are unknown."""
+    if inputs.peers is None:
+        known = addresses("trusted", found.sets)
+    else:
+        known = frozenset(a for p in inputs.peers if p.name in inputs.trusted for a in p.underlay)
+    return [address for address in known if covers(inputs.options.trusted_subnets, [address])]
 
 
 def _tunnel_ends(inputs: Inputs, found: KernelState) -> frozenset[Element]:

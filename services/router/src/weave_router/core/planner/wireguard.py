@@ -7,7 +7,7 @@ gets unencrypted packets. Its overlay address has a route into WireGuard.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -57,6 +57,8 @@ class Found:
     # Peers whose packets take TCP, and those that no UDP port answers for.
     by_tcp: frozenset[bytes] = frozenset()
     unreached: frozenset[bytes] = frozenset()
+    # The addresses that the packets of peers with a session come from, as far as they are known.
+    sources: Mapping[bytes, Prefix] = field(default_factory=dict)
 
 
 def overlay_ends(

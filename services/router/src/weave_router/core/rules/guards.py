@@ -56,9 +56,9 @@ def _guard_in(encryption: Encryption, *, exposed: bool) -> list[str]:
     rules = (
         [f"iifname {encryption.names} udp dport {TUNNEL_PORT} accept"] if encryption.devices else []
     )
-    if not encryption.refuses_clear:
+    for stem in encryption.clear_peers:
         # These sources cannot come from a pod or a tunnel: the chain `guard` has checked them.
-        rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} saddr @peers{f} accept" for f in Family]
+        rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} saddr @{stem}{f} accept" for f in Family]
     rules.append(f"{_TO_MESH_PORTS} jump mesh_in")
     # Some hosts let packets from outside reach the loopback device (route_localnet).
     rules.append(f"iifgroup {naming.POD_GROUP} ip daddr 127.0.0.0/8 goto loopback")
@@ -93,9 +93,9 @@ def _guard_fwd(encryption: Encryption) -> list[str]:
 def _guard_out(encryption: Encryption, *, exposed: bool) -> list[str]:
     inner = f"oifname {encryption.names} udp dport {TUNNEL_PORT} notrack accept"
     rules = [inner] if encryption.devices else []
-    verdict = "drop" if encryption.refuses_clear else "notrack accept"
     # No pod and no tunnel leads to a peer's address.
-    rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} daddr @peers{f} {verdict}" for f in Family]
+    for stem, verdict in encryption.verdicts.items():
+        rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} daddr @{stem}{f} {verdict}" for f in Family]
     if not exposed:
         # ICMP errors of the kernel about packets of pods may leave.
         errors = "{ destination-unreachable, time-exceeded, parameter-problem }"

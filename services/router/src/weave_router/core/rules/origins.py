@@ -27,14 +27,14 @@ def chains(encryption: Encryption) -> Chains:
 
 
 def _guard(encryption: Encryption) -> list[str]:
-    verdict = "drop" if encryption.refuses_clear else "notrack accept"
     return [
         f"iifgroup {naming.POD_GROUP} goto from_pod",
         f"iifgroup {naming.TUNNEL_GROUP} goto from_tunnel",
         *([f"iifname {encryption.names} goto from_wireguard"] if encryption.devices else []),
         # A fragment has no port. A tracked and an untracked fragment could never be reassembled.
         *(
-            f"udp dport {TUNNEL_PORT} {WHOLE[f]} {HEADER[f]} saddr @peers{f} {verdict}"
+            f"udp dport {TUNNEL_PORT} {WHOLE[f]} {HEADER[f]} saddr @{stem}{f} {verdict}"
+            for stem, verdict in encryption.verdicts.items()
             for f in Family
         ),
         *(from_spare_port() if encryption.devices else []),

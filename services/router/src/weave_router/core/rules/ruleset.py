@@ -92,6 +92,8 @@ SETS: Mapping[str, str] = {
     },
     # With a size, the kernel uses a hash table of fixed size, which has the fastest lookup.
     **{f"peers{f}": f"type {_ADDRESS_TYPE[f]}; size {MAX_PEER_ADDRESSES}" for f in Family},
+    # Peers whose tunnel packets need no encryption.
+    **{f"trusted{f}": f"type {_ADDRESS_TYPE[f]}" for f in Family},
     # Link-local addresses of the peers' tunnels.
     "ends6": f"type ipv6_addr; size {MAX_PEER_ADDRESSES}",
     # Overlay addresses of peers whose tunnels are probed over IPv4.

@@ -24,6 +24,21 @@ class Encryption:
     refuses_clear: bool = False
     # A process encrypts. It takes and gives packets of pods without VXLAN.
     is_process: bool = False
+    # The node has trusted subnets.
+    trusts: bool = False
+
+    @property
+    def clear_peers(self) -> tuple[str, ...]:
+        """The stem of the sets whose addresses may use the tunnel without encryption, or none."""
+        if not self.refuses_clear:
+            return ("peers",)
+        return ("trusted",) if self.trusts else ()
+
+    @property
+    def verdicts(self) -> dict[str, str]:
+        """What happens to unencrypted tunnel packets, by the stem of a set, in this order."""
+        accepted = dict.fromkeys(self.clear_peers, "notrack accept")
+        return accepted | ({"peers": "drop"} if self.refuses_clear else {})
 
     @property
     def names(self) -> str:

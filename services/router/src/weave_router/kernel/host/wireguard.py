@@ -31,11 +31,26 @@ class _Times:
 
     met: dict[bytes, float] = field(default_factory=dict)
     searches: dict[bytes, Search] = field(default_factory=dict)
+    # When the router last replaced an address that was not the peer's own, or none.
+    directed: dict[bytes, int] = field(default_factory=dict)
 
     def follow(self, keys: Collection[bytes], now: float) -> None:
         """Begins with new peers, and forgets those that are gone."""
         self.met = {key: self.met.get(key, now) for key in keys}
         self.searches = {key: self.searches.get(key) or Search() for key in keys}
+        self.directed = {key: at for key, at in self.directed.items() if key in keys}
+
+    def note(self, tunnel: Tunnel, found: Peer | None, wanted: Peer, now: float) -> None:
+        """Notes if the router gives a peer an address that none of its packets came from."""
+        before = _address(found) if found is not None else None
+        if before not in tunnel.underlay and before != _address(wanted):
+            self.directed[tunnel.key] = int(now)
+
+    def sources(self, peers: Iterable[Peer]) -> dict[bytes, Prefix]:
+        """Where packets of these peers come from. An address of the router's choice counts only
+        after the next handshake."""
+        proven = (p for p in peers if p.handshake_at >= self.directed.get(p.key, 0))
+        return {peer.key: address for peer in proven if (address := _address(peer)) is not None}
 
 
 class Client(Protocol):
@@ -87,13 +102,14 @@ class WireguardDevices:
             self._wireguard.set_private_key(name, key, port)
             found = self._wireguard.device(name)
         searches = {} if tunnels is None else self._arrange_peers(name, found, port, tunnels, now)
-        answered = (p.key for p in found.peers.values() if now - p.handshake_at < _SESSION_S)
+        answered = [p for p in found.peers.values() if now - p.handshake_at < _SESSION_S]
         return Found(
             found.key,
-            frozenset(answered),
+            frozenset(peer.key for peer in answered),
             is_process=self._is_process,
             by_tcp=frozenset(key for key, search in searches.items() if search.is_by_tcp),
             unreached=frozenset(key for key, search in searches.items() if search.is_unreached),
+            sources=self._times.get(name, _Times()).sources(answered),
         )
 
     def _arrange_peers(
@@ -116,6 +132,8 @@ class WireguardDevices:
             for key, tunnel in known.items()
             if tunnel.secret is not None or key in found.peers
         }
+        for key, peer in wanted.items():
+            times.note(known[key], found.peers.get(key), peer, now)
         self._set_peers(name, found, wanted)
         return times.searches
 
@@ -128,6 +146,12 @@ class WireguardDevices:
         # A range moves to the peer that gets it last.
         self._wireguard.remove_peers(name, found.peers.keys() - wanted.keys())
         self._wireguard.set_peers(name, changed)
+
+
+def _address(peer: Peer) -> Prefix | None:
+    if peer.endpoint is None:
+        return None
+    return Prefix.from_bytes(peer.endpoint.address, 8 * len(peer.endpoint.address))
 
 
 def _is_by_tcp(peer: Peer | None) -> bool:

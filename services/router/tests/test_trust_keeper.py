@@ -1,0 +1,169 @@
+"""A router with trusted subnets, over a played kernel."""
+
+from __future__ import annotations
+
+import pytest
+
+from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends
+from services.router.tests.router_world import World
+from services.router.tests.test_metrics import scraped
+from services.router.tests.worlds import NAMES, SELF
+from weave_model.prefix import Prefix
+from weave_router.core.encryption import Mode, Offer
+from weave_router.core.paths.liveness import State
+from weave_router.core.paths.prober import Verdict
+from weave_router.core.planner.inputs import Endpoint, Path, PathKind, Peer
+from weave_router.core.state import Element
+from weave_router.core.trust import Consent, Trust, pack
+from weave_router.paths.path_status import path_statuses
+from weave_router.router import Router
+from weave_runtime.testing.waiting import eventually
+
+SUBNETS = (Prefix.parse("10.0.0.0/8"),)
+AGREES = Consent(SUBNETS, pack([SELF]))
+
+
+@pytest.fixture(autouse=True)
+def session(world: World) -> None:
+    world.kernel.wireguard.answering.add(KEY)
+
+
+def tell(router: Router, consent: Consent = AGREES, state: State = State.UP) -> None:
+    """What gossip and the probes tell of the peer."""
+    offer = Offer(Mode.ON, KEY, consent=consent)
+    router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
+    router.node.paths.learn_verdicts({PEER: Verdict(state)})
+    router.encryptor.refresh()
+
+
+async def reaches(router: Router, trust: Trust) -> None:
+    await eventually(lambda: router.node.encryption.trust.applied.get(PEER) is trust)
+
+
+def elements(world: World, name: str = "trusted4") -> set[Element]:
+    return set(world.kernel.firewall.sets.get(name, ()))
+
+
+@pytest.mark.parametrize("mode", [Mode.PERMISSIVE, Mode.ON])
+async def test_router_accepts_clear_packets_before_it_sends_some(world: World, mode: Mode) -> None:
+    async with world.router(encryption=mode, trusted=SUBNETS) as router:
+        tell(router, Consent(SUBNETS))
+        await reaches(router, Trust.ACCEPTED)
+        assert (ends(world), elements(world)) == ({INNER}, {UNDERLAY})
+        assert router.node.endpoint().offer.consent == Consent(SUBNETS, pack([PEER]))
+
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+        assert ends(world) == {UNDERLAY}
+        # Otherwise the cluster could never become `on`.
+        assert not router.node.endpoint().sends_clear
+
+
+async def test_trusted_peer_is_reported_and_is_no_problem(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+        (status,) = path_statuses(router.node)
+        assert (status.is_trusted, status.is_encrypted) == (True, False)
+        assert scraped(world, router)["weave_trusted_peers"] == 1
+        assert router.node.endpoint().offer.consent.is_used
+        assert (router.not_ready(), list(router.node.problems)) == ("", [])
+
+
+async def test_router_relays_nothing_to_a_trusted_peer(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+        assert elements(world, "relayed4") == {Prefix.parse("10.40.0.0/13")}
+
+
+async def test_relay_stays_encrypted(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        router.node.paths.choose({NAMES[2]: Path(PathKind.RELAY, via=PEER)}, changes=1)
+        tell(router)
+        await reaches(router, Trust.RELAY)
+
+        assert (ends(world), elements(world)) == ({INNER}, set())
+
+
+@pytest.mark.parametrize("fault", ["NAT", "no answer yet", "address of a pod", "claimed address"])
+async def test_peer_stays_encrypted_without_proof_of_its_addresses(
+    world: World, fault: str
+) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        mesh, second = router.node.mesh, Prefix.parse("10.99.0.3")
+        if fault == "NAT":
+            world.kernel.wireguard.gateways[KEY] = Prefix.parse("10.99.0.250")
+        elif fault == "address of a pod":
+            mesh.peers = (Peer(PEER, (UNDERLAY, Prefix.parse("10.32.0.2"))),)
+        elif fault == "claimed address":
+            mesh.peers, mesh.owners = (Peer(PEER, (UNDERLAY, second)),), {second: NAMES[2]}
+        tell(router, state=State.UNKNOWN if fault == "no answer yet" else State.UP)
+        await eventually(lambda: PEER in router.node.encryption.sessions)
+        await router.reconciler.settled()
+
+        assert router.node.encryption.trust.decided[PEER] is Trust.UNPROVEN
+        assert (ends(world), elements(world)) == ({INNER}, set())
+
+
+async def test_packets_are_encrypted_again_when_the_peer_ends_the_trust(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+        tell(router, Consent())
+        await reaches(router, Trust.ONE_SIDED)
+
+        assert (ends(world), elements(world)) == ({INNER}, set())
+
+
+async def test_pair_stays_encrypted_after_a_failure_until_an_option_changes(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+        tell(router, state=State.DOWN)
+        tell(router)
+        await reaches(router, Trust.FAILED)
+        assert ends(world) == {INNER}
+
+        tell(router, Consent())
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+
+async def test_restarted_router_changes_nothing_for_a_trusted_peer(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+    world.kernel.applied.clear()
+
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router, state=State.UNKNOWN)
+        await eventually(lambda: not router.node.encryption.is_pending)
+        assert router.node.endpoint().offer.consent.accepts(PEER)
+        await router.reconciler.settled()
+
+    assert world.kernel.applied == []
+
+
+async def test_smaller_subnet_applies_before_the_peers_are_known(world: World) -> None:
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+
+    async with world.router(encryption=Mode.ON, trusted=(Prefix.parse("10.1.0.0/16"),)) as router:
+        assert router.node.encryption.is_pending
+        assert elements(world) == set()
+
+
+async def test_router_that_is_off_publishes_no_trust(world: World) -> None:
+    async with world.router(trusted=SUBNETS) as router:
+        tell(router)
+        await router.reconciler.settled()
+
+        assert router.node.endpoint().offer.consent == Consent()
+        assert not path_statuses(router.node)[0].is_trusted
