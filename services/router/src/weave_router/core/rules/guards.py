@@ -32,6 +32,9 @@ NEIGHBOUR_DISCOVERY = (
 _TO_MESH_PORTS = f"th dport {closed_ports.ALL_PORTS[0]}-{closed_ports.ALL_PORTS[-1]}"
 # Before all other chains that translate addresses: the kernel stops at the first that does.
 _FIRST = -199
+_CLEAR_PORTS = range(closed_ports.SPARE_PORT, TUNNEL_PORT + 1)
+# RFC 7348: only the flag for a valid VNI is set. The header of UDP has 64 bits.
+_IS_VXLAN = "@th,64,32 0x08000000"
 
 
 def chains(*, exposed: bool, encryption: Encryption) -> Chains:
@@ -108,6 +111,10 @@ def _guard_out(encryption: Encryption, *, exposed: bool) -> list[str]:
                 f"oifname {devices} icmpv6 type {errors6} accept",
                 f"oifname {devices} drop",
             ]
+    if encryption.refuses_clear:
+        # A forwarding entry can still name an address that has left the sets. Behind NAT, WireGuard
+        # and any client can have these ports, too.
+        rules.append(f"udp dport {_span(_CLEAR_PORTS)} {_IS_VXLAN} drop")
     return [*rules, f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump redirects"]
 
 
