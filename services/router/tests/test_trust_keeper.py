@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
 import pytest
 
 from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends
-from services.router.tests.router_world import World
+from services.router.tests.router_world import SECRET, World
+from services.router.tests.router_world import UNDERLAY as OWN
 from services.router.tests.test_metrics import scraped
 from services.router.tests.worlds import NAMES, SELF
 from weave_model.prefix import Prefix
@@ -166,4 +170,59 @@ async def test_router_that_is_off_publishes_no_trust(world: World) -> None:
         await router.reconciler.settled()
 
         assert router.node.endpoint().offer.consent == Consent()
+        assert not path_statuses(router.node)[0].is_trusted
+
+
+@asynccontextmanager
+async def restarted_without_ring(world: World) -> AsyncIterator[Router]:
+    """A router that finds a trusted peer in the kernel. gossip answers, and ipam does not."""
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
+        tell(router)
+        await reaches(router, Trust.CLEAR)
+    async with world.router(encryption=Mode.ON, trusted=SUBNETS, knows=False) as router:
+        node = router.node
+        node.own.name, node.own.underlay, node.encryption.secrets = SELF, (OWN,), (SECRET,)
+        await router.host.find_uplinks()
+        yield router
+        assert node.encryption.is_pending
+
+
+async def lists(router: Router, *peers: Peer) -> None:
+    router.node.mesh.peers = peers
+    router.node.on_change()
+    await router.reconciler.settled()
+
+
+async def test_router_without_a_ring_reports_the_trust_that_it_found(world: World) -> None:
+    async with restarted_without_ring(world) as router:
+        # gossip may have lost the document. That is no withdrawal.
+        router.node.learn_endpoints({})
+        await lists(router, Peer(PEER, (UNDERLAY,)))
+        tell(router)
+        await router.reconciler.settled()
+
+        assert (ends(world), elements(world)) == ({UNDERLAY}, {UNDERLAY})
+        assert path_statuses(router.node)[0].is_trusted
+        assert scraped(world, router)["weave_trusted_peers"] == 1
+
+
+async def test_router_without_a_ring_ends_trust_and_begins_none(world: World) -> None:
+    async with restarted_without_ring(world) as router:
+        await lists(router, Peer(PEER, (UNDERLAY,)))
+
+        tell(router, Consent())
+        await eventually(lambda: not elements(world))
+        await eventually(lambda: not path_statuses(router.node)[0].is_trusted)
+
+        tell(router)
+        await router.reconciler.settled()
+        assert not elements(world)
+        assert not path_statuses(router.node)[0].is_trusted
+
+
+async def test_new_peer_at_a_trusted_address_inherits_no_trust(world: World) -> None:
+    async with restarted_without_ring(world) as router:
+        await lists(router, Peer(NAMES[2], (UNDERLAY,)))
+
+        assert not elements(world)
         assert not path_statuses(router.node)[0].is_trusted

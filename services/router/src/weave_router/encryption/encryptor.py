@@ -228,6 +228,7 @@ class Encryptor:
         """Decides for all peers; True: packets to one are encrypted that were clear, or reverse."""
         before = self._facts.stages
         if self._facts.is_pending:
+            self._trust.hold()
             return False
         self._trust.decide()
         self._facts.decide({peer: self._stage(peer) for peer in self._others()})

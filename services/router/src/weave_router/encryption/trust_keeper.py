@@ -40,13 +40,15 @@ class TrustKeeper:
         self._sources: dict[PeerName, set[Prefix]] = {}
         self._pauses: dict[PeerName, Pause] = {}
         # What the kernel held at the start, until the first decision: the accepted addresses, and
-        # the hardware addresses of peers that got encrypted packets.
+        # the hardware addresses of all peers and of those that got encrypted packets.
         self._found_addresses: frozenset[Prefix] = frozenset()
+        self._found_macs: frozenset[bytes] = frozenset()
         self._found_encrypted: frozenset[bytes] = frozenset()
 
     def adopt(self, found: KernelState) -> None:
         """Takes over the trusted peers of the router before, so that they lose no packet."""
         self._found_addresses = sets.addresses("trusted", found.sets)
+        self._found_macs = frozenset(entry.mac for entry in found.fdb)
         self._found_encrypted = wireguard.encrypted_macs(found.fdb, self._node.universes)
 
     def witnesses(self) -> frozenset[PeerName]:
@@ -78,6 +80,25 @@ class TrustKeeper:
             if now is not facts.decided.get(peer) and now in (Trust.FAILED, Trust.ONE_SIDED):
                 log.info("->[%s]: not trusted: %s", node.mesh.title(peer), now.value)
         facts.decide(states)
+
+    def hold(self) -> None:
+        """Replaces `decide` while the tunnels stay as found. Trust can end, but cannot begin."""
+        node = self._node
+        if node.own.name is None or node.mesh.peers is None:
+            return
+        before = self._found() or self._facts.decided
+        kept = [peer for peer in node.others if self._may_keep(peer, node.own.name)]
+        states = {peer.name: before[peer.name] for peer in kept if peer.name in before}
+        accepted = (peer for peer in kept if states.get(peer.name, Trust.OUTSIDE).accepts)
+        addresses = frozenset(address for peer in accepted for address in peer.underlay)
+        self._found_addresses &= addresses
+        self._facts.hold(states, addresses)
+
+    def _may_keep(self, peer: Peer, own: PeerName) -> bool:
+        # A missing document withdraws nothing: gossip may have lost its state.
+        endpoint = self._node.mesh.endpoints.get(peer.name)
+        agrees = endpoint is None or endpoint.offer.consent.accepts(own)
+        return agrees and covers(self._facts.subnets, peer.underlay) and self._owns_addresses(peer)
 
     def _judged(self, own: Side) -> dict[PeerName, Trust]:
         node, now = self._node, time.monotonic()
@@ -136,4 +157,6 @@ class TrustKeeper:
             else Trust.CLEAR
             for peer in self._node.others
             if peer.underlay and self._found_addresses.issuperset(peer.underlay)
+            # A new peer may have the address of a trusted one.
+            if naming.tunnel_mac(peer.name) in self._found_macs
         }

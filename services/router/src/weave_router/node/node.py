@@ -250,6 +250,7 @@ class Node:
             separated=self.separated,
             encrypted=self.encrypted(),
             moved=self.encryption.keys.moved,
+            held_trust=self.encryption.trust.held,
             trusted=self.encryption.trust.accepted,
             trusting=self.encryption.trust.mutual,
         )

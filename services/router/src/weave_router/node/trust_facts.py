@@ -20,6 +20,8 @@ class TrustFacts:
     # subnets, and while the node does not encrypt.
     decided: Mapping[PeerName, Trust] = field(default_factory=dict)
     applied: Mapping[PeerName, Trust] = field(default_factory=dict)
+    # The addresses that may stay trusted while the tunnels stay as found. None: all of them.
+    held: frozenset[Prefix] | None = None
 
     @property
     def accepted(self) -> frozenset[PeerName]:
@@ -52,7 +54,11 @@ class TrustFacts:
 
     def decide(self, states: Mapping[PeerName, Trust]) -> None:
         """Replaces the states of all peers."""
-        self.decided = states
+        self.decided, self.held = states, None
+
+    def hold(self, states: Mapping[PeerName, Trust], addresses: frozenset[Prefix]) -> None:
+        """Keeps only these states and addresses while the tunnels stay as found."""
+        self.decided, self.held = states, addresses
 
     def apply(self, states: Mapping[PeerName, Trust]) -> None:
         """The kernel follows these states now."""

@@ -119,6 +119,8 @@ class Inputs:
     encrypted: Mapping[PeerName, tuple[Prefix, ...]] = field(default_factory=dict)
     # Those of them whose packets are encrypted with the next keys.
     moved: frozenset[PeerName] = frozenset()
+    # The addresses that may stay trusted while `peers` is None. None: all that were found.
+    held_trust: frozenset[Prefix] | None = None
     # Peers whose unencrypted packets pass in mode `on`, and those of them that accept ours, too.
     trusted: frozenset[PeerName] = frozenset()
     trusting: frozenset[PeerName] = frozenset()

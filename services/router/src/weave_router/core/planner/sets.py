@@ -93,6 +93,8 @@ def _trusted(inputs: Inputs, found: KernelState) -> list[Prefix]:
     """The addresses of trusted peers. A smaller subnet applies even while the peers are unknown."""
     if inputs.peers is None:
         known = addresses("trusted", found.sets)
+        if inputs.held_trust is not None:
+            known &= inputs.held_trust
     else:
         known = frozenset(a for p in inputs.peers if p.name in inputs.trusted for a in p.underlay)
     return [address for address in known if covers(inputs.options.trusted_subnets, [address])]
