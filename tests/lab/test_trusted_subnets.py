@@ -106,7 +106,16 @@ def flush(lab: Lab, file: Path) -> None:
 
 
 def test_only_packets_of_the_trusted_pair_are_readable(lab: Lab, tmp_path: Path) -> None:
-    assert readable_pairs(lab, tmp_path / "wire.pcap") == {"n1-to-n2", "n2-to-n1"}
+    pair, readable = {"n1-to-n2", "n2-to-n1"}, set[str]()
+
+    # The status warns of unencrypted packets a moment before the kernel sends them.
+    def is_missing() -> bool:
+        readable.update(readable_pairs(lab, tmp_path / f"{os.urandom(4).hex()}.pcap"))
+        return not pair <= readable
+
+    until(is_missing)
+
+    assert readable == pair
     assert clear_outside_the_pair(wire(lab)) == 0
 
 
