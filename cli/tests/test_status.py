@@ -209,6 +209,22 @@ def test_connection_is_established_only_while_packets_pass(
         assert f"Paths: 1 (1 {line.split(maxsplit=1)[0]})" in status.summary(answers)
 
 
+@pytest.mark.parametrize("port", [6783, 6784])
+def test_status_and_paths_name_the_spare_port(port: int) -> None:
+    path = router_pb2.GetStatusResponse.Path(
+        peer="x", kind=router_pb2.PATH_KIND_VXLAN, state=router_pb2.PATH_STATE_ESTABLISHED
+    )
+    path.udp_port = port
+    answers = Answers(
+        gossip=gossip_pb2.GetStatusResponse(),
+        router=router_pb2.GetStatusResponse(ready=True, paths=[path]),
+        problems={"ipam": "down", "cni": "down"},
+    )
+
+    assert ("port=6783" in lists.paths(answers)) is (port == 6783)
+    assert ("UDP 6783 on 1 of 1 paths" in status.summary(answers)) is (port == 6783)
+
+
 def test_paths_show_the_nickname_of_a_relay() -> None:
     path = router_pb2.GetStatusResponse.Path(
         peer="02:00:00:00:00:03", via="02:00:00:00:00:02", kind=router_pb2.PATH_KIND_RELAY

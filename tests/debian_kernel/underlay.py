@@ -14,6 +14,7 @@ _NODES = "10.99.0.0/24", "fd99::/64"
 # send pings and ICMP errors to each other. Packets to link-local addresses are never forwarded, so
 # no pod sends them. All else could hold packets of pods. Only the first fragment of a datagram has
 # its port, so only that one counts. WireGuard answers at any port to the trial of a TCP path.
+# At the spare port, VXLAN begins with the byte 8.
 _RULES = f"""table bridge weave-test {{
   counter clear {{ }}
   counter encrypted {{ }}
@@ -23,7 +24,8 @@ _RULES = f"""table bridge weave-test {{
     type filter hook forward priority -10;
     ip frag-off & 0x1fff != 0 accept
     frag frag-off != 0 accept
-    udp dport {{ 6783, 6785, 6786 }} counter name encrypted accept
+    udp dport 6783 @th,64,8 != 8 counter name encrypted accept
+    udp dport {{ 6785, 6786 }} counter name encrypted accept
     udp sport {{ 6785, 6786 }} counter name encrypted accept
     tcp dport 6783 accept
     tcp sport 6783 accept
@@ -38,7 +40,7 @@ _RULES = f"""table bridge weave-test {{
   }}
 }}"""
 
-# All ports of tunnels between the nodes, but not the spare port of WireGuard.
+# All ports of tunnels between the nodes, but not the spare port.
 TUNNEL_PORTS = "udp dport 6784-6786"
 ALL_UDP = "meta l4proto udp"
 # A later chain would see no IP packet if br_netfilter is loaded.

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterator
 from typing import Self
 
 from tests.kernel import packets
 from tests.kernel.cluster import Node
-from tests.kernel.namespaces import Netns
+from tests.kernel.namespaces import Netns, join, netns
 from weave_router.core import naming
 
 PORT = 8080
@@ -27,6 +28,21 @@ def dnat(to: str, hook: str, match: str, *, masquerade: str = "", family: str = 
             {masquerade}
         }}
     }}"""
+
+
+@contextlib.contextmanager
+def other_container(node: Node) -> Iterator[Netns]:
+    """A container of another network. Its runtime masquerades its packets."""
+    node.foreign(
+        "table ip others { chain out { type nat hook postrouting priority 100; "
+        "ip saddr 172.17.0.0/16 masquerade; } ; }"
+    )
+    with netns("container") as container:
+        join(node.netns, container, "others0", "eth0")
+        node.netns.run("ip", "addr", "add", "172.17.0.1/16", "dev", "others0")
+        container.run("ip", "addr", "add", "172.17.0.2/16", "dev", "eth0")
+        container.run("ip", "route", "add", "default", "via", "172.17.0.1")
+        yield container
 
 
 def arrives_by_tunnel(

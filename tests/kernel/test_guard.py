@@ -12,8 +12,8 @@ import pytest
 
 from tests.kernel import packets
 from tests.kernel.cluster import Cluster, Node, Pod, cluster
-from tests.kernel.forgeries import PORT, Forger, arrives_by_tunnel, dnat
-from tests.kernel.namespaces import Netns, join, netns
+from tests.kernel.forgeries import PORT, Forger, arrives_by_tunnel, dnat, other_container
+from tests.kernel.namespaces import Netns
 from weave_model.prefix import Family
 from weave_router.core import naming
 from weave_router.core.planner.inputs import Path, PathKind
@@ -103,7 +103,7 @@ def test_pods_cannot_reach_mesh_ports_on_a_direct_path(a: Node, b: Node) -> None
     b.route(a, Path(PathKind.DIRECT))
 
     def arrives() -> bool:
-        return _arrives(a.pods[0].netns, b.overlay, 6783, b.netns)
+        return _arrives(a.pods[0].netns, b.overlay, 6785, b.netns)
 
     assert not arrives()
     assert a.pods[0].ping(b.pods[0].ip)
@@ -129,10 +129,10 @@ def test_tunnel_works_when_a_foreign_rule_sets_a_tracking_zone(
 
 
 def test_pods_cannot_reach_mesh_ports_of_their_node_through_a_service(a: Node) -> None:
-    a.foreign(dnat(f"{a.underlay}:6783", "prerouting", f"udp dport {SERVICE_PORT}"))
+    a.foreign(dnat(f"{a.underlay}:6785", "prerouting", f"udp dport {SERVICE_PORT}"))
 
     def arrives() -> bool:
-        return _arrives(a.pods[0].netns, a.underlay, SERVICE_PORT, a.netns, 6783)
+        return _arrives(a.pods[0].netns, a.underlay, SERVICE_PORT, a.netns, 6785)
 
     assert not arrives()
 
@@ -150,7 +150,7 @@ def test_pods_cannot_send_into_a_tunnel_at_an_unknown_address(a: Node, b: Node) 
     try:
         assert not decapsulated()
 
-        a.forget_rule("new_out", "udp dport 6784 drop")
+        a.forget_rule("new_out", "udp dport 6783-6784 drop")
         assert decapsulated()
     finally:
         b.netns.run("ip", "addr", "del", "10.99.0.77/24", "dev", "eth0")
@@ -158,22 +158,14 @@ def test_pods_cannot_send_into_a_tunnel_at_an_unknown_address(a: Node, b: Node) 
 
 def test_other_containers_cannot_send_into_a_tunnel(a: Node, b: Node) -> None:
     """Their runtime masquerades their packets, which then come from a peer."""
-    a.foreign(
-        "table ip others { chain out { type nat hook postrouting priority 100; "
-        "ip saddr 172.17.0.0/16 masquerade; } ; }"
-    )
-    with netns("container") as container:
-        join(a.netns, container, "others0", "eth0")
-        a.netns.run("ip", "addr", "add", "172.17.0.1/16", "dev", "others0")
-        container.run("ip", "addr", "add", "172.17.0.2/16", "dev", "eth0")
-        container.run("ip", "route", "add", "default", "via", "172.17.0.1")
+    with other_container(a) as container:
 
         def decapsulated() -> bool:
             return arrives_by_tunnel(b, container, a.pods[1].ip)
 
         assert not decapsulated()
 
-        a.forget_rule("new_out", "udp dport 6784 drop")
+        a.forget_rule("new_out", "udp dport 6783-6784 drop")
         assert decapsulated()
 
 
@@ -191,11 +183,11 @@ def test_pods_cannot_send_into_a_tunnel_through_a_rewritten_port(a: Node, b: Nod
     assert not decapsulated()
 
     a.forget_rule("new_out", "daddr @peers4 goto mesh_ports")
-    a.forget_rule("new_out", "udp dport 6784 drop")
+    a.forget_rule("new_out", "udp dport 6783-6784 drop")
     assert decapsulated()
 
 
-@pytest.mark.parametrize("port", [6783, 6785, 6786])
+@pytest.mark.parametrize("port", [6785, 6786])
 def test_pods_cannot_open_mesh_ports_of_a_future_peer_through_a_service(
     whole: Cluster, a: Node, port: int
 ) -> None:
@@ -217,7 +209,7 @@ def test_pods_of_other_nodes_cannot_reach_mesh_ports_through_a_service(
 ) -> None:
     b.foreign(
         dnat(
-            f"{OUTSIDER}:6783",
+            f"{OUTSIDER}:6785",
             "prerouting",
             f"udp dport {SERVICE_PORT}",
             masquerade=f"ip daddr {OUTSIDER} masquerade",
@@ -225,7 +217,7 @@ def test_pods_of_other_nodes_cannot_reach_mesh_ports_through_a_service(
     )
 
     def arrives() -> bool:
-        return _arrives(a.pods[0].netns, b.overlay, SERVICE_PORT, whole.outsider, 6783)
+        return _arrives(a.pods[0].netns, b.overlay, SERVICE_PORT, whole.outsider, 6785)
 
     assert not arrives()
 
@@ -322,7 +314,7 @@ def test_connection_opened_without_rules_is_masqueraded_when_rules_load(
 
 def test_pods_can_use_mesh_port_numbers_elsewhere(whole: Cluster, a: Node, b: Node) -> None:
     outside, inside = (whole.outsider, OUTSIDER), (b.pods[0].netns, b.pods[0].ip)
-    for port, (space, address) in ((6785, outside), (6783, outside), (6784, inside)):
+    for port, (space, address) in ((6785, outside), (6783, inside), (6784, inside)):
         assert _arrives(a.pods[0].netns, address, port, space)
 
 

@@ -58,12 +58,32 @@ def test_handshake_and_answer_pass_by_the_spare_port(
         assert device.recvfrom(100)[0] == HANDSHAKE
 
 
-def test_other_packets_at_the_spare_port_stay_there(hosts: tuple[Netns, Netns]) -> None:
+@pytest.mark.parametrize("family", ADDRESSES)
+def test_packets_of_a_reopened_peer_seem_to_come_from_the_usual_port(
+    hosts: tuple[Netns, Netns], family: socket.AddressFamily
+) -> None:
+    near, far = hosts
+    port, name = WIREGUARD_PORTS[0], "reopened4" if family is socket.AF_INET else "reopened6"
+    far.run("nft", f"add element inet weave {name} {{ {ADDRESSES[family][0]} }}")
+    with (
+        packets.udp_socket(near, port, family) as device,
+        packets.udp_socket(far, port, family) as peer,
+    ):
+        device.sendto(HANDSHAKE, (ADDRESSES[family][1], SPARE_PORT))
+        _, source = peer.recvfrom(100)
+    far.run("nft", f"flush set inet weave {name}")
+
+    assert source[1] == port
+
+
+def test_other_packets_at_the_spare_port_reach_no_socket(hosts: tuple[Netns, Netns]) -> None:
     near, far = hosts
     with (
         packets.udp_socket(near, WIREGUARD_PORTS[0]) as device,
-        packets.udp_socket(far, SPARE_PORT) as other,
+        packets.udp_socket(far, WIREGUARD_PORTS[0]) as peer,
+        packets.udp_socket(far, SPARE_PORT) as router,
     ):
         device.sendto(b"something else", (ADDRESSES[socket.AF_INET][1], SPARE_PORT))
 
-        assert other.recvfrom(100)[0] == b"something else"
+        assert packets.received(peer) is None
+        assert packets.received(router) is None

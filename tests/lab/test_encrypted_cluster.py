@@ -13,6 +13,7 @@ from functools import partial
 import pytest
 
 from tests.debian_kernel.underlay import ALL_UDP, count, firewall, kinds
+from tests.lab.blocked_ports import blocked, wait_for_port
 from tests.lab.encrypted_lab import (
     PATIENCE_S,
     encrypted_lab,
@@ -28,6 +29,7 @@ from weave_lab import Lab
 from weave_lab.pods import Pod
 from weave_lab.traffic import flowing
 from weave_router.core import naming
+from weave_router.core.rules.closed_ports import SPARE_PORT, wireguard_port
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
 
@@ -119,11 +121,17 @@ def test_no_unencrypted_packet_passes_when_the_device_vanishes(lab: Lab) -> None
 
 
 def test_packets_take_the_spare_port_when_a_firewall_blocks_the_others(lab: Lab) -> None:
-    """They may have taken it before: a node tries both ports while the other one starts."""
-    here, there = (node.pod("a") for node in lab.nodes())
+    """They come back when the firewall opens, and none is lost on that way."""
+    n1, n2 = lab.nodes()
+    with router_of(n1) as router:
+        usual = wireguard_port(router.GetStatus(router_pb2.GetStatusRequest()).key_round)
+    wait_for_port(n1, n2, usual)
 
-    with no_clear_packet(lab), firewall(wire(lab)):
-        until(partial(is_lost, here, there))
+    with no_clear_packet(lab), blocked(lab, n1, n2) as open_again:
+        wait_for_port(n1, n2, SPARE_PORT)
+        with no_packet_lost(lab):
+            open_again()
+            wait_for_port(n1, n2, usual)
 
 
 def takes_tcp(status: router_pb2.GetStatusResponse) -> bool:

@@ -10,7 +10,7 @@ from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave_cli import text
 from weave_cli.answers import Answers, nicknames_of
-from weave_cli.states import LIVE, link_state, path_kind
+from weave_cli.states import LIVE, link_state, path_kind, takes_spare_port
 
 
 def connections(answers: Answers) -> str:
@@ -110,6 +110,8 @@ def _path_attributes(
     if path.state == router_pb2.PATH_STATE_FAILED:
         return [f"({path.last_error})"]
     attributes = [f"mtu={path.mtu}"] if path.mtu else []
+    if takes_spare_port(path):
+        attributes.append(f"port={path.udp_port}")
     if path.rtt_s:
         attributes.append(f"rtt={text.rtt(path.rtt_s)}")
     if path.loss_percent:

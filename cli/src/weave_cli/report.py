@@ -162,6 +162,7 @@ def _data_path(router: router_pb2.GetStatusResponse | None) -> Json:
                 "State": path_state(path),
                 "Via": path.via,
                 "UnderlayAddress": path.underlay_address,
+                "UDPPort": path.udp_port,
                 "MTU": path.mtu,
                 "RTT": path.rtt_s,
                 "LossPercent": path.loss_percent,

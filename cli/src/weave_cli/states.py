@@ -14,6 +14,7 @@ STATES = {
     gossip_pb2.CONNECTION_STATE_CONNECTING: "connecting",
 }
 LIVE = (gossip_pb2.CONNECTION_STATE_ESTABLISHED, gossip_pb2.CONNECTION_STATE_PENDING)
+SPARE_PORT = 6783
 PATH_KINDS = {
     router_pb2.PATH_KIND_UNSPECIFIED: "?",
     router_pb2.PATH_KIND_NONE: "none",
@@ -58,3 +59,8 @@ def link_state(
     if connection.state != gossip_pb2.CONNECTION_STATE_ESTABLISHED or path is None:
         return state_name(connection)
     return PATH_STATES.get(path.state, "established")
+
+
+def takes_spare_port(path: router_pb2.GetStatusResponse.Path) -> bool:
+    """Whether packets pass, but not at their usual port. A firewall may block that one."""
+    return path.udp_port == SPARE_PORT and path.state == router_pb2.PATH_STATE_ESTABLISHED

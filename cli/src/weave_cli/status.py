@@ -8,7 +8,15 @@ from __future__ import annotations
 
 from weave_cli import text
 from weave_cli.answers import Answers
-from weave_cli.states import PATH_KINDS, PATH_STATES, STATES, path_kind, state_name
+from weave_cli.states import (
+    PATH_KINDS,
+    PATH_STATES,
+    SPARE_PORT,
+    STATES,
+    path_kind,
+    state_name,
+    takes_spare_port,
+)
 
 # A peer can write thousands of documents, so the list needs a limit.
 _MAX_QUARANTINED = 8
@@ -91,6 +99,9 @@ def _data_path(answers: Answers) -> list[str]:
         text.field("Paths", _with_detail(len(words), by_word)),
         text.field("Attachments", router.attachments),
     ]
+    if spare := sum(map(takes_spare_port, router.paths)):
+        used = f"UDP {SPARE_PORT} on {spare} of {len(router.paths)} paths: open the usual ports"
+        lines.append(text.field("SparePort", used))
     if router.blocked_by:
         lines.append(text.field("BlockedBy", router.blocked_by))
     # The reason behind "not ready" is also a problem. It needs no second line.

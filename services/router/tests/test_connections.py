@@ -16,7 +16,7 @@ TCP, UDP = 6, 17
     [
         (TCP, 6783, True),
         (UDP, 6784, True),
-        (UDP, 6783, False),
+        (UDP, 6783, True),
         (UDP, 6785, False),
         (TCP, 80, False),
     ],

@@ -105,3 +105,22 @@ def test_peer_is_followed_at_once_when_it_gets_another_address() -> None:
     assert search.step([old], old, None, 0, **state) == old
 
     assert search.step([OWN], old, None, 1, **state) == OWN
+
+
+def test_blocked_port_is_left_before_the_peer_counts_as_silent() -> None:
+    search = Search()
+
+    search.step(UDP, OWN, None, 0, has_session=True, is_silent=False)
+
+    assert search.avoid(None) == OWN
+    assert search.avoid(OWN) == SPARE
+
+
+def test_tcp_is_still_found_if_only_trials_pass_the_spare_port() -> None:
+    search, used = Search(), [OWN]
+    for now in range(3 * SILENCE_S):
+        search.step(UDP, used[-1], TCP, now, has_session=True, is_silent=True)
+        used.append(search.avoid(OWN))
+
+    assert OWN not in used[1:]
+    assert TCP.place in used

@@ -149,7 +149,7 @@ def test_pods_cannot_send_into_the_tunnel_of_another_node(a: Node, b: Node) -> N
         return arrives_by_tunnel(b, a.pods[0].netns, a.pods[1].ip)
 
     a.forget_rule("new_out", "daddr @peers4 goto mesh_ports")
-    a.forget_rule("new_out", "udp dport 6784 drop")
+    a.forget_rule("new_out", "udp dport 6783-6784 drop")
     assert decapsulated()
 
     a.reconcile()
@@ -180,7 +180,7 @@ def test_pods_cannot_reach_mesh_ports_of_peers_through_a_service(
             packets.send_datagram(a.pods[0].netns, b.underlay, NODE_PORT, b"hidden words")
             return sees(wire, b"hidden words")
 
-    for words in ("goto mesh_ports", "udp dport 6784 drop"):
+    for words in ("goto mesh_ports", "udp dport 6783-6784 drop"):
         a.forget_rule("new_out", words)
     assert arrives()
 

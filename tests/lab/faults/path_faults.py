@@ -21,7 +21,7 @@ def _refuse(node: str, match: str) -> Cause:
 
 def _refuse_here(scene: Scene) -> None:
     """A firewall of the node drops what the tunnel sends."""
-    wall(scene, scene.near, "type filter hook output priority 0", "udp dport 6784 drop")
+    wall(scene, scene.near, "type filter hook output priority 0", "udp dport 6783-6784 drop")
 
 
 def _hide_small_route(scene: Scene) -> None:

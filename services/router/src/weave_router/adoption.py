@@ -12,7 +12,8 @@ from weave_router.core import naming
 from weave_router.core.attach import sandbox
 from weave_router.core.attach.adoption import Evidence, confirmed, rebuild
 from weave_router.core.paths.path_adoption import adopt
-from weave_router.core.state import KernelState, Route
+from weave_router.core.planner.tunnels import on_spare_port
+from weave_router.core.state import FdbEntry, KernelState, Route
 from weave_router.encryption.mode_keeper import ModeKeeper
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import PodFound
@@ -37,6 +38,7 @@ class Adoption:
         self._facts = NodeFacts()
         # The routes in the kernel at the start. Empty as soon as their paths are adopted.
         self._routes: frozenset[Route] = frozenset()
+        self._fdb: frozenset[FdbEntry] = frozenset()
 
     async def start(self) -> KernelState:
         """Takes over attachments and facts. Returns what the kernel holds, and changes nothing."""
@@ -52,7 +54,7 @@ class Adoption:
         known = {*naming.PROBE_LINKS, *(record.link for record in records)}
         self._adopt_from_kernel([pod for pod in pods if pod.link.name not in known], found)
         node.data_path.adopt(found)
-        self._facts, self._routes = facts, found.routes
+        self._facts, self._routes, self._fdb = facts, found.routes, found.fdb
         if facts.name is not None:
             node.own.learn_name(facts.name, facts.underlay)
         if facts.overlay:
@@ -62,12 +64,14 @@ class Adoption:
         return found
 
     def adopt_paths(self) -> None:
-        """Keeps the relays in use until probes say otherwise. Waits for peers and ring."""
+        """Keeps relays and ports in use until probes say otherwise. Waits for peers and ring."""
         node = self._node
         peers, rings = node.mesh.peers, node.mesh.rings
         if self._routes and node.own.name and peers is not None and rings is not None:
             found, self._routes = self._routes, frozenset()
             node.paths.adopt(adopt(node.own.name, found, peers, rings))
+            fdb, self._fdb = self._fdb, frozenset()
+            node.paths.ports.adopt(on_spare_port(fdb, peers))
 
     def store(self) -> None:
         """Stores the node's facts if they have changed. Never blocks."""

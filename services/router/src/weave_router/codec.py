@@ -127,6 +127,7 @@ def write_endpoint(endpoint: Endpoint, tunnel_mac: bytes) -> documents_pb2.Endpo
         sends_clear=endpoint.sends_clear,
         encryption_choice=write_choice(endpoint.choice),
         trust=_write_consent(endpoint.offer.consent),
+        spare_port=endpoint.has_spare_port,
     )
 
 
@@ -145,6 +146,7 @@ def read_endpoint(payload: bytes) -> Endpoint:
         offer=_read_offer(message),
         sends_clear=message.sends_clear or not message.encryption,
         choice=read_choice(message.encryption_choice),
+        has_spare_port=message.spare_port,
     )
 
 

@@ -23,6 +23,7 @@ Kind = Literal[
     "not-encrypted",
     "not-probed",
     "outside-blocked",
+    "ports-not-tried",
     "probes-blocked",
     "route-overlap",
     "rule-first",

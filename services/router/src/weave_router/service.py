@@ -188,6 +188,7 @@ class RouterService(RouterServicer):
                     kind=_kind(status),
                     via=str(status.via) if status.via is not None else "",
                     underlay_address=write_address(status.underlay) if status.underlay else "",
+                    udp_port=status.port,
                     mtu=status.mtu,
                     rtt_s=status.rtt_s,
                     loss_percent=status.loss_percent,

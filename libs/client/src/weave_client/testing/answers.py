@@ -168,6 +168,7 @@ def router_status() -> router_pb2.GetStatusResponse:
                 mtu=1450,
                 rtt_s=0.00043,
                 loss_percent=2,
+                udp_port=6784,
                 state=router_pb2.PATH_STATE_ESTABLISHED,
             ),
             path(

@@ -58,6 +58,7 @@ class Endpoint(_message.Message):
     SENDS_CLEAR_FIELD_NUMBER: _builtins.int
     ENCRYPTION_CHOICE_FIELD_NUMBER: _builtins.int
     TRUST_FIELD_NUMBER: _builtins.int
+    SPARE_PORT_FIELD_NUMBER: _builtins.int
     tunnel_mac: _builtins.bytes
     """6 bytes: the address of this node's VXLAN devices."""
     mtu: _builtins.int
@@ -77,6 +78,10 @@ class Endpoint(_message.Message):
     """The node sends no packet by the device of `wireguard_key` any more."""
     sends_clear: _builtins.bool
     """Packets to some peer are not encrypted, although it is not trusted."""
+    spare_port: _builtins.bool
+    """The node takes VXLAN at UDP 6783, keeps its pods away from that port of other hosts, and answers
+    trials of ports (docs/adr/0020).
+    """
     @_builtins.property
     def overlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """4 or 16 bytes each, at most one per family."""
@@ -112,10 +117,11 @@ class Endpoint(_message.Message):
         sends_clear: _builtins.bool = ...,
         encryption_choice: Global___EncryptionChoice | None = ...,
         trust: Global___Trust | None = ...,
+        spare_port: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["encryption_choice", b"encryption_choice", "trust", b"trust"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1110,6 +1110,7 @@ class GetStatusResponse(_message.Message):
         TRUSTED_FIELD_NUMBER: _builtins.int
         NOT_TRUSTED_REASON_FIELD_NUMBER: _builtins.int
         PEER_TRUSTS_FIELD_NUMBER: _builtins.int
+        UDP_PORT_FIELD_NUMBER: _builtins.int
         peer: _builtins.str
         kind: Global___PathKind.ValueType
         via: _builtins.str
@@ -1137,6 +1138,10 @@ class GetStatusResponse(_message.Message):
         """Why the peer is not trusted. Empty: it is, or this node has no trusted subnets, or is `off`."""
         peer_trusts: _builtins.bool
         """The peer sends unencrypted packets to some node that it trusts."""
+        udp_port: _builtins.int
+        """The UDP port of the peer that packets are sent to: 6783 if a firewall blocks the usual one.
+        0: they take a relay, TCP or no tunnel.
+        """
         def __init__(
             self,
             *,
@@ -1156,10 +1161,11 @@ class GetStatusResponse(_message.Message):
             trusted: _builtins.bool = ...,
             not_trusted_reason: _builtins.str = ...,
             peer_trusts: _builtins.bool = ...,
+            udp_port: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "trusted", b"trusted", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "trusted", b"trusted", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -14,6 +14,7 @@ from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import MESH_PORT, TUNNEL_PORT, wireguard_port
 from weave_router.core.rules.expressions import ECHO, PROBES
 from weave_router.core.rules.packet_trace import Journey, Place, culprit, names
+from weave_router.core.rules.spare_port import IS_NO_TRIAL
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.node import Node
 from weave_router.problems import Problem
@@ -75,7 +76,7 @@ class TunnelCheck:
 
     async def _cause(self) -> Problem:
         ports = outer_ports(self._node)
-        matches = [f"udp dport {port}" for port in ports]
+        matches = [f"udp dport {port} {IS_NO_TRIAL}" for port in ports]
         seconds = LISTEN_S if ports == [TUNNEL_PORT] else LISTEN_ENCRYPTED_S
         around = await self._watch(matches, seconds, asyncio.Event())
         if all(culprit(journey) is None for journey in around):

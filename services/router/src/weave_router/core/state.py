@@ -195,6 +195,8 @@ class FdbEntry:
     link: str
     mac: bytes
     remote: Prefix
+    # The UDP port there. 0: that of the device.
+    port: int = 0
 
     @property
     def key(self) -> FdbEntry:
@@ -202,7 +204,8 @@ class FdbEntry:
         return self
 
     def __str__(self) -> str:
-        return f"forwarding entry {self.mac.hex(':')} to {_bare(self.remote)} on {self.link}"
+        port = f" port {self.port}" if self.port else ""
+        return f"forwarding entry {self.mac.hex(':')} to {_bare(self.remote)}{port} on {self.link}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,8 @@ from weave_runtime.waits import is_set_within
 # How often the device is read: while a peer is tried, and otherwise.
 _TRY_S = 1.0
 _WATCH_S = 10.0
+# How long after its trial of ports a peer may move WireGuard to the spare port.
+_MOVE_S = 4.0
 # How long the node waits for the first sessions before it is ready without them.
 _OPEN_S = 15.0
 
@@ -57,6 +59,7 @@ class Encryptor:
         # Peers that got only encrypted packets when this process started, by hardware address.
         self._adopted: frozenset[bytes] = frozenset()
         self._on_tcp_needs: Callable[[], None] = lambda: None
+        self._on_places: Callable[[], None] = lambda: None
         # The time on the loop's clock when the peers became known.
         self._began: float | None = None
 
@@ -76,6 +79,18 @@ class Encryptor:
     def when_tcp_is_needed(self, callback: Callable[[], None]) -> None:
         """Sets the function that is called when WireGuard needs other TCP paths than before."""
         self._on_tcp_needs = callback
+
+    def when_places_change(self, callback: Callable[[], None]) -> None:
+        """Sets the function that is called when WireGuard sends to another place than before."""
+        self._on_places = callback
+
+    def expect_move(self) -> None:
+        """Reads the device often for a while. The kernel does not tell when it follows a peer."""
+        now = asyncio.get_running_loop().time()
+        ports = self._node.paths.ports
+        if now >= ports.moves_until:
+            self._wake.set()
+        ports.expect_move(now + _MOVE_S)
 
     async def run(self) -> None:
         """Follows the device forever."""
@@ -98,6 +113,8 @@ class Encryptor:
                 or Stage.TRY in self._facts.stages.values()
                 or self._facts.keys.is_changing
                 or bool(self._facts.tcp.used)
+                or bool(self._node.paths.ports.choice.reopened)
+                or asyncio.get_running_loop().time() < self._node.paths.ports.moves_until
             )
             await is_set_within(self._wake, _TRY_S if awaited or is_trying else _WATCH_S)
 
@@ -168,6 +185,9 @@ class Encryptor:
         has_changed = self._facts.learn_devices(found, are_peers_known=are_known)
         if self._decide() or has_changed:
             self._reconciler.request()
+        moved = {p: at for p, at in found[-1].places.items() if p in self._facts.keys.moved}
+        if self._node.paths.ports.learn_places({**found[0].places, **moved}):
+            self._on_places()
 
     async def _arranged(self, round_: int) -> Device:
         """The key of a device, and the peers that have a session with it."""
@@ -186,7 +206,8 @@ class Encryptor:
             for keys in (found.answered, found.by_tcp, found.unreached)
         )
         sources = {peer: found.sources[t.key] for peer, t in tunnels if t.key in found.sources}
-        return Device(found.key, connected, by_tcp, unreached, sources)
+        places = {peer: found.places[t.key] for peer, t in tunnels if t.key in found.places}
+        return Device(found.key, connected, by_tcp, unreached, sources, places)
 
     def _tunnels(self, round_: int) -> dict[PeerName, Tunnel] | None:
         node = self._node
@@ -213,6 +234,7 @@ class Encryptor:
                 each,
                 is_silent=peer in silent,
                 tcp=tcp.get(Need(peer, round_)),
+                blocked=node.paths.ports.blocked(peer),
                 secret=self._facts.secret_with(node.mesh.endpoints[peer].offer),
             )
             for peer, each in made.items()

@@ -14,6 +14,7 @@ from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer, Stage, sends_clear
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.planner.underlay_search import Place
 from weave_router.core.shared_keys import MeshSecret, common_secret
 from weave_router.core.trust import NO_CONSENT
 from weave_router.node.tcp_facts import Need, TcpFacts
@@ -44,6 +45,8 @@ class Device(NamedTuple):
     unreached: frozenset[PeerName] = frozenset()
     # The addresses that their packets come from.
     sources: Mapping[PeerName, Prefix] = MappingProxyType({})
+    # Where it sends the packets of each peer.
+    places: Mapping[PeerName, Place] = MappingProxyType({})
 
 
 NO_DEVICE = Device(b"", frozenset())

@@ -16,6 +16,7 @@ from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.state import Accept, KernelState
 from weave_router.core.underlay import Underlay
 from weave_router.node.drift import DriftNotes
+from weave_router.node.port_facts import PortFacts
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +101,7 @@ class Paths:
     changes: int = 0
     # The latest measurements of the path to a peer.
     quality: Callable[[PeerName], Quality] = lambda _: Quality()
+    ports: PortFacts = field(default_factory=PortFacts)
 
     def measure_by(self, quality: Callable[[PeerName], Quality]) -> None:
         """Sets the function that returns the latest measurements."""

@@ -219,6 +219,7 @@ class Node:
             offer=self.encryption.offer,
             sends_clear=self.sends_clear,
             choice=self.encryption.choice,
+            has_spare_port=True,
         )
 
     def probe_ends(self) -> dict[PeerName, tuple[str, Prefix]]:
@@ -253,7 +254,15 @@ class Node:
             held_trust=self.encryption.trust.held,
             trusted=self.encryption.trust.accepted,
             trusting=self.encryption.trust.mutual,
+            has_spare_port={p: each.has_spare_port for p, each in self.mesh.endpoints.items()},
+            spare=frozenset(filter(self.takes_spare_port, self.paths.ports.choice.spare)),
+            reopened=self.paths.ports.choice.reopened,
         )
+
+    def takes_spare_port(self, peer: PeerName) -> bool:
+        """Do unencrypted packets to the peer take it? Those to a trusted peer never do."""
+        is_chosen = peer in self.paths.ports.choice.spare
+        return is_chosen and not self.encryption.stage(peer).is_protected
 
     def encrypted(self) -> dict[PeerName, tuple[Prefix, ...]]:
         """The overlay addresses of all peers that get encrypted packets only."""

@@ -79,7 +79,12 @@ class PathFinder:
         self._clock = clock
         # When each peer was last in the mesh.
         self._last_seen: dict[PeerName, float] = {}
+        self._on_verdicts: Callable[[], None] = lambda: None
         node.paths.measure_by(self._quality)
+
+    def when_judged(self, callback: Callable[[], None]) -> None:
+        """Sets the function that is called after each new verdict, and after changed facts."""
+        self._on_verdicts = callback
 
     def refresh(self) -> None:
         """Takes changed facts of the node. Idempotent; never blocks."""
@@ -134,6 +139,7 @@ class PathFinder:
         _log_verdicts(node, verdicts)
         if node.paths.learn_verdicts(verdicts):
             self._on_states()
+        self._on_verdicts()
         chosen = path_choice.choose(
             node.own.name,
             verdicts,
@@ -251,7 +257,7 @@ def _log_verdicts(node: Node, after: Mapping[PeerName, Verdict]) -> None:
             log.info("->[%s]: Effective MTU verified at %d", node.mesh.title(peer), verdict.mtu)
         if verdict.too_small and not known.too_small:
             log.warning("->[%s]: not even the smallest MTU passes", node.mesh.title(peer))
-    _log_changes(node, changes)
+    log_changes(node, changes)
 
 
 def _log_paths(node: Node, after: Mapping[PeerName, Path]) -> int:
@@ -262,11 +268,12 @@ def _log_paths(node: Node, after: Mapping[PeerName, Path]) -> int:
         for peer, path in after.items()
         if path != before.get(peer, Path())
     }
-    _log_changes(node, changes)
+    log_changes(node, changes)
     return len(changes)
 
 
-def _log_changes(node: Node, changes: Mapping[PeerName, str]) -> None:
+def log_changes(node: Node, changes: Mapping[PeerName, str]) -> None:
+    """Logs the words for each peer, or counts the peers if they are many."""
     if len(changes) <= _MAX_LINES:
         for peer, words in changes.items():
             log.info("->[%s]: %s", node.mesh.title(peer), words)

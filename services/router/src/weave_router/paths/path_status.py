@@ -11,6 +11,7 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner import tunnels
 from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 from weave_router.node.node import Node
 
 
@@ -46,6 +47,8 @@ class PathStatus:
     is_tcp: bool = False
     # They are not encrypted, because both nodes are in trusted subnets.
     is_trusted: bool = False
+    # The UDP port of the peer that packets are sent to. 0: they take another path.
+    port: int = 0
 
 
 def path_statuses(node: Node) -> list[PathStatus]:
@@ -85,9 +88,18 @@ def path_statuses(node: Node) -> list[PathStatus]:
                 is_sleeve=is_sleeve,
                 is_tcp=is_tcp,
                 is_trusted=path.via is None and node.encryption.trust.is_clear(peer.name),
+                port=udp_port(node, peer.name) if kind is PathKind.VXLAN else 0,
             )
         )
     return statuses
+
+
+def udp_port(node: Node, peer: PeerName) -> int:
+    """The UDP port at the peer's end of its tunnel. 0: there is none, or the tunnel takes TCP."""
+    if not node.encryption.stage(peer).is_encrypted:
+        return SPARE_PORT if node.takes_spare_port(peer) else TUNNEL_PORT
+    place = node.paths.ports.places.get(peer)
+    return place.port if place is not None and not place.is_tcp else 0
 
 
 def _is_encrypted(node: Node, peer: PeerName, path: Path) -> bool:

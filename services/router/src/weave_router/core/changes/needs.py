@@ -7,7 +7,7 @@ from weave_router.core.changes.diff import Add, Change, LoadRuleset, Operation, 
 from weave_router.core.state import Address, Link, LinkKind, Sysctl
 
 # Sets about single peers. The other sets concern all pods.
-_PEER_SETS = ("peers", "remote", "relayed", "direct", "ends")
+_PEER_SETS = ("peers", "remote", "relayed", "direct", "ends", "spare", "reopened")
 _FORWARDING = ("net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding")
 
 

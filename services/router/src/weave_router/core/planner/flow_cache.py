@@ -97,7 +97,8 @@ def wanted(inputs: Inputs, mtus: Mapping[str, int]) -> FlowCache | str:
 def _peers(inputs: Inputs) -> dict[Prefix, int]:
     """The peers that are reached by a tunnel of their own.
 
-    A relay is left out: the path behind it may have a smaller MTU.
+    A relay is left out: the path behind it may have a smaller MTU. So is a peer at the spare port:
+    the programs know only the port of the device.
     """
     options = inputs.options
     others = [peer for peer in inputs.peers or () if peer.name != options.name]
@@ -108,7 +109,7 @@ def _peers(inputs: Inputs) -> dict[Prefix, int]:
     for peer, (link, address) in ends.items():
         path = inputs.paths.get(peer, Path())
         is_plain = path.kind is PathKind.VXLAN and link == naming.VXLAN[Family.IPV4]
-        if is_plain and peer not in relays:
+        if is_plain and peer not in relays and peer not in inputs.spare:
             found[address] = path.mtu or device_mtu
     return found
 

@@ -59,6 +59,8 @@ class Endpoint:
     # Packets to some peer are not encrypted, although it is not trusted.
     sends_clear: bool = True
     choice: Choice | None = None
+    # It takes VXLAN at the spare port, keeps its pods away from it, and answers trials of ports.
+    has_spare_port: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,3 +126,9 @@ class Inputs:
     # Peers whose unencrypted packets pass in mode `on`, and those of them that accept ours, too.
     trusted: frozenset[PeerName] = frozenset()
     trusting: frozenset[PeerName] = frozenset()
+    # `Endpoint.has_spare_port` of the peers whose document is known.
+    has_spare_port: Mapping[PeerName, bool] = field(default_factory=dict)
+    # Unencrypted packets to these peers take the spare port.
+    spare: frozenset[PeerName] = frozenset()
+    # The addresses of peers for which WireGuard returns from the spare port.
+    reopened: frozenset[Prefix] = frozenset()

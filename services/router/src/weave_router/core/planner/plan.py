@@ -44,6 +44,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
         block_routes = routes.block_routes(inputs, hops)
         neighbours, fdb = tunnels.entries(options, others, vxlans, owners)
         neighbours += probe_ends.neighbours(inputs.probe_ends)
+        fdb = tunnels.led_to_spare_port(fdb, inputs.spare.difference(inputs.encrypted))
         fdb = list(wireguard.led_inside(fdb, inputs.encrypted))
         block_routes += [*wireguard.block_routes(inputs, hops), *wireguard.routes(inputs)]
     else:

@@ -20,7 +20,7 @@ from weave_router.core.trust import covers
 def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]]:
     """Elements by set. Those that depend on unknown inputs stay as found."""
     sets: dict[str, frozenset[Element]] = {}
-    for stem, prefixes in _prefix_sets(inputs).items():
+    for stem, prefixes in (_prefix_sets(inputs) | _port_sets(inputs, found)).items():
         for family in Family:
             name = f"{stem}{family}"
             if prefixes is None:
@@ -104,6 +104,23 @@ def _tunnel_ends(inputs: Inputs, found: KernelState) -> frozenset[Element]:
     if inputs.peers is None:
         return found.sets.get("ends6", frozenset())
     return frozenset(naming.tunnel_link_local(peer.name) for peer in inputs.peers)
+
+
+def _port_sets(inputs: Inputs, found: KernelState) -> dict[str, list[Prefix] | None]:
+    """A node of an earlier release lets its containers send to the spare port, masqueraded. So
+    packets from there must not enter the tunnel. A peer without a document stays as found."""
+    spare: list[Prefix] | None = None
+    if inputs.peers is not None:
+        spare = [
+            address
+            for peer in inputs.peers
+            if peer.name != inputs.options.name
+            for address in peer.underlay
+            if inputs.has_spare_port.get(
+                peer.name, address in found.sets.get(f"spare{address.family}", ())
+            )
+        ]
+    return {"spare": spare, "reopened": list(inputs.reopened)}
 
 
 def _prefix_sets(inputs: Inputs) -> dict[str, list[Prefix] | None]:

@@ -12,13 +12,14 @@ So probes use them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.mtu import MIN_IPV6_MTU, TUNNEL_OVERHEAD
 from weave_router.core.planner.inputs import Inputs, Options, Peer
-from weave_router.core.rules.closed_ports import TUNNEL_PORT
+from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 from weave_router.core.state import Address, FdbEntry, KernelState, Link, LinkKind, Neighbour, Vxlan
 
 VNI = 6784
@@ -36,12 +37,9 @@ def devices(options: Options) -> list[Link]:
     """The bridge, a VXLAN device per underlay family, and the WireGuard devices below them."""
     made = [Link(naming.BRIDGE, LinkKind.BRIDGE, naming.GATEWAY_MAC, options.mtu)]
     for family in Family:
-        local = next((a for a in options.underlay if a.family is family), None)
-        if local is None:
+        if all(address.family is not family for address in options.underlay):
             continue
-        # Peers accept packets only from addresses that they know.
-        is_routed = family is Family.IPV4 and options.routes_choose_source
-        vxlan = Vxlan(VNI, TUNNEL_PORT, family, None if is_routed else local)
+        vxlan = Vxlan(VNI, TUNNEL_PORT, family, source(options, family))
         made.append(
             Link(
                 naming.VXLAN[family],
@@ -56,6 +54,16 @@ def devices(options: Options) -> list[Link]:
         )
     vxlans = made[1:]
     return made + [_wireguard(name, vxlans) for name in options.wireguards if vxlans]
+
+
+def source(options: Options, family: Family) -> Prefix | None:
+    """The source address of packets to peers. None: the route decides.
+
+    Peers accept packets only from addresses that they know.
+    """
+    if family is Family.IPV4 and options.routes_choose_source:
+        return None
+    return next((a for a in options.underlay if a.family is family), None)
 
 
 def _wireguard(name: str, vxlans: Iterable[Link]) -> Link:
@@ -128,6 +136,18 @@ def entries(
             if address.family is Family.IPV4 and owners.get(address) == peer.name:
                 neighbours.append(Neighbour(link, address, mac))
     return neighbours, fdb
+
+
+def led_to_spare_port(fdb: Iterable[FdbEntry], peers: Iterable[PeerName]) -> list[FdbEntry]:
+    """The forwarding entries, with the spare port in those of these peers."""
+    macs = set(map(naming.tunnel_mac, peers))
+    return [replace(entry, port=SPARE_PORT) if entry.mac in macs else entry for entry in fdb]
+
+
+def on_spare_port(fdb: Iterable[FdbEntry], peers: Iterable[Peer]) -> list[PeerName]:
+    """The peers whose forwarding entry has the spare port."""
+    macs = {entry.mac for entry in fdb if entry.port == SPARE_PORT}
+    return [peer.name for peer in peers if naming.tunnel_mac(peer.name) in macs]
 
 
 def hops(

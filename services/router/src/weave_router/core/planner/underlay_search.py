@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from weave_router.core.rules.closed_ports import SPARE_PORT
+
 # How long a peer may be silent at one place. WireGuard tries again after five seconds.
 SILENCE_S = 6
 _LOOPBACK = bytes((127, 0, 0, 1))
@@ -55,6 +57,8 @@ class Search:
     is_by_tcp: bool = False
     # Its UDP places at the last step.
     listed: Sequence[Place] = ()
+    # Where its packets go since the last step.
+    place: Place | None = None
 
     def step(
         self,
@@ -86,8 +90,17 @@ class Search:
             place = self._after(places, present, tcp, now - self.since >= SILENCE_S)
             if place != present:
                 self.since = now
-        self.is_by_tcp = place.is_tcp
+        self.is_by_tcp, self.place = place.is_tcp, place
         return place
+
+    def avoid(self, blocked: Place | None) -> Place:
+        """The place of the last step, or another one if a trial has found it blocked."""
+        assert self.place is not None
+        if self.place == blocked and blocked in self.listed:
+            # The spare port is open. But the search must get further if the peer is silent there.
+            after = self.listed[(self.listed.index(blocked) + 1) % len(self.listed)]
+            self.place = after if self.misses else Place(blocked.address, SPARE_PORT)
+        return self.place
 
     def _succeed(self) -> None:
         self.since, self.misses, self.is_unreached = None, 0, False

@@ -15,7 +15,7 @@ from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.planner.inputs import Endpoint, Inputs, Path, PathKind, Peer
 from weave_router.core.planner.routes import Hops, blocks_by_owner
-from weave_router.core.planner.underlay_search import TcpPath
+from weave_router.core.planner.underlay_search import Place, TcpPath
 from weave_router.core.shared_keys import NO_SECRET, MeshSecret
 from weave_router.core.state import FdbEntry, Route
 
@@ -44,6 +44,8 @@ class Tunnel:
     # The pre-shared key comes from it. None: the nodes have no common secret. Then the device keeps
     # the key that it has for the peer, and does not get the peer if it is new.
     secret: MeshSecret | None = NO_SECRET
+    # A trial has found this place blocked, and the spare port at its address open.
+    blocked: Place | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,8 @@ class Found:
     unreached: frozenset[bytes] = frozenset()
     # The addresses that the packets of peers with a session come from, as far as they are known.
     sources: Mapping[bytes, Prefix] = field(default_factory=dict)
+    # Where the device sends the packets of each peer.
+    places: Mapping[bytes, Place] = field(default_factory=dict)
 
 
 def overlay_ends(
@@ -121,6 +125,7 @@ def _joined(one: Tunnel, other: Tunnel) -> Tunnel:
         waits=one.waits and other.waits,
         is_silent=one.is_silent and other.is_silent,
         tcp=one.tcp or other.tcp,
+        blocked=one.blocked or other.blocked,
         # A peer cannot cut off the true owner by naming no secret, or an unknown one.
         secret=max(one.secret, other.secret, key=_rank),
     )

@@ -18,11 +18,13 @@ Ports = Mapping[int, range]
 MESH_PORT, TUNNEL_PORT = 6783, 6784
 # Of the WireGuard devices for even and for odd rounds of keys.
 WIREGUARD_PORTS = (6785, 6786)
-# WireGuard sends to this port if a firewall between the nodes blocks the others.
+# VXLAN and WireGuard send to this port if a firewall between the nodes blocks the others.
 SPARE_PORT = 6783
+# Unencrypted packets to these ports enter the tunnel if they come from a peer.
+VXLAN_PORTS = range(SPARE_PORT, TUNNEL_PORT + 1)
 ALL_PORTS = range(6783, 6787)
 MESH_PORTS: Ports = {UDP: ALL_PORTS, TCP: range(MESH_PORT, MESH_PORT + 1)}
-_PORTS_IN_USE: Ports = {UDP: range(TUNNEL_PORT, TUNNEL_PORT + 1), TCP: MESH_PORTS[TCP]}
+_PORTS_IN_USE: Ports = {UDP: VXLAN_PORTS, TCP: MESH_PORTS[TCP]}
 
 
 def wireguard_port(round_: int) -> int:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Container, Iterable
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
-from weave_router.core.rules.closed_ports import TUNNEL_PORT, UDP, Place, is_closed
+from weave_router.core.rules.closed_ports import UDP, VXLAN_PORTS, Place, is_closed
 
 _TCP = 6
 
@@ -86,7 +86,7 @@ def is_forbidden(
         # A container of another network. Without masquerading this is the node's own tunnel, or the
         # peer drops the packets.
         is_masqueraded = connection.source != connection.reply_destination
-        to_tunnel = (connection.protocol, connection.reply_source_port) == (UDP, TUNNEL_PORT)
+        to_tunnel = connection.protocol == UDP and connection.reply_source_port in VXLAN_PORTS
         return is_masqueraded and to_tunnel and target in peers
     places = [Place.PEER] if target in peers else []
     if not _contain(universes, target):

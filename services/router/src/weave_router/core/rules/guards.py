@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import closed_ports, limits, origins, wireguard
+from weave_router.core.rules import closed_ports, limits, origins, spare_port, wireguard
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
 from weave_router.core.rules.expressions import (
     ECHO,
@@ -32,9 +32,6 @@ NEIGHBOUR_DISCOVERY = (
 _TO_MESH_PORTS = f"th dport {closed_ports.ALL_PORTS[0]}-{closed_ports.ALL_PORTS[-1]}"
 # Before all other chains that translate addresses: the kernel stops at the first that does.
 _FIRST = -199
-_CLEAR_PORTS = range(closed_ports.SPARE_PORT, TUNNEL_PORT + 1)
-# RFC 7348: only the flag for a valid VNI is set. The header of UDP has 64 bits.
-_IS_VXLAN = "@th,64,32 0x08000000"
 
 
 def chains(*, exposed: bool, encryption: Encryption) -> Chains:
@@ -43,6 +40,7 @@ def chains(*, exposed: bool, encryption: Encryption) -> Chains:
         **wireguard.chains(encryption),
         **limits.chains(),
         **origins.chains(encryption),
+        **spare_port.chains(encryption),
         "mesh_ports": ("", _drops(closed_ports.MESH_PORTS)),
         "mesh_in": ("", _mesh_in()),
         "loopback": ("", ["ct status dnat accept", "drop"]),
@@ -82,6 +80,7 @@ def _mesh_in() -> list[str]:
         # They used a direct path, or their node was told not to track them.
         *(f"{HEADER[f]} saddr @remote{f} goto mesh_ports" for f in Family),
         f"udp dport {TUNNEL_PORT} drop",
+        *spare_port.inward(),
     ]
 
 
@@ -99,6 +98,7 @@ def _guard_out(encryption: Encryption, *, exposed: bool) -> list[str]:
     # No pod and no tunnel leads to a peer's address.
     for stem, verdict in encryption.verdicts.items():
         rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} daddr @{stem}{f} {verdict}" for f in Family]
+    rules += spare_port.outward(encryption)
     if not exposed:
         # ICMP errors of the kernel about packets of pods may leave.
         errors = "{ destination-unreachable, time-exceeded, parameter-problem }"
@@ -114,7 +114,7 @@ def _guard_out(encryption: Encryption, *, exposed: bool) -> list[str]:
     if encryption.refuses_clear:
         # A forwarding entry can still name an address that has left the sets. Behind NAT, WireGuard
         # and any client can have these ports, too.
-        rules.append(f"udp dport {_span(_CLEAR_PORTS)} {_IS_VXLAN} drop")
+        rules.append(f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN} drop")
     return [*rules, f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump redirects"]
 
 
@@ -141,7 +141,7 @@ def _new_out() -> list[str]:
     # here, too, if another table sets a tracking zone.
     tunnels = [
         f"{HEADER[f]} daddr @peers{f} {HEADER[f]} saddr != @peers{f} "
-        f"fib saddr type != local udp dport {TUNNEL_PORT} drop"
+        f"fib saddr type != local udp dport {_span(closed_ports.VXLAN_PORTS)} drop"
         for f in Family
     ]
     # Packets from a tunnel are matched by source, since the tunnel's own packets have its device,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.rules import spare_port
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, Chains, hook
 from weave_router.core.rules.wireguard import Encryption, from_spare_port
@@ -31,12 +32,14 @@ def _guard(encryption: Encryption) -> list[str]:
         f"iifgroup {naming.POD_GROUP} goto from_pod",
         f"iifgroup {naming.TUNNEL_GROUP} goto from_tunnel",
         *([f"iifname {encryption.names} goto from_wireguard"] if encryption.devices else []),
+        spare_port.to_trial(),
         # A fragment has no port. A tracked and an untracked fragment could never be reassembled.
         *(
             f"udp dport {TUNNEL_PORT} {WHOLE[f]} {HEADER[f]} saddr @{stem}{f} {verdict}"
             for stem, verdict in encryption.verdicts.items()
             for f in Family
         ),
+        spare_port.to_spare_port(),
         *(from_spare_port() if encryption.devices else []),
         *(f"{HEADER[f]} saddr @universe{f} goto from_elsewhere" for f in Family),
     ]

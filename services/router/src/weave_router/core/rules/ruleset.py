@@ -94,6 +94,8 @@ SETS: Mapping[str, str] = {
     **{f"peers{f}": f"type {_ADDRESS_TYPE[f]}; size {MAX_PEER_ADDRESSES}" for f in Family},
     # Peers whose tunnel packets need no encryption.
     **{f"trusted{f}": f"type {_ADDRESS_TYPE[f]}" for f in Family},
+    # Peers that may send VXLAN to the spare port, and those for which WireGuard leaves that port.
+    **{f"{stem}{f}": f"type {_ADDRESS_TYPE[f]}" for stem in ("spare", "reopened") for f in Family},
     # Link-local addresses of the peers' tunnels.
     "ends6": f"type ipv6_addr; size {MAX_PEER_ADDRESSES}",
     # Overlay addresses of peers whose tunnels are probed over IPv4.

@@ -11,7 +11,7 @@ from weave_router.core.rules.expressions import HEADER, Chains, hook
 
 _AFTER_NAT = 150
 # A message begins with its type and three zero bytes. The header of UDP has 64 bits.
-_IS_WIREGUARD = "@th,72,24 0"
+IS_WIREGUARD = "@th,72,24 0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ def from_spare_port() -> list[str]:
     """Leads packets to the device that would get them from its own port. Their source becomes the
     spare port, so WireGuard answers to that of the other node."""
     return [
-        f"udp dport {SPARE_PORT} udp sport {port} {_IS_WIREGUARD} "
+        f"udp dport {SPARE_PORT} udp sport {port} {IS_WIREGUARD} "
         f"{HEADER[f]} saddr @peers{f} udp sport set {SPARE_PORT} udp dport set {port}"
         for f in Family
         for port in WIREGUARD_PORTS

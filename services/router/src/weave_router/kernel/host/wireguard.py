@@ -110,6 +110,7 @@ class WireguardDevices:
             by_tcp=frozenset(key for key, search in searches.items() if search.is_by_tcp),
             unreached=frozenset(key for key, search in searches.items() if search.is_unreached),
             sources=self._times.get(name, _Times()).sources(answered),
+            places={key: search.place for key, search in searches.items() if search.place},
         )
 
     def _arrange_peers(
@@ -173,10 +174,10 @@ def _endpoint(
     ]
     present = Place(*found.endpoint) if found is not None and found.endpoint is not None else None
     has_session = found is not None and now - found.handshake_at < _SESSION_S
-    place = search.step(
+    search.step(
         places, present, tunnel.tcp, now, has_session=has_session, is_silent=tunnel.is_silent
     )
-    return Endpoint(*place)
+    return Endpoint(*search.avoid(tunnel.blocked))
 
 
 def _shared_key(tunnel: Tunnel, found: Device) -> bytes | None:

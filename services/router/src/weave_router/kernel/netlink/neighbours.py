@@ -20,6 +20,7 @@ RTM_GETNEIGH = 30
 _NDMSG = struct.Struct("=BxxxiHBB")
 _NDA_DST = 1
 _NDA_LLADDR = 2
+_NDA_PORT = 6
 _NUD_PERMANENT = 0x80
 _NTF_SELF = 0x02
 
@@ -97,7 +98,9 @@ def decode_fdb(message: Message, names: Mapping[int, str]) -> FdbEntry | None:
     if name is None or raw is None or not flags & _NTF_SELF:
         return None
     remote = Prefix.from_bytes(raw, len(raw) * 8)
-    return FdbEntry(name, attributes.get(_NDA_LLADDR, b""), remote)
+    # The kernel names a port only if the device has another one.
+    port = int.from_bytes(attributes.get(_NDA_PORT, b""), "big")
+    return FdbEntry(name, attributes.get(_NDA_LLADDR, b""), remote, port)
 
 
 def _fdb_payload(entry: FdbEntry, index: int) -> bytes:
@@ -105,4 +108,5 @@ def _fdb_payload(entry: FdbEntry, index: int) -> bytes:
         _NDMSG.pack(socket.AF_BRIDGE, index, _NUD_PERMANENT, _NTF_SELF, 0)
         + wire.attribute(_NDA_LLADDR, entry.mac)
         + wire.attribute(_NDA_DST, entry.remote.to_bytes())
+        + (wire.u16_big_endian(_NDA_PORT, entry.port) if entry.port else b"")
     )
