@@ -125,9 +125,11 @@ bench-pods: setup build ## Measure the cost of a changed pod for a node and the 
 bench-policy: setup build ## Measure the cost of network policies and compare it with the goals: 10 minutes, as root; ARGS='events packets' measures only these
 	$(BIN)/python -m bench.policy $(ARGS)
 
-bench-encryption: build ## Measure the cost of encryption between nodes, on Debian's kernel in a virtual machine; needs root. TCP=1: only the path over TCP, on this kernel
+bench-encryption: build ## Measure the cost of encryption between nodes, on Debian's kernel in a virtual machine; needs root. TCP=1: only the path over TCP, on this kernel. PORTS=1: only the way around blocked ports, on this kernel
 ifdef TCP
 	$(BIN)/python -m bench.sleeve --tcp $(ARGS)
+else ifdef PORTS
+	$(BIN)/python -m bench.blocked_ports $(ARGS)
 else
 	scripts/install-debian-packages machine
 	scripts/run-on-debian-kernel .venv/bin/python -m bench.encryption $(ARGS)

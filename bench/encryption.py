@@ -26,8 +26,8 @@ _GOAL = 0.9
 _CHANGING_S = 15
 _INTERVAL_S = 0.004
 _NOT_MEASURED = (
-    "Not measured here: a path around blocked ports, the path over TCP (make bench-encryption "
-    "TCP=1), and WireGuard in user space (make bench-sleeve)."
+    "Not measured here: a path around blocked ports (make bench-encryption PORTS=1), the path over "
+    "TCP (make bench-encryption TCP=1), and WireGuard in user space (make bench-sleeve)."
 )
 
 
