@@ -192,13 +192,14 @@ class Chaos:
         self.world.run(CALM_S)
 
     def _revive_ring(self) -> None:
-        """Starts dead nodes again if only they know the ring. An observer cannot create one."""
+        """Starts dead nodes again if only they know the ring. Observers and too few voters cannot
+        create one."""
         if not isinstance(self.stage.late, Observer):
             return
         for _ in self.world.peers:
             up = self.books.up()
-            has_pods = any(self.world.peers[number].containers for number in up)
-            if not has_pods or any(self.world.owners(number) for number in up):
+            has_disks = any(p.state.documents for n, p in self.world.peers.items() if n not in up)
+            if not has_disks or any(self.world.owners(number) for number in up):
                 return
             self.faults.revive()
             self.world.run(20.0)

@@ -11,6 +11,7 @@ pytestmark = pytest.mark.sim
 # Seeds that failed once, with their number of operations and the cause.
 FOUND = {
     (80001520, 1000): "the simulation removed all peers that knew the ring, and left an observer",
+    (80002632, 1000): "the same with one voter of two, whose pods had ended",
     (60017426, 1000): "a returned peer lost its state, and registered only its first life again",
     (60018241, 1000): "the simulation let a new node restart alone while the first ring was lost",
     (40004643, 1000): "two nodes passed an address to each other forever, and virtual time stopped",

@@ -60,7 +60,7 @@ class Recovery:
         changed. `has_heard` says that the other peers have had time to send their documents."""
         parts = self._parts
         for pool in parts.pools.values():
-            if pool.ring.take_restored():
+            if pool.ring.replicas.take_restored():
                 self._notice_loss()
         if self._stage is _Stage.SOUND:
             self._store_name()

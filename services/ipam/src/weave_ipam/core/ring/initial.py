@@ -49,7 +49,6 @@ class Initial:
         # The voters that have another range, each with a text for the operator.
         self.rejected: dict[PeerName, str] = {}
         self._universe = universe
-        self._family = universe.family
         self._me = me
         self._rng = rng
         self._effects = effects
@@ -183,7 +182,7 @@ class Initial:
             self._ask_at = now + LOOK_AGAIN_S
         elif known is None:
             proposed = Genesis(tuple(sorted({self._me, *reachable})[:MAX_SEEDS]))
-        self._effects.append(ProposeGenesis(self._family, proposed))
+        self._effects.append(ProposeGenesis(self._universe.family, proposed))
 
     def _vote(self, election: Election, now: float, reachable: Collection[PeerName]) -> bool:
         before = election.state
@@ -198,11 +197,11 @@ class Initial:
             election.propose_if_due(now)
         election.propose_value(reachable, now)
         if election.state != before:
-            self._effects.append(Persist((AcceptorRecord(self._family, election.state),)))
+            self._effects.append(Persist((AcceptorRecord(self._universe.family, election.state),)))
             self._publish()
         return bool(ballots) or election.state != before
 
     def _publish(self) -> None:
         assert self._election is not None
         state = replace(self._election.state, universe=self._universe)
-        self._effects.append(Publish(TOPIC_PAXOS, family_key(self._family), state))
+        self._effects.append(Publish(TOPIC_PAXOS, family_key(self._universe.family), state))

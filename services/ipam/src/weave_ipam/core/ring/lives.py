@@ -120,7 +120,6 @@ class OwnLife:
         self._effects = effects
         self._is_read = False
         self._is_registering = False
-        self._claimant = ""
         # The fence that this peer writes because it leaves. None: Coordination has it, or this peer
         # does not leave.
         self._last_fence: Fence | None = None
@@ -173,8 +172,8 @@ class OwnLife:
         if self._last_fence is not None:
             self._write_last(self._last_fence)
             return
-        if fence is not None and self._lives.fence_read(fence):
-            self._claimant = self._peers.label(fence.claimant)
+        if fence is not None:
+            self._lives.fence_read(fence)
         if fence is not None and fence.epoch <= self._epoch and not fence.is_back:
             # Coordination has lost the registration, and then another peer wrote the fence again.
             self._register(self._epoch)
@@ -196,7 +195,8 @@ class OwnLife:
         self._epoch = epoch
         if epoch > self._lives.before(self._peers.me):
             return  # This peer was not removed.
-        by = f" by {self._claimant}" if self._claimant else ""
+        fence = self._lives.fences.get(self._peers.me)
+        by = f" by {self._peers.label(fence.claimant)}" if fence and fence.epoch == epoch else ""
         text = f"This peer was removed{by}: it begins again without addresses and asks for new ones"
         self._effects.append(Note(Severity.WARNING, text))
 

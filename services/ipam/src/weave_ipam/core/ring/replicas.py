@@ -23,6 +23,7 @@ class Replicas:
         self._universe = universe
         self._me = me
         self._lives = lives
+        self._is_restored = False
         self._faults: dict[PeerName, str] = {}
         self._versions: dict[PeerName, DocumentVersion] = {}
         # The result of `geneses`, and the value of `changes` at that time.
@@ -44,6 +45,16 @@ class Replicas:
         """Replaces the document of this peer."""
         self.documents[self._me] = document
         self.changes += 1
+
+    def restore_own(self, document: RingDocument) -> None:
+        """Takes a document of this peer that its store has lost."""
+        self._is_restored = True
+        self.put_own(document)
+
+    def take_restored(self) -> bool:
+        """Returns whether `restore_own` was called since the last call."""
+        is_restored, self._is_restored = self._is_restored, False
+        return is_restored
 
     def receive(
         self, writer: PeerName, value: RingDocument | Unreadable, version: DocumentVersion

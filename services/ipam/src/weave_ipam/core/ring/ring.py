@@ -43,7 +43,6 @@ class Ring:
         self._lives = lives
         self._effects = effects
         self._is_stale = True
-        self._is_restored = False
         # The number of ended lives, and the life of this peer, at the last `refresh`.
         self._seen: tuple[int, Epoch | None] = 0, None
         # The documents from which `view` was computed.
@@ -102,7 +101,7 @@ class Ring:
         """Takes a new or newer document.
 
         A document of this peer counts only if the store has lost it. It may be an old version, so
-        it is not stored, and the caller must not allocate from it (`take_restored`).
+        it is not stored, and the caller must not allocate from it (`Replicas.take_restored`).
         """
         if writer != self._peers.me:
             self._is_stale |= self.replicas.receive(writer, value, version)
@@ -117,8 +116,8 @@ class Ring:
             and isinstance(value, RingDocument)
             and document_fault(self.universe, value) is None
         ):
-            self._is_stale = self._is_restored = True
-            self.replicas.put_own(value)
+            self._is_stale = True
+            self.replicas.restore_own(value)
             self._lives.learn(value.ended)
 
     def remove(self, writer: PeerName) -> None:
@@ -156,11 +155,6 @@ class Ring:
         that the former life owns in `view`."""
         if self.view is not None:
             self.write(renewed(self.view, self._peers.me, epoch, used))
-
-    def take_restored(self) -> bool:
-        """Returns whether gossip has delivered a lost document of this peer since the last call."""
-        is_restored, self._is_restored = self._is_restored, False
-        return is_restored
 
     def take_loss(self) -> bool:
         """Returns whether this peer has lost a block to another peer since the last call."""

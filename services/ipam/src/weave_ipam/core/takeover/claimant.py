@@ -58,7 +58,6 @@ class Claimant:
         self._rng = rng
         self._effects = effects
         self._round: Round | None = None
-        self._reaches = peers.is_reachable
         self._is_wanted = False
         self._within: list[Prefix] | None = None
         self._unowned_since: float | None = None
@@ -165,7 +164,7 @@ class Claimant:
     def _is_missing(self, peer: PeerName, current: Round) -> bool:
         life = self._lives.before(peer)
         is_over = life > FIRST and not self._lives.has_begun(peer)
-        is_back = self._reaches(peer) or (current.returns or {}).get(peer, -1) >= life
+        is_back = self._peers.is_reachable(peer) or (current.returns or {}).get(peer, -1) >= life
         answer = current.answers.get(peer)
         return (is_back or not is_over) and (answer is None or answer.epoch < life)
 
@@ -195,7 +194,9 @@ class Claimant:
         the mesh does not know, and unreachable claimants."""
         names, replicas = self._peers.names, self._ring.replicas
         unknown = [o for o in self._ring.owners if o not in replicas.writers and o not in names]
-        return sorted(p for p in {*unknown, *replicas.claims_of_others()} if not self._reaches(p))
+        return sorted(
+            p for p in {*unknown, *replicas.claims_of_others()} if not self._peers.is_reachable(p)
+        )
 
     def _begin(self, unowned: list[Prefix], now: float) -> bool:
         claimed = chain.from_iterable(self._ring.replicas.claims_of_others().values())
@@ -229,14 +230,14 @@ class Claimant:
         which removed peers are back."""
         if current.may_ask(now):
             question = ClaimQuestion(self._ring.universe, current.claim.number)
-            asked = [SendMessage(peer, question) for peer in missing if self._reaches(peer)]
             if missing:
-                self._effects.extend(asked)
+                asked = filter(self._peers.is_reachable, missing)
+                self._effects.extend(SendMessage(peer, question) for peer in asked)
             elif current.returns is None:
                 self._effects.append(ReadReturns(current.claim.number))
             else:
                 self._effects.extend(map(ReadFence, self._unconfirmed(current)))
-        away = [ReadFence(peer) for peer in missing if not self._reaches(peer)]
+        away = [ReadFence(peer) for peer in missing if not self._peers.is_reachable(peer)]
         if away and current.may_look(now):
             self._effects.extend(away)
         self.deadline = current.asked_at + ASK_AGAIN_S
