@@ -259,8 +259,8 @@ int main(int count, char **arguments)
 			fuzz_send(&device, outgoing);
 		else if (input % 3 == 1)
 			fuzz_split(frame, packet, &merge);
-		else
-			fuzz_receive(&device, incoming, cipher);
+		/* Any host can send these, so each input has one. */
+		fuzz_receive(&device, incoming, cipher);
 	}
 	printf("%ld inputs\n", inputs);
 	EVP_CIPHER_CTX_free(incoming->cipher);

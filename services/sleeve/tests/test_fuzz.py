@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-from services.sleeve.tests.library import PACKETS
+from services.sleeve.tests.library import CIPHERS, PACKETS
 from services.sleeve.tests.network import Network
-from weave_sleeve.core.cookies import first_code
-from weave_sleeve.core.effects import Send
+from weave_sleeve.core.cookies import Gate, first_code
+from weave_sleeve.core.effects import Effect, Open, Send
 from weave_sleeve.core.messages import MAC_BYTES
 
 # A million inputs take a minute on a quiet machine.
@@ -37,21 +37,31 @@ def test_handshakes_survive_any_input() -> None:
     a, b = network.node("a"), network.node("b")
     a.know(b)
     b.know(a)
-    true = [
-        next(e.datagram for e in effects if isinstance(e, Send))
-        for effects in (a.device.packet_waits(b.key, 0), b.device.packet_waits(a.key, 0))
-    ]
+    initiation = sent(a.device.packet_waits(b.key, 0))
+    own = sent(b.device.packet_waits(a.key, 0))
+    response = sent(a.device.received(own, b.address, 0))
     source = random.Random(1)
+    index = int.from_bytes(own[4:8], "little")
+    cookie = Gate(CIPHERS, a.key, source.randbytes).cookie_reply(index, own, b.address, 0)
+    # The index before the handshake is not protected, and an attacker can make the codes behind it.
+    protected = slice(8, -2 * MAC_BYTES)
+    true = {initiation[protected], response[protected]}
 
     for number in range(INPUTS):
-        changed = bytearray(source.choice(true))
+        changed = bytearray(source.choice((initiation, response, cookie)))
         for _ in range(source.randrange(1, 4)):
             changed[source.randrange(len(changed))] = source.randrange(256)
         datagram = bytes(changed[: source.randrange(len(changed)) if number % 4 == 0 else None])
-        if number % 100 == 0:
+        # These have their full length, so they reach the cryptography.
+        if number % 50 == 1:
             message = datagram[: -2 * MAC_BYTES]
             datagram = message + first_code(b.key, message) + bytes(MAC_BYTES)
-        # The index before the handshake is not protected, and the code behind it has no use yet.
-        if datagram[8:-MAC_BYTES] not in {message[8:-MAC_BYTES] for message in true}:
-            effects = b.device.received(datagram, a.address, number / 10)
-            assert not any(isinstance(effect, Send) for effect in effects)
+        if datagram[protected] not in true:
+            assert b.device.received(datagram, a.address, number / 10) == []
+
+    effects = b.device.received(response, a.address, INPUTS / 10)
+    assert any(isinstance(effect, Open) for effect in effects)
+
+
+def sent(effects: list[Effect]) -> bytes:
+    return next(effect.datagram for effect in effects if isinstance(effect, Send))
