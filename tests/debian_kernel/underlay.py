@@ -10,6 +10,8 @@ from tests.kernel.namespaces import Netns
 
 # In both kinds of clusters.
 _NODES = "10.99.0.0/24", "fd99::/64"
+# Without a route, a packet for a pod takes the default route. That leads to the bridge itself.
+_PODS = "10.32.0.0/12", "fd00:32::/32"
 # The agents encrypt their links by themselves (TCP 6783). Nodes may also look for neighbours, and
 # send pings and ICMP errors to each other. Packets to link-local addresses are never forwarded, so
 # no pod sends them. All else could hold packets of pods. Only the first fragment of a datagram has
@@ -37,6 +39,11 @@ _RULES = f"""table bridge weave-test {{
     counter name clear
     ether type ip update @kinds4 {{ ip saddr . ip daddr . meta l4proto . th dport }}
     ether type ip6 update @kinds6 {{ ip6 saddr . ip6 daddr . meta l4proto . th dport }}
+  }}
+  chain to_gateway {{
+    type filter hook input priority -10;
+    ip daddr {_PODS[0]} counter name clear
+    ip6 daddr {_PODS[1]} counter name clear
   }}
 }}"""
 

@@ -66,3 +66,19 @@ def test_answer_to_a_link_local_address_is_not_an_unencrypted_packet(
         assert near.ping("fd99::2", options=["-I", "fe80::1%eth0"])
 
         assert count(switch, "clear") == 0
+
+
+@pytest.mark.parametrize(
+    ("gateway", "pod"), [("10.99.0.254/24", "10.40.0.2"), ("fd99::fe/64", "fd00:32::2")]
+)
+def test_packet_for_a_pod_counts_when_it_takes_the_default_route(
+    hosts: tuple[Netns, Netns, Netns], gateway: str, pod: str
+) -> None:
+    """The bridge is the gateway, so it does not forward this packet."""
+    switch, near, _ = hosts
+    switch.run("ip", "addr", "add", gateway, "dev", "sw", "nodad")
+    near.run("ip", "route", "add", "default", "via", gateway.partition("/")[0])
+    with counted(switch):
+        near.ping(pod, count=1)
+
+        assert count(switch, "clear") == 1
