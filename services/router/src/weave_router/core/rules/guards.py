@@ -36,6 +36,10 @@ _FIRST = -199
 
 def chains(*, exposed: bool, encryption: Encryption) -> Chains:
     """All chains that filter packets."""
+    guard_in = wireguard.datagrams(encryption, "saddr @peers")
+    guard_in += _guard_in(encryption, exposed=exposed)
+    guard_out = wireguard.datagrams(encryption, "daddr @peers")
+    guard_out += _guard_out(encryption, exposed=exposed)
     return {
         **wireguard.chains(encryption),
         **limits.chains(),
@@ -45,8 +49,8 @@ def chains(*, exposed: bool, encryption: Encryption) -> Chains:
         "mesh_in": ("", _mesh_in()),
         "loopback": ("", ["ct status dnat accept", "drop"]),
         "redirects": ("", _redirects()),
-        "guard_in": (hook("filter", "input", -300), _guard_in(encryption, exposed=exposed)),
-        "guard_out": (hook("filter", "output", -300), _guard_out(encryption, exposed=exposed)),
+        "guard_in": (hook("filter", "input", -300), guard_in),
+        "guard_out": (hook("filter", "output", -300), guard_out),
         "guard_fwd": (hook("filter", "forward", -300), _guard_fwd(encryption)),
         "new_from": (hook("nat", "prerouting", _FIRST), _new_from()),
         "new_out": (hook("nat", "postrouting", _FIRST), _new_out()),

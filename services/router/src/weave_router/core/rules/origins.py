@@ -10,7 +10,7 @@ from weave_router.core import naming
 from weave_router.core.rules import spare_port
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, Chains, hook
-from weave_router.core.rules.wireguard import Encryption, from_spare_port
+from weave_router.core.rules.wireguard import Encryption, datagrams, from_spare_port
 
 # Before the kernel reassembles fragments (-400), which it does for each packet that it tracks.
 _BEFORE_REASSEMBLY = -450
@@ -33,6 +33,7 @@ def _guard(encryption: Encryption) -> list[str]:
         f"iifgroup {naming.TUNNEL_GROUP} goto from_tunnel",
         *([f"iifname {encryption.names} goto from_wireguard"] if encryption.devices else []),
         spare_port.to_trial(),
+        *datagrams(encryption, "saddr != @universe"),
         # A fragment has no port. A tracked and an untracked fragment could never be reassembled.
         *(
             f"udp dport {TUNNEL_PORT} {WHOLE[f]} {HEADER[f]} saddr @{stem}{f} {verdict}"

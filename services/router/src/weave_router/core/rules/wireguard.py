@@ -66,6 +66,16 @@ def chains(encryption: Encryption) -> Chains:
     return found
 
 
+def datagrams(encryption: Encryption, address: str) -> list[str]:
+    """Rules that accept the datagrams of WireGuard early. `address` is a test without its family,
+    such as `saddr @peers`.
+
+    VXLAN alone passes the rules with up to 64 KiB at once, but these datagrams one by one.
+    """
+    ports = f"udp dport {WIREGUARD_PORTS[0]}-{WIREGUARD_PORTS[-1]}"
+    return [f"{ports} {HEADER[f]} {address}{f} accept" for f in Family if encryption.devices]
+
+
 def from_spare_port() -> list[str]:
     """Leads packets to the device that would get them from its own port. Their source becomes the
     spare port, so WireGuard answers to that of the other node."""
@@ -96,5 +106,5 @@ def _guard_clear(encryption: Encryption) -> list[str]:
     return [
         # A pod of this node may have an address in a block of another node.
         f"oifgroup {naming.POD_GROUP} accept",
-        *(f"oifname != {allowed} {HEADER[f]} daddr @remote{f} drop" for f in Family),
+        *(f"{HEADER[f]} daddr @remote{f} oifname != {allowed} drop" for f in Family),
     ]
