@@ -125,14 +125,21 @@ bench-pods: setup build ## Measure the cost of a changed pod for a node and the 
 bench-policy: setup build ## Measure the cost of network policies and compare it with the goals: 10 minutes, as root; ARGS='events packets' measures only these
 	$(BIN)/python -m bench.policy $(ARGS)
 
-bench-encryption: build ## Measure the cost of encryption between nodes, on Debian's kernel in a virtual machine; needs root. TCP=1: only the path over TCP, on this kernel. PORTS=1: only the way around blocked ports, on this kernel
+bench-encryption: build ## Measure the cost of encryption between nodes, partly on Debian's kernel in a virtual machine; needs root. ROWS='switch leaks rotation kernel-switch kernel-leaks throughput peers' selects rows. TCP=1: only the path over TCP, on this kernel. PORTS=1: only the way around blocked ports, on this kernel
 ifdef TCP
 	$(BIN)/python -m bench.sleeve --tcp $(ARGS)
 else ifdef PORTS
 	$(BIN)/python -m bench.blocked_ports $(ARGS)
 else
 	scripts/install-debian-packages machine
-	scripts/run-on-debian-kernel .venv/bin/python -m bench.encryption $(ARGS)
+	@# A missed goal does not stop the other rows.
+	status=0; for rows in $(or $(ROWS),switch leaks rotation kernel-switch kernel-leaks throughput peers); do \
+		case $$rows in \
+		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows ;; \
+		peers) $(BIN)/python -m bench.many_peers $(if $(BACKPORTS),-b) ;; \
+		*) scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows $(ARGS) ;; \
+		esac || status=1; \
+	done; exit $$status
 endif
 
 bench-sleeve: build ## Compare encryption in user space with VXLAN and wireguard-go; needs root, Go and the command wg; ARGS=...
@@ -152,9 +159,10 @@ sim-ipam: setup ## Random operations on the address rings of small clusters: SEE
 explore-ipam: setup ## Visit all states of the address ring of very small clusters, with the real core: MINUTES=3
 	$(BIN)/python -m tests.explore_ipam --minutes $(or $(MINUTES),3)
 
-test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
+test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
 	scripts/install-debian-packages machine
-	scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/debian_kernel tests/kernel/test_fast_path_tunnel.py $(ARGS)
+	scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) .venv/bin/python -m pytest -q -p no:cacheprovider --color=no \
+		$(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py) $(ARGS)
 
 test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root
 	scripts/install-debian-packages machine

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 
-from bench import handmade, throughput
+from bench import handmade, stream, throughput
 from bench.figures import Row, markdown
 from bench.throughput import Way
 from tests.debian_kernel.encrypted_nodes import encrypt, exchange_keys, mtu, rotate_keys, set_mode
@@ -25,6 +25,8 @@ _BURST = 4 << 20
 _GOAL = 0.9
 _CHANGING_S = 15
 _INTERVAL_S = 0.004
+# The virtual machine carries about 30 Mbit/s if it does nothing else.
+_STREAM_MBIT = 2
 _NOT_MEASURED = (
     "Not measured here: a path around blocked ports (make bench-encryption PORTS=1), the path over "
     "TCP (make bench-encryption TCP=1), and WireGuard in user space (make bench-sleeve)."
@@ -35,15 +37,62 @@ def main() -> int:
     """Prints the table. Returns 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="bench.encryption", description=__doc__)
     parser.add_argument("--rounds", type=int, default=2, help="of ten bursts each (default 2)")
-    rounds = parser.parse_args().rounds
+    groups = ("kernel-switch", "kernel-leaks", "throughput")
+    parser.add_argument("group", choices=groups, help="the rows to measure")
+    options = parser.parse_args()
+    rows = _measure(options.group, options.rounds)
+    print(markdown(rows))
+    print(_NOT_MEASURED)
+    return int(not all(row.is_met for row in rows))
+
+
+def _measure(group: str, rounds: int) -> list[Row]:
     with cluster(2, pods=1) as nodes:
         for node in nodes.nodes:
             set_mode(node, Mode.PERMISSIVE)
         exchange_keys(nodes)
-        rows = [_switched(nodes), _rotated(nodes), *_throughput(nodes, rounds)]
-    print(markdown(rows))
-    print(_NOT_MEASURED)
-    return int(not all(row.is_met for row in rows))
+        if group == "kernel-switch":
+            return [*_there_and_back(nodes), _switched(nodes), _rotated(nodes)]
+        if group == "kernel-leaks":
+            # This import takes long in the virtual machine.
+            from bench.kernel_leaks import leaks
+
+            return leaks(nodes)
+        return _throughput(nodes, rounds)
+
+
+def _there_and_back(nodes: Cluster) -> list[Row]:
+    """Echoes and a TCP stream while the nodes take the steps from `off` to `on` and back."""
+    a, b = nodes.nodes
+    for node in nodes.nodes:
+        set_mode(node, Mode.OFF)
+        node.pods[0].netns.run("ip", "link", "set", "eth0", "mtu", str(mtu(node)))
+
+    def change_to(mode: Mode) -> None:
+        for node in nodes.nodes:
+            set_mode(node, Mode.PERMISSIVE)
+        for near, far in ((a, b), (b, a)):
+            encrypt(near, *([far] if mode is Mode.ON else []))
+        for node in nodes.nodes:
+            set_mode(node, mode)
+
+    def switch() -> None:
+        change_to(Mode.ON)
+        change_to(Mode.OFF)
+
+    client, server = a.pods[0], b.pods[0]
+    way = Way("weave-net", server.netns.command(), client.netns.command(), server.ip)
+    with (
+        pinging(client, server, _INTERVAL_S) as there,
+        pinging(server, client, _INTERVAL_S) as back,
+    ):
+        repeated = stream.retransmissions(way, _STREAM_MBIT, switch)
+        counts = there(), back()
+    for node in nodes.nodes:
+        set_mode(node, Mode.PERMISSIVE)
+    lost, sent = sum(each.lost for each in counts), sum(each.sent for each in counts)
+    measure = "echoes lost in both directions during a switch off -> on -> off"
+    return [Row(measure, f"{lost} of {sent}", "", lost, 0), repeated]
 
 
 def _switched(nodes: Cluster) -> Row:
@@ -86,6 +135,7 @@ def _throughput(nodes: Cluster, rounds: int) -> list[Row]:
         set_mode(node, Mode.ON)
         encrypt(node, other)
         node.pods[0].netns.run("ip", "link", "set", "eth0", "mtu", str(mtu(node)))
+    handmade.make_bare(nodes.switch.name)
     server, client = b.pods[0], a.pods[0]
     ours = Way("weave-net", server.netns.command(), client.netns.command(), server.ip, burst=_BURST)
     with handmade.vxlan(mtu(a)) as by_hand:
