@@ -56,7 +56,9 @@ def _streaming(way: Way, mbit: int) -> Iterator[None]:
 
         def iperf(enter: Sequence[str], *options: str) -> subprocess.Popen[bytes]:
             command = [*enter, "iperf3", "-i0", "--forceflush", *options]
-            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+            process = stack.enter_context(
+                subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+            )
             stack.callback(process.kill)
             return process
 
