@@ -7,7 +7,9 @@ machine, so the figures need a quiet one.
 from __future__ import annotations
 
 import argparse
+import statistics
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
 
 from bench import handmade, throughput
@@ -23,8 +25,7 @@ from tests.kernel.cluster import Cluster
 from tests.sleeve.nodes import Carriers, encrypting_nodes, restart
 
 _RATE_GOAL = 0.25
-# VXLAN of the kernel takes 6 us, and 150 us are the goal.
-_TURN_GOAL = 25
+_TURN_GOAL_US = 150
 _MEMORY_GOAL_MB = 10
 _KILLS = 5
 # The default takes too long if others use the processors, too.
@@ -63,8 +64,15 @@ def _against_vxlan(nodes: Cluster, rounds: int) -> list[Row]:
     with handmade.vxlan(mtu(nodes.nodes[0])) as clear:
         return [
             *throughput.compare("TCP", ours, clear, rounds, print, _RATE_GOAL),
-            *throughput.compare_turns("a turn", ours, clear, rounds, print, _TURN_GOAL),
+            round_trip(*throughput.turn_times(ours, clear, rounds, print)),
         ]
+
+
+def round_trip(ours_s: Sequence[float], clear_s: Sequence[float]) -> Row:
+    """The goal is a time. VXLAN only shows how fast the machine is."""
+    ours, clear = (statistics.median(times) * 1e6 for times in (ours_s, clear_s))
+    measure = "round trip of one byte, and that of kernel VXLAN"
+    return Row(measure, f"{ours:.1f} us", f"{clear:.1f} us", ours, _TURN_GOAL_US, unit=" us")
 
 
 def _against_wireguard_go(nodes: Cluster, rounds: int) -> list[Row]:

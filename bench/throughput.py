@@ -102,6 +102,17 @@ def compare_turns(
     measure: str, ours: Way, reference: Way, rounds: int, tell: Callable[[str], None], goal: float
 ) -> list[Row]:
     """The medians of the time between a request of one byte and its answer, as in `compare`."""
+    mine, theirs = turn_times(ours, reference, rounds, tell)
+    ratios = [a / b for a, b in zip(mine, theirs, strict=True)]
+    medians = [f"{statistics.median(t) * 1e6:.1f} us" for t in (mine, theirs)]
+    name = f"{measure} against {reference.name}"
+    return [Row(name, medians[0], medians[1], statistics.median(ratios), goal)]
+
+
+def turn_times(
+    ours: Way, reference: Way, rounds: int, tell: Callable[[str], None]
+) -> tuple[list[float], list[float]]:
+    """The mean time of a turn in each burst of both ways, in seconds."""
     _must_be_alike(ours, reference)
     times: dict[str, list[float]] = {ours.name: [], reference.name: []}
     with (
@@ -123,10 +134,7 @@ def compare_turns(
                 for name in ends if len(times[ours.name]) % 2 else reversed(ends):
                     times[name].append(_turn(ends[name], echo))
             tell(f"  {number + 1} of {rounds}")
-    ratios = [a / b for a, b in zip(times[ours.name], times[reference.name], strict=True)]
-    medians = [f"{statistics.median(t) * 1e6:.1f} us" for t in times.values()]
-    name = f"{measure} against {reference.name}"
-    return [Row(name, medians[0], medians[1], statistics.median(ratios), goal)]
+    return times[ours.name], times[reference.name]
 
 
 @contextlib.contextmanager
