@@ -1,9 +1,9 @@
 """The ends of connections. This program runs alone and needs only the standard library.
 
-Bursts and turns use the congestion control cubic, the default of Linux. Some distributions have
-another default, and their figures could not be compared.
+Bursts and turns use the congestion control cubic, the default of Linux, unless CONTROL is another
+one. Some distributions have another default, and their figures could not be compared.
 
-`ends.py open FD listen|connect tcp|udp ADDRESS PORT` creates a socket in its network namespace. It
+`ends.py open FD listen|connect tcp|udp ADDRESS PORT CONTROL` creates a socket in its namespace. It
 passes the socket to the process at the other end of the Unix socket FD. `ends.py drain BURST FD...`
 reads bursts of BURST bytes. Lines on standard input name the connections, and it answers each burst
 with one byte. `ends.py echo TURNS FD...` sends back TURNS single bytes for each line. `ends.py
@@ -22,14 +22,14 @@ CHUNK = 1 << 20
 CONGESTION_CONTROL = "cubic"
 
 
-def open_end(giver: int, role: str, protocol: str, address: str, port: int) -> None:
+def open_end(giver: int, role: str, protocol: str, address: str, port: int, control: str) -> None:
     """A socket that listens or is connected."""
     is_tcp = protocol == "tcp"
     kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
     with socket.socket(type=kind) as end, socket.socket(fileno=giver) as to:
         if is_tcp:
             # After the connection exists, the socket would keep the timers of bbr.
-            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, CONGESTION_CONTROL.encode())
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, control.encode())
         if role == "listen":
             end.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             end.bind((address, port))
@@ -91,7 +91,9 @@ def connect(address: str, port: int, count: int) -> None:
 
 if __name__ == "__main__":
     if sys.argv[1] == "open":
-        open_end(int(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5], int(sys.argv[6]))
+        open_end(
+            int(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5], int(sys.argv[6]), sys.argv[7]
+        )
     elif sys.argv[1] == "echo":
         echo(int(sys.argv[2]), list(map(int, sys.argv[3:])))
     elif sys.argv[1] in ("accept", "connect"):

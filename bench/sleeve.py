@@ -7,30 +7,36 @@ machine, so the figures need a quiet one.
 from __future__ import annotations
 
 import argparse
+import math
 import statistics
 import sys
+import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from bench import handmade, throughput
-from bench.figures import Row, markdown
+from bench import echoes, handmade, throughput
+from bench.figures import Row, markdown, ms
+from bench.lossy_wire import lossy
 from bench.processes import pss_mb
 from bench.throughput import Way
 from services.sleeve.tests.test_interoperation import PROGRAM
 from tests.debian_kernel.encrypted_nodes import mtu, tunnels_of
-from tests.debian_kernel.pings import pinging, reaches
+from tests.debian_kernel.pings import reaches
 from tests.debian_kernel.tcp_paths import leave_tcp, take_tcp, tcp_path
 from tests.debian_kernel.underlay import ALL_UDP, firewall
 from tests.kernel.cluster import Cluster
-from tests.sleeve.nodes import Carriers, encrypting_nodes, restart
+from tests.sleeve.nodes import Carriers, encrypting_nodes
 
 _RATE_GOAL = 0.25
 _TURN_GOAL_US = 150
 _MEMORY_GOAL_MB = 10
-_KILLS = 5
+_KILLS, _KILLS_S, _ECHOES = 5, 10, 5000
+_DELAY_GOAL_MS = 150
+_LOSS, _ROUND_TRIP_S, _LOSSY_GOAL = 0.01, 0.01, 0.8
 # The default takes too long if others use the processors, too.
 _BURST = 64 << 20
-_INTERVAL_S = 0.002
+_LOSSY_BURST = 16 << 20
 
 
 def main() -> int:
@@ -43,10 +49,12 @@ def main() -> int:
     options = parser.parse_args()
     rounds = options.rounds
     with encrypting_nodes() as (nodes, carriers):
+        # The underlay of the references has no rules either.
+        handmade.make_bare(nodes.switch.name)
         rows = _by_tcp(nodes, rounds)
         if not options.tcp:
             rows += [*_against_vxlan(nodes, rounds), *_against_wireguard_go(nodes, rounds)]
-            rows += [_memory(carriers), _killed(nodes, carriers)]
+            rows += [_memory(carriers), *_killed(nodes, carriers), *_with_loss(nodes, rounds)]
     print(markdown(rows))
     return int(not all(row.is_met for row in rows))
 
@@ -110,15 +118,41 @@ def _memory(carriers: Carriers) -> Row:
     return Row("memory (PSS)", f"{size:.1f} MB", "", size, _MEMORY_GOAL_MB, unit=" MB")
 
 
-def _killed(nodes: Cluster, carriers: Carriers) -> Row:
+def _killed(nodes: Cluster, carriers: Carriers) -> list[Row]:
     """Echoes between two pods while the process of one node is killed and starts again."""
     a, b = nodes.nodes
-    with pinging(a.pods[0], b.pods[0], _INTERVAL_S) as stop:
-        for _ in range(_KILLS):
-            restart(carriers, b, a.pods[0], b.pods[0])
-        pings = stop()
-    measure = f"echoes lost while the process is killed {_KILLS} times"
-    return Row(measure, f"{pings.lost} of {pings.sent}", "", pings.lost, 0)
+    with ThreadPoolExecutor(1) as pool:
+        began = time.monotonic()
+        echoing = pool.submit(echoes.delays, a.pods[0], b.pods[0], _ECHOES, _KILLS_S / _ECHOES)
+        for number in range(_KILLS):
+            time.sleep(max(0.0, began + (number + 0.5) * _KILLS_S / _KILLS - time.monotonic()))
+            carriers.kill(b.number)
+            carriers.start(b.number)
+        delays = echoing.result()
+    measure = f"killed {_KILLS} times in {_KILLS_S} s"
+    lost, longest = _ECHOES - len(delays), max(delays, default=math.inf)
+    return [
+        Row(f"{measure}: echoes lost", f"{lost} of {_ECHOES:,}", "", lost, 0),
+        Row(
+            f"{measure}: longest delay", ms(longest), "", longest * 1e3, _DELAY_GOAL_MS, unit=" ms"
+        ),
+    ]
+
+
+def _with_loss(nodes: Cluster, rounds: int) -> list[Row]:
+    """Each direction of both underlays loses frames."""
+    wire = _ROUND_TRIP_S / 2, _LOSS
+    with (
+        handmade.vxlan(mtu(nodes.nodes[0])) as clear,
+        lossy(nodes.switch.command(), "sw", "p2", *wire),
+        lossy(["ip", "netns", "exec", handmade.WIRE], "wire", "n2", *wire),
+    ):
+        ours, reference = (
+            replace(way, burst=_LOSSY_BURST, congestion_control="bbr")
+            for way in (_ours(nodes), clear)
+        )
+        measure = f"{_LOSS * 100:g} % loss, {_ROUND_TRIP_S * 1e3:g} ms RTT, one BBR stream"
+        return throughput.compare(measure, ours, reference, rounds, print, _LOSSY_GOAL)
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from bench.ends import CONGESTION_CONTROL
 from bench.figures import Row
 from bench.plugin import BenchError
 
@@ -52,6 +53,7 @@ class Way:
     service: str = ""
     # Only `compare_turns` also takes "udp".
     protocol: str = "tcp"
+    congestion_control: str = CONGESTION_CONTROL
 
 
 def compare(
@@ -227,6 +229,7 @@ def _open(way: Way, role: str) -> socket.socket:
             way.protocol,
             way.address if is_server else way.service or way.address,
             str(way.port),
+            way.congestion_control,
         ]
         done = subprocess.run(
             command,
