@@ -3,14 +3,15 @@ CC ?= cc
 # Checksums take half as long as with -O2.
 CFLAGS ?= -O3
 STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror -fPIC
-SOURCES := secrets.c device.c table.c cipher.c handshake.c ip.c split.c merge.c envelope.c unit.c outgoing.c incoming.c
-HEADERS := device.h table.h cipher.h handshake.h ip.h split.h merge.h envelope.h unit.h
+SOURCES := secrets.c device.c table.c cipher.c wide.c handshake.c ip.c split.c merge.c envelope.c unit.c outgoing.c incoming.c
+HEADERS := device.h table.h cipher.h wide.h handshake.h ip.h split.h merge.h envelope.h unit.h
+LIBRARIES := -lcrypto -pthread $(if $(filter x86_64-%,$(shell $(CC) -dumpmachine)),-lIPSec_MB)
 
 build/sleeve.so: $(SOURCES) $(HEADERS) Makefile
 	@mkdir -p build
-	$(CC) $(STRICT) $(CFLAGS) -shared -s -o $@.$$$$ $(SOURCES) -lcrypto -pthread && mv $@.$$$$ $@
+	$(CC) $(STRICT) $(CFLAGS) -shared -s -o $@.$$$$ $(SOURCES) $(LIBRARIES) && mv $@.$$$$ $@
 
 # For tests: random input for all decoders. Memory errors and undefined behaviour end the program.
 build/fuzz: fuzz.c $(SOURCES) $(HEADERS) Makefile
 	@mkdir -p build
-	$(CC) $(STRICT) -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -o $@.$$$$ fuzz.c $(filter-out incoming.c outgoing.c,$(SOURCES)) -lcrypto -pthread && mv $@.$$$$ $@
+	$(CC) $(STRICT) -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -Wl,--wrap=wide_crypt -o $@.$$$$ fuzz.c $(filter-out incoming.c outgoing.c,$(SOURCES)) $(LIBRARIES) && mv $@.$$$$ $@

@@ -2,6 +2,7 @@
  * sanitizers or of `check`. Half of the input is nearly right, so that it gets past the first checks. */
 #include "incoming.c"
 #include "outgoing.c"
+#include "wide.h"
 
 #include <fcntl.h>
 #include <linux/virtio_net.h>
@@ -27,6 +28,14 @@ static uint32_t draw(uint32_t below)
 	state ^= state << 25;
 	state ^= state >> 27;
 	return (uint32_t)((state * 0x2545f4914f6cdd1dull) >> 33) % below;
+}
+
+/* The linker leads cipher.c here. So each library opens what the other one has sealed, if the processor allows both. */
+__typeof__(wide_crypt) __real_wide_crypt;
+bool __wrap_wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
+		       int length, uint8_t *tag)
+{
+	return draw(2) && __real_wide_crypt(algorithm, encrypts, key, nonce, text, length, tag);
 }
 
 static void draw_bytes(uint8_t *bytes, int length)
@@ -247,6 +256,8 @@ int main(int count, char **arguments)
 	table->range_count = 1;
 	memset(table->ranges[0].last, 0xff, 16);
 	table->sessions[5] = (struct session){.index = PLACES * 3 + 5, .is_open = 1};
+	draw_bytes(table->sessions[5].sending, KEY);
+	draw_bytes(table->sessions[5].receiving, KEY);
 
 	for (input = 0; input < inputs; input++) {
 		/* The session never gets too old. */

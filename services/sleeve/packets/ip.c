@@ -53,6 +53,10 @@ bool ip_mark(uint8_t *packet, const struct ip *ip)
 	return true;
 }
 
+#ifdef __x86_64__
+/* The loader chooses the widest vectors that the processor has. */
+__attribute__((target_clones("avx512f", "avx2", "default")))
+#endif
 uint16_t ip_sum(const uint8_t *bytes, int length, uint64_t sum)
 {
 	uint32_t word;

@@ -1,0 +1,81 @@
+#include "wide.h"
+
+#ifdef __x86_64__
+#include <intel-ipsec-mb.h>
+#include <link.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+enum { TAG = 16 };
+
+/* These have no state. So all threads share them, and the 200 KB of the library's manager are not needed. */
+static struct {
+	chacha_poly_init_t begin;
+	chacha_poly_enc_dec_update_t encrypt, decrypt;
+	chacha_poly_finalize_t end;
+	aes_gcm_pre_t expand;
+	aes_gcm_enc_dec_t encrypt_gcm, decrypt_gcm;
+} functions;
+
+/* The library tests all its ciphers at the start, and that maps 3 MB of its code. The kernel maps again what is used later. */
+static int release_code(struct dl_phdr_info *library, size_t size, void *function)
+{
+	(void)size;
+	for (const ElfW(Phdr) *part = library->dlpi_phdr; part < library->dlpi_phdr + library->dlpi_phnum; part++) {
+		uintptr_t start = library->dlpi_addr + part->p_vaddr, before = start % (uintptr_t)getpagesize();
+		if (part->p_type == PT_LOAD && !(part->p_flags & PF_W) && (uintptr_t)function - start < part->p_memsz)
+			madvise((void *)(start - before), before + part->p_memsz, MADV_DONTNEED);
+	}
+	return 0;
+}
+
+__attribute__((constructor)) static void find_functions(void)
+{
+	IMB_MGR *manager = alloc_mb_mgr(0);
+	if (!manager)
+		return;
+	if ((manager->features & IMB_CPUFLAGS_AVX512) == IMB_CPUFLAGS_AVX512) {
+		init_mb_mgr_avx512(manager);
+		if (!imb_get_errno(manager)) {
+			functions.begin = manager->chacha20_poly1305_init;
+			functions.encrypt = manager->chacha20_poly1305_enc_update;
+			functions.decrypt = manager->chacha20_poly1305_dec_update;
+			functions.end = manager->chacha20_poly1305_finalize;
+			functions.expand = manager->gcm256_pre;
+			functions.encrypt_gcm = manager->gcm256_enc;
+			functions.decrypt_gcm = manager->gcm256_dec;
+		}
+	}
+	free_mb_mgr(manager);
+	dl_iterate_phdr(release_code, (void *)functions.begin);
+}
+
+bool wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
+		int length, uint8_t *tag)
+{
+	if (!functions.begin)
+		return false;
+	if (algorithm == CHACHA20_POLY1305) {
+		struct chacha20_poly1305_context_data context;
+		functions.begin(key, &context, nonce, text, 0);
+		(encrypts ? functions.encrypt : functions.decrypt)(key, &context, text, text, (uint64_t)length);
+		functions.end(&context, tag, TAG);
+		return true;
+	}
+	_Alignas(64) struct gcm_key_data keys;
+	struct gcm_context_data context;
+	functions.expand(key, &keys);
+	(encrypts ? functions.encrypt_gcm : functions.decrypt_gcm)(&keys, &context, text, text, (uint64_t)length, nonce, text, 0, tag, TAG);
+	explicit_bzero(&keys, sizeof keys);
+	explicit_bzero(&context, sizeof context);
+	return true;
+}
+#else
+#pragma GCC diagnostic ignored "-Wunused-parameter"
+bool wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
+		int length, uint8_t *tag)
+{
+	return false;
+}
+#endif
