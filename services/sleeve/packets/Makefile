@@ -3,8 +3,8 @@ CC ?= cc
 # Checksums take half as long as with -O2.
 CFLAGS ?= -O3
 STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror -fPIC
-SOURCES := secrets.c device.c table.c cipher.c wide.c handshake.c ip.c split.c merge.c envelope.c unit.c outgoing.c incoming.c
-HEADERS := device.h table.h cipher.h wide.h handshake.h ip.h split.h merge.h envelope.h unit.h
+SOURCES := secrets.c device.c table.c cipher.c wide.c handshake.c ip.c split.c merge.c envelope.c unit.c outgoing.c incoming.c pace.c loop.c
+HEADERS := device.h table.h cipher.h wide.h handshake.h ip.h split.h merge.h envelope.h unit.h pace.h loop.h
 LIBRARIES := -lcrypto -pthread $(if $(filter x86_64-%,$(shell $(CC) -dumpmachine)),-lIPSec_MB)
 
 build/sleeve.so: $(SOURCES) $(HEADERS) Makefile

@@ -69,13 +69,6 @@ void device_expect(struct device *device, const uint8_t *codes)
 	pthread_rwlock_unlock(&device->lock);
 }
 
-/* Ends the loop that receives. The other one ends with the TUN device. */
-void device_end(struct device *device)
-{
-	device->has_ended = 1;
-	shutdown(device->udp, SHUT_RDWR);
-}
-
 double device_epoch(const struct device *device)
 {
 	return device->table->epoch;

@@ -1,4 +1,4 @@
-/* The library's interface to Python (packet_loops.py). Two threads run the loops; all other calls may come at any time. */
+/* The library's interface to Python (packet_loops.py). One thread runs `device_carry_packets`; all other calls may come at any time. */
 #pragma once
 
 #include "table.h"
@@ -9,7 +9,6 @@ struct device {
 	struct table *table;
 	int tun; /* does not block */
 	int udp, events;
-	int has_ended;
 	uint8_t codes[KEY]; /* the key of the codes in handshakes with this node */
 	int cookies;	    /* that other nodes may still send: one for each handshake message to them */
 	pthread_rwlock_t lock; /* a loop holds it for each batch */
@@ -43,9 +42,8 @@ bool device_tell(const struct device *device, const struct event *event, const v
 /* The address that datagrams to the peer go to. */
 void device_locate(struct device *device, uint32_t peer, const void *address, uint32_t length);
 
-/* The two loops. They return when the TUN device or the socket is gone. */
-void device_send_packets(struct device *device);
-void device_receive_packets(struct device *device);
+/* Returns when the TUN device is gone. */
+void device_carry_packets(struct device *device);
 
 /* Sends a frame as if it came from the TUN device. */
 void device_send_frame(struct device *device, const uint8_t *frame, int length);

@@ -240,11 +240,8 @@ int main(int count, char **arguments)
 	uint8_t *frame = malloc(BEFORE + LONGEST), *packet = malloc(LONGEST);
 	struct table *table = calloc(1, sizeof *table);
 	struct device device = {.table = table, .tun = open("/dev/null", O_WRONLY), .udp = -1, .events = -1};
-	struct incoming *incoming = calloc(1, sizeof *incoming);
+	struct incoming *incoming = incoming_new();
 	EVP_CIPHER_CTX *cipher = cipher_new();
-	incoming->cipher = cipher_new();
-	incoming->units = cipher_of_units();
-	incoming->reader = handshake_reader();
 	struct outgoing *outgoing = outgoing_new();
 	table->mtu = 1420;
 	/* 0.0.0.0 is the destination of `vxlan`. */
@@ -274,12 +271,9 @@ int main(int count, char **arguments)
 		fuzz_receive(&device, incoming, cipher);
 	}
 	printf("%ld inputs\n", inputs);
-	EVP_CIPHER_CTX_free(incoming->cipher);
-	EVP_CIPHER_CTX_free(incoming->units);
-	EVP_MAC_CTX_free(incoming->reader);
 	EVP_CIPHER_CTX_free(cipher);
 	outgoing_free(outgoing);
-	free(incoming);
+	incoming_free(incoming);
 	free(table);
 	free(packet);
 	free(frame);

@@ -1,7 +1,7 @@
 /* From the peers to the TUN device. The kernel gives many datagrams of one sender at once (UDP_GRO). */
 #include "cipher.h"
-#include "device.h"
 #include "handshake.h"
+#include "loop.h"
 #include "merge.h"
 #include "unit.h"
 
@@ -152,7 +152,7 @@ static void receive(struct device *device, struct incoming *incoming, uint8_t *m
 	}
 }
 
-static int get_batch(int udp, struct incoming *incoming, int *each, int flags)
+static int get_batch(int udp, struct incoming *incoming, int *each)
 {
 	_Alignas(struct cmsghdr) char control[3 * CMSG_SPACE(sizeof(int))];
 	struct iovec content = {incoming->batch, LONGEST_READ};
@@ -164,7 +164,7 @@ static int get_batch(int udp, struct incoming *incoming, int *each, int flags)
 		.msg_control = control,
 		.msg_controllen = sizeof control,
 	};
-	int length = (int)recvmsg(udp, &message, flags);
+	int length = (int)recvmsg(udp, &message, MSG_DONTWAIT);
 	*each = length;
 	incoming->ecn = 0;
 	for (struct cmsghdr *c = CMSG_FIRSTHDR(&message); length > 0 && c; c = CMSG_NXTHDR(&message, c))
@@ -177,7 +177,7 @@ static int get_batch(int udp, struct incoming *incoming, int *each, int flags)
 	return length;
 }
 
-void device_receive_packets(struct device *device)
+struct incoming *incoming_new(void)
 {
 	struct incoming *incoming = calloc(1, sizeof *incoming);
 	if (!incoming)
@@ -185,18 +185,28 @@ void device_receive_packets(struct device *device)
 	incoming->cipher = cipher_new();
 	incoming->units = cipher_of_units();
 	incoming->reader = handshake_reader();
-	for (;;) {
-		int each, length = get_batch(device->udp, incoming, &each, MSG_DONTWAIT);
-		if (length < 0 && errno == EAGAIN) {
-			/* The kernel works longer on two frames than on one, so packets that are here go together. */
-			deliver(device, &incoming->merge);
-			length = get_batch(device->udp, incoming, &each, 0);
-		}
-		if (device->has_ended)
+	return incoming;
+}
+
+void incoming_free(struct incoming *incoming)
+{
+	EVP_CIPHER_CTX_free(incoming->cipher);
+	EVP_CIPHER_CTX_free(incoming->units);
+	EVP_MAC_CTX_free(incoming->reader);
+	free(incoming);
+}
+
+int incoming_turn(struct device *device, struct incoming *incoming)
+{
+	int bytes = 0;
+	for (int reads = 0; reads < TURN_READS && bytes < TURN_BYTES; reads++) {
+		int each, length = get_batch(device->udp, incoming, &each);
+		if (length < 0 && errno == EAGAIN)
 			break;
 		/* Other errors belong to datagrams that were sent. */
 		if (length <= 0)
 			continue;
+		bytes += length;
 		int64_t now = device_now();
 		incoming->moved = NONE;
 		pthread_rwlock_rdlock(&device->lock);
@@ -206,8 +216,7 @@ void device_receive_packets(struct device *device)
 		if (incoming->moved != NONE)
 			device_locate(device, incoming->moved, &incoming->from, sizeof incoming->from);
 	}
-	EVP_CIPHER_CTX_free(incoming->cipher);
-	EVP_CIPHER_CTX_free(incoming->units);
-	EVP_MAC_CTX_free(incoming->reader);
-	free(incoming);
+	/* The kernel works longer on two frames than on one, so packets that are here go together. */
+	deliver(device, &incoming->merge);
+	return bytes;
 }

@@ -1,13 +1,12 @@
 /* From the TUN device to the peers. The kernel takes up to 64 datagrams at once and divides them (UDP_SEGMENT), which
  * costs a sixth of single calls. All of them but the last have the same length. */
 #include "cipher.h"
-#include "device.h"
+#include "loop.h"
 #include "split.h"
 #include "unit.h"
 
 #include <errno.h>
 #include <netinet/udp.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -66,7 +65,8 @@ static ssize_t put(int udp, const union address *to, uint8_t *bytes, size_t leng
 		used = add_option(&message, used, is_v6 ? SOL_IPV6 : SOL_IP, is_v6 ? IPV6_TCLASS : IP_TOS, &ecn, sizeof ecn);
 	}
 	message.msg_controllen = used;
-	return sendmsg(udp, &message, 0);
+	/* A full socket drops datagrams. To wait would stop those that come in, too. */
+	return sendmsg(udp, &message, MSG_DONTWAIT);
 }
 
 static void flush(const struct device *device, struct outgoing *o)
@@ -198,7 +198,7 @@ static void send_frame(struct device *device, struct outgoing *outgoing, int len
 	traffic_sent(&peer->traffic, packets, split.length, now);
 }
 
-static struct outgoing *outgoing_new(void)
+struct outgoing *outgoing_new(void)
 {
 	struct outgoing *outgoing = calloc(1, sizeof *outgoing);
 	if (!outgoing)
@@ -209,7 +209,7 @@ static struct outgoing *outgoing_new(void)
 	return outgoing;
 }
 
-static void outgoing_free(struct outgoing *outgoing)
+void outgoing_free(struct outgoing *outgoing)
 {
 	EVP_CIPHER_CTX_free(outgoing->cipher);
 	EVP_CIPHER_CTX_free(outgoing->units);
@@ -229,25 +229,22 @@ void device_send_frame(struct device *device, const uint8_t *frame, int length)
 	outgoing_free(outgoing);
 }
 
-void device_send_packets(struct device *device)
+int outgoing_turn(struct device *device, struct outgoing *outgoing)
 {
-	struct outgoing *outgoing = outgoing_new();
-	for (;;) {
+	int bytes = 0;
+	for (int reads = 0; reads < TURN_READS && bytes < TURN_BYTES; reads++) {
 		ssize_t length = read(device->tun, outgoing->frame, LONGEST_FRAME);
-		if (length < 0 && errno == EAGAIN) {
-			/* Datagrams leave together only if their packets were already there together. */
-			struct pollfd ready = {.fd = device->tun, .events = POLLIN};
-			flush(device, outgoing);
-			poll(&ready, 1, -1);
-			continue;
-		}
-		if (length < 0 && errno == EINTR)
-			continue;
-		if (length <= 0)
+		if (length <= 0) {
+			if (!length || (errno != EAGAIN && errno != EINTR))
+				bytes = -1;
 			break;
+		}
+		bytes += (int)length;
 		pthread_rwlock_rdlock(&device->lock);
 		send_frame(device, outgoing, (int)length);
 		pthread_rwlock_unlock(&device->lock);
 	}
-	outgoing_free(outgoing);
+	/* Datagrams leave together only if their packets were already there together. */
+	flush(device, outgoing);
+	return bytes;
 }

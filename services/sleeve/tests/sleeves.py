@@ -100,6 +100,10 @@ class Sleeve:
         """A pod sends a packet."""
         self.tun.send(offload + packet)
 
+    def has_unread(self) -> bool:
+        """Whether packets of pods still wait for the process."""
+        return bool(select.select([self._inner_tun], [], [], 0)[0])
+
     def receive(self) -> tuple[bytes, bytes]:
         """The next frame for the kernel: its offload header, and the packet."""
         ready, _, _ = select.select([self.tun], [], [], PATIENCE_S)

@@ -36,8 +36,10 @@ class End:
         self.udp.settimeout(30)
         self._events, self._reports = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._table = os.memfd_create(name)
-        reports = self._reports.fileno()
-        self._loops = PacketLoops(str(LIBRARY), self._table, -1, self.udp.fileno(), reports)
+        self._tun, self._kernel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._tun.setblocking(False)
+        descriptors = (each.fileno() for each in (self._tun, self.udp, self._reports))
+        self._loops = PacketLoops(str(LIBRARY), self._table, *descriptors)
         self._loops.private_key = self.private
 
     @property
@@ -66,14 +68,13 @@ class End:
 
     def first_event(self) -> Event:
         """Starts the loops, and returns what they report first."""
-        threads = self._loops.start()
+        thread = self._loops.start()
         self._events.settimeout(30)
         try:
             return Event.parse(self._events.recv(1 << 17))
         finally:
-            self._loops.end()
-            for thread in threads:
-                thread.join()
+            self._kernel.close()
+            thread.join()
 
     def take(self) -> int:
         """Takes one datagram, and returns its type."""
@@ -84,7 +85,7 @@ class End:
 
     def close(self) -> None:
         os.close(self._table)
-        for each in (self.udp, self._events, self._reports):
+        for each in (self.udp, self._events, self._reports, self._tun, self._kernel):
             each.close()
 
 

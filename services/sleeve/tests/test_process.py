@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import resource
+import signal
 import struct
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 
 from services.sleeve.tests.packets import Tcp, is_intact, udp
 from services.sleeve.tests.sleeves import PATIENCE_S, Sleeve
+from tests.waiting import wait_until
 
 A, B = "10.32.0.1", "10.40.0.1"
 A6, B6 = "fd00:1::1", "fd00:2::1"
@@ -84,6 +86,46 @@ def test_packets_that_are_sent_together_stay_whole_and_in_order(
         a.send(packet)
 
     assert [b.receive()[1] for _ in packets] == packets
+
+
+def test_packets_stay_in_order_while_a_second_thread_comes_and_goes(
+    ends: tuple[Sleeve, Sleeve],
+) -> None:
+    """The process finds many packets in both directions at once. Then all its threads sleep."""
+    a, b = ends
+    assert b.process is not None
+    tasks = Path(f"/proc/{b.process.pid}/task")
+    there = [udp(A, B, bytes([number]) * 1200) for number in range(40)]
+    back = [udp(B, A, bytes([number]) * 1200) for number in range(40)]
+    a.send(there[0])
+    b.receive()
+    # Until this end uses the session, its packets wait in Python, and later ones may overtake them.
+    b.send(back[0])
+    a.receive()
+    threads = len(states(tasks))
+
+    for _ in range(3):
+        b.process.send_signal(signal.SIGSTOP)
+        wait_until(lambda: set(states(tasks)) == {"T"})
+        for one, other in zip(there, back, strict=True):
+            a.send(one)
+            b.send(other)
+        wait_until(lambda: not a.has_unread())
+        b.process.send_signal(signal.SIGCONT)
+        for packet in back:
+            b.send(packet)
+
+        assert [b.receive()[1] for _ in there] == there
+        assert [a.receive()[1] for _ in back * 2] == back * 2
+        wait_until(lambda: states(tasks) == ["S"] * threads)
+
+
+def states(tasks: Path) -> list[str]:
+    """The state of each thread. Empty if one has just ended."""
+    try:
+        return [(task / "stat").read_text().rpartition(") ")[2][0] for task in tasks.iterdir()]
+    except OSError:
+        return []
 
 
 def test_all_packets_arrive_that_are_sent_during_the_handshake(ends: tuple[Sleeve, Sleeve]) -> None:

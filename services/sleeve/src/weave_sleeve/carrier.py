@@ -7,7 +7,6 @@ import select
 import socket
 import sys
 import time
-from threading import Thread
 
 from weave_model.wireguard import KEY_BYTES, WireGuardSetup, WireGuardState
 from weave_sleeve.ciphers import LibraryCiphers
@@ -51,10 +50,10 @@ class Carrier:
 
     def run(self) -> None:
         """Returns when the TUN device is gone."""
-        threads = self._loops.start()
+        thread = self._loops.start()
         self._tell(self._tunnel.state())
         next_tick = time.monotonic()
-        while all(map(Thread.is_alive, threads)):
+        while thread.is_alive():
             sources = [s for s in (self._link, self._events) if s is not None]
             wait = max(0.0, next_tick - time.monotonic())
             ready, _, _ = select.select(sources, [], [], wait)
@@ -68,9 +67,6 @@ class Carrier:
                 next_tick = self.ticked_at + _TICK_S
                 self._tunnel.tick(time.monotonic())
                 self._report()
-        self._loops.end()
-        for thread in threads:
-            thread.join()
         self._close()
 
     def _listen(self, link: RouterLink) -> None:

@@ -32,7 +32,6 @@ _MOST_HOSTS = 4
 
 _D, _N = c_void_p, c_uint32
 _ARGUMENTS = {
-    "device_end": (_D,),
     "device_set": (_D, _N, c_char_p, _N),
     "device_expect": (_D, c_char_p),
     "device_private_key": (_D, c_char_p),
@@ -49,14 +48,13 @@ _ARGUMENTS = {
     "device_use": (_D, _N, _N),
     "device_discard": (_D, _N),
     "device_close": (_D, _N),
-    "device_sessions": (_D, c_char_p),
+    "device_sessions": (_D, c_void_p),
     "device_traffic": (_D, c_char_p, _N),
     "device_keep_alive": (_D, _N),
     "device_reply": (_D, c_char_p, c_char_p, _N),
     "device_send_message": (_D, _N, c_char_p, _N),
     "device_send_frame": (_D, c_char_p, c_int),
-    "device_send_packets": (_D,),
-    "device_receive_packets": (_D,),
+    "device_carry_packets": (_D,),
 }
 
 
@@ -146,17 +144,12 @@ class PacketLoops:
         """The key of the codes in handshakes with this node. Messages with others are dropped."""
         self._library.device_expect(self._device, codes)
 
-    def end(self) -> None:
-        """Ends the loops. The TUN device must be gone."""
-        self._library.device_end(self._device)
-
-    def start(self) -> list[threading.Thread]:
-        """Starts both loops. They end when the TUN device is gone."""
-        loops = (self._library.device_send_packets, self._library.device_receive_packets)
-        threads = [threading.Thread(target=f, args=(self._device,), daemon=True) for f in loops]
-        for thread in threads:
-            thread.start()
-        return threads
+    def start(self) -> threading.Thread:
+        """Starts to carry packets. The thread ends when the TUN device is gone."""
+        carry = self._library.device_carry_packets
+        thread = threading.Thread(target=carry, args=(self._device,), daemon=True)
+        thread.start()
+        return thread
 
     def keys(self) -> Iterator[bytes]:
         """The keys of all places that were ever used. A free place has zeros."""
@@ -167,13 +160,13 @@ class PacketLoops:
 
     def sessions(self) -> list[Left]:
         """What an earlier process has left. The current sessions come first."""
-        buffer = ctypes.create_string_buffer(_LEFT.size * _PLACES)
-        count = self._library.device_sessions(self._device, buffer)
+        # Only the pages that the library writes to take memory.
+        with mmap.mmap(-1, _LEFT.size * _PLACES) as buffer:
+            start = ctypes.addressof(ctypes.c_char.from_buffer(buffer))
+            rows = buffer.read(_LEFT.size * self._library.device_sessions(self._device, start))
         found = [
             Left(place, Session(index, remote, born / _NS, bool(initiator)), bool(current))
-            for index, remote, place, initiator, current, _, born in _LEFT.iter_unpack(
-                buffer.raw[: count * _LEFT.size]
-            )
+            for index, remote, place, initiator, current, _, born in _LEFT.iter_unpack(rows)
         ]
         return sorted(found, key=lambda left: not left.is_current)
 

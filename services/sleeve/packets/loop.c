@@ -1,0 +1,87 @@
+/* One thread carries both directions. A packet for a pod often causes one from it at once, such as an acknowledgement of TCP.
+ * This thread finds it without waking another one. A second thread sends only while both directions are busy. */
+#include "loop.h"
+
+#include "pace.h"
+
+#include <poll.h>
+#include <sched.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+enum { TUN, UDP, SOURCES };
+enum { BUSY_BYTES = 32 << 10, CALM_MS = 20 };
+
+struct sender {
+	struct device *device;
+	struct outgoing *outgoing;
+	pthread_t thread;
+	int ended; /* an eventfd, which the thread writes to at its end */
+};
+
+static void *send_while_busy(void *given)
+{
+	const struct sender *sender = given;
+	struct pollfd tun = {.fd = sender->device->tun, .events = POLLIN};
+	int64_t busy_at = device_now();
+	while (device_now() - busy_at < CALM_MS * 1000000ll) {
+		poll(&tun, 1, CALM_MS);
+		int sent = outgoing_turn(sender->device, sender->outgoing);
+		if (sent < 0)
+			break;
+		if (sent >= BUSY_BYTES)
+			busy_at = device_now();
+	}
+	eventfd_write(sender->ended, 1);
+	return NULL;
+}
+
+static bool look(struct pollfd sources[SOURCES], struct pace *pace)
+{
+	int64_t began = device_now();
+	bool has_found;
+	while (!(has_found = poll(sources, SOURCES, 0) > 0) && device_now() - began < PACE_LOOK)
+		sched_yield();
+	pace_looked(pace, device_now() - began, has_found);
+	return has_found;
+}
+
+static void wait_for(struct pollfd sources[SOURCES], struct pace *pace)
+{
+	if (pace_is_quick(pace) && look(sources, pace))
+		return;
+	int64_t began = device_now();
+	poll(sources, SOURCES, -1);
+	pace_slept(pace, device_now() - began);
+}
+
+void device_carry_packets(struct device *device)
+{
+	struct sender sender = {.device = device, .outgoing = outgoing_new(), .ended = eventfd(0, EFD_CLOEXEC)};
+	struct incoming *incoming = incoming_new();
+	struct pollfd sources[SOURCES] = {[TUN] = {device->tun, POLLIN, 0}, [UDP] = {device->udp, POLLIN, 0}};
+	struct pace pace = {0};
+	if (sender.ended < 0)
+		abort();
+	for (;;) {
+		wait_for(sources, &pace);
+		int received = sources[UDP].revents ? incoming_turn(device, incoming) : 0;
+		/* While the second thread has the TUN device, this one waits for its end instead. */
+		if (sources[TUN].fd == sender.ended) {
+			eventfd_t count;
+			if (!sources[TUN].revents || eventfd_read(sender.ended, &count))
+				continue;
+			pthread_join(sender.thread, NULL);
+			sources[TUN].fd = device->tun;
+		}
+		int sent = outgoing_turn(device, sender.outgoing);
+		if (sent < 0)
+			break;
+		if (sent >= BUSY_BYTES && received >= BUSY_BYTES && !pthread_create(&sender.thread, NULL, send_while_busy, &sender))
+			sources[TUN].fd = sender.ended;
+	}
+	close(sender.ended);
+	incoming_free(incoming);
+	outgoing_free(sender.outgoing);
+}

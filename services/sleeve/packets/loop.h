@@ -1,0 +1,19 @@
+/* The two directions of packets, as the loop (loop.c) uses them. One thread at a time may use each. */
+#pragma once
+
+#include "device.h"
+
+/* A turn ends when nothing waits, or at one of these limits. Then the other direction has its turn. */
+enum { TURN_READS = 64, TURN_BYTES = 256 << 10 };
+
+struct outgoing *outgoing_new(void);
+void outgoing_free(struct outgoing *outgoing);
+
+/* Sends the packets that wait in the TUN device, and keeps none. Returns their bytes, or -1 if the device is gone. */
+int outgoing_turn(struct device *device, struct outgoing *outgoing);
+
+struct incoming *incoming_new(void);
+void incoming_free(struct incoming *incoming);
+
+/* Delivers the datagrams that wait in the socket, and keeps none. Returns their bytes. */
+int incoming_turn(struct device *device, struct incoming *incoming);

@@ -1,0 +1,30 @@
+#include "pace.h"
+
+enum { ENOUGH = 16, MOST = 64, FOUND = 8, MISSED = -8, BUSY = -256, LONG = 1000000 };
+
+static void add(struct pace *pace, int credit)
+{
+	pace->credit = pace->credit + credit < MOST ? pace->credit + credit : MOST;
+}
+
+bool pace_is_quick(const struct pace *pace)
+{
+	return pace->credit >= ENOUGH;
+}
+
+void pace_looked(struct pace *pace, int64_t time, bool has_found)
+{
+	/* On a busy processor, a thread that sleeps gets its turn sooner than one that gives way. */
+	if (time >= LONG)
+		pace->credit = BUSY;
+	else
+		add(pace, has_found ? FOUND : MISSED);
+}
+
+void pace_slept(struct pace *pace, int64_t time)
+{
+	if (time < LONG)
+		add(pace, 1);
+	else if (pace->credit > 0)
+		pace->credit = 0;
+}

@@ -1,0 +1,21 @@
+/* Whether the loop looks for the next packet for a moment before it sleeps. To wake a processor takes longer than to carry a
+ * packet, in some virtual machines ten times as long. The loop looks only while packets follow each other closely and
+ * this succeeds. So it never takes time without packets. All times are in nanoseconds. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum { PACE_LOOK = 100000 };
+
+struct pace {
+	int credit; /* zero at first */
+};
+
+bool pace_is_quick(const struct pace *pace);
+
+/* The loop has looked for this time. More than PACE_LOOK: other programs had the processor. */
+void pace_looked(struct pace *pace, int64_t time, bool has_found);
+
+/* The loop has slept for this time, until a packet came. */
+void pace_slept(struct pace *pace, int64_t time);

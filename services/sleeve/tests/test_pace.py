@@ -1,0 +1,49 @@
+"""When the loop looks for packets instead of sleeping (packets/pace.h). Times are in us."""
+
+from __future__ import annotations
+
+import ctypes
+from collections.abc import Iterable
+
+import pytest
+
+from services.sleeve.tests.library import LIBRARY
+
+LOOK = 100
+
+
+def looks(gaps: Iterable[int], *, is_busy: bool = False) -> list[bool]:
+    """Whether the loop looks in each gap between packets. `is_busy`: a look loses the processor."""
+    library = ctypes.CDLL(str(LIBRARY))
+    library.pace_is_quick.restype = ctypes.c_bool
+    pace = ctypes.byref(ctypes.c_int())
+    found = []
+    for gap in gaps:
+        found.append(library.pace_is_quick(pace))
+        looked = 0 if not found[-1] else 3000 if is_busy else min(gap, LOOK)
+        if looked:
+            library.pace_looked(pace, ctypes.c_int64(looked * 1000), gap <= looked)
+        if gap > looked:
+            library.pace_slept(pace, ctypes.c_int64((gap - looked) * 1000))
+    return found
+
+
+def test_loop_looks_when_packets_follow_closely() -> None:
+    assert all(looks([50] * 100)[20:])
+
+
+@pytest.mark.parametrize("gaps", [[2000], [50, 2000], [50] * 8 + [2000]])
+def test_loop_never_looks_when_packets_are_rare(gaps: list[int]) -> None:
+    assert not any(looks(gaps * 100))
+
+
+def test_loop_stops_to_look_after_a_pause() -> None:
+    assert looks([50] * 100 + [5000, 50])[-2:] == [True, False]
+
+
+def test_loop_looks_seldom_when_it_finds_nothing() -> None:
+    assert sum(looks([300] * 1000)) <= 125
+
+
+def test_loop_looks_seldom_when_other_programs_need_the_processor() -> None:
+    assert sum(looks([50] * 1000, is_busy=True)) <= 4
