@@ -12,7 +12,11 @@ import struct
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Self
+
+# The process sleeve imports this module. `typing` would take half a megabyte there.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Self
 
 
 class Family(enum.IntEnum):

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from weave_model.prefix import Prefix
+
+# The process sleeve imports this module. `typing` would take half a megabyte there.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 KEY_BYTES = 32
 

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Protocol
+else:
+    Protocol = object
 
 
 class Forged(Exception):
@@ -14,24 +18,18 @@ class Ciphers(Protocol):
 
     def public_key(self, private: bytes) -> bytes:
         """The public key that belongs to a private one. Both have 32 bytes."""
-        ...
 
     def agree(self, private: bytes, public: bytes) -> bytes:
         """The secret of two key pairs. Raises Forged for a public key that gives no secret."""
-        ...
 
     def seal(self, key: bytes, plain: bytes, associated: bytes) -> bytes:
         """Encrypts with the nonce 0, since each key of a handshake encrypts one text."""
-        ...
 
     def open(self, key: bytes, sealed: bytes, associated: bytes) -> bytes:
         """The reverse of `seal`. Raises Forged."""
-        ...
 
     def seal_extended(self, key: bytes, nonce: bytes, plain: bytes, associated: bytes) -> bytes:
         """Encrypts with a random nonce of 24 bytes (XChaCha20-Poly1305)."""
-        ...
 
     def open_extended(self, key: bytes, nonce: bytes, sealed: bytes, associated: bytes) -> bytes:
         """The reverse of `seal_extended`. Raises Forged."""
-        ...

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TypeVar
 
 from weave_model.prefix import Family, Prefix
 
-P = TypeVar("P")
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import TypeVar
+
+    P = TypeVar("P")
 # IPv4 addresses are written as IPv6 addresses (RFC 4291, section 2.5.5.2).
 _MAPPED = 0xFFFF << 32
 

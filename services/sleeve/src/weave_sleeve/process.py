@@ -1,0 +1,111 @@
+"""The process: a thread with a carrier for each device.
+
+This package does without `argparse`, `inspect`, `logging`, `pathlib` and `typing`. Each of them
+takes half a megabyte or more, and packets wait while a new process imports it.
+"""
+
+from __future__ import annotations
+
+import os
+import resource
+import signal
+import sys
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from threading import Thread
+
+from weave_sleeve.carrier import Carrier
+from weave_sleeve.router_link import RouterLink
+from weave_sleeve.watchdog import watch
+
+_RETRY_S = 0.1
+# An update that turns encryption off also ends this process. Other nodes still send encrypted
+# packets for a while.
+_STAY_S = 30.0
+# A device does something at least once a second.
+_HANGS_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """A device that this process has had, and the thread for it."""
+
+    carrier: Carrier
+    thread: Thread
+
+
+def run(router: str, library: str) -> None:
+    """Waits for devices of the router, and carries the packets of each one."""
+    forbid_core_dumps()
+    running: dict[str, Running] = {}
+    Thread(target=watch, args=(lambda: works(running), _HANGS_S), daemon=True).start()
+    signal.signal(signal.SIGTERM, lambda *_: Thread(target=leave, args=(running,)).start())
+    while True:
+        try:
+            name, carrier = next_device(router, library, running)
+        except (ConnectionError, FileNotFoundError):
+            # The router is down.
+            time.sleep(_RETRY_S)
+        except ValueError as error:
+            sys.stderr.write(f"ignored a device of the router: {error}\n")
+            time.sleep(_RETRY_S)
+        else:
+            running[name] = Running(carrier, Thread(target=carry, args=(carrier,)))
+            running[name].thread.start()
+
+
+def works(running: dict[str, Running]) -> bool:
+    """Whether no device hangs."""
+    latest = time.monotonic() - _HANGS_S / 2
+    return all(
+        each.carrier.ticked_at > latest
+        for each in running.copy().values()
+        if each.thread.is_alive()
+    )
+
+
+def leave(running: dict[str, Running]) -> None:
+    """Ends the process when another one can take its place without losing packets.
+
+    Without a device it exits at once. While the router is down, only this process has the devices.
+    """
+    earliest = time.monotonic() + _STAY_S
+    while any(
+        each.thread.is_alive() and (not each.carrier.has_router or time.monotonic() < earliest)
+        for each in running.copy().values()
+    ):
+        time.sleep(_RETRY_S)
+    os._exit(0)
+
+
+def forbid_core_dumps() -> None:
+    """See `weave_runtime.process`, which is too large for this process."""
+    _, hard = resource.getrlimit(resource.RLIMIT_CORE)
+    if hard != 0:
+        resource.setrlimit(resource.RLIMIT_CORE, (1, hard))
+
+
+def carry(carrier: Carrier) -> None:
+    """Carries the packets of a device. After an error, a new process continues its sessions."""
+    try:
+        carrier.run()
+    except Exception as error:  # noqa: BLE001 - it is reported, and the process ends
+        sys.excepthook(type(error), error, error.__traceback__)
+        sys.stderr.flush()
+        os._exit(1)
+
+
+def next_device(router: str, library: str, running: Mapping[str, Running]) -> tuple[str, Carrier]:
+    """Waits until the router has a device without a process. Raises OSError, ValueError."""
+    link = RouterLink(router)
+    try:
+        while True:
+            for setup in link.wait():
+                if setup.device in running and running[setup.device].thread.is_alive():
+                    # Its connection was lost, and the carrier has not made a new one yet.
+                    raise ValueError(f"{setup.device} is here already")
+                return setup.device, Carrier(router, library, link, setup)
+    except (OSError, ValueError):
+        link.refuse()
+        raise
