@@ -13,7 +13,7 @@ from unittest import mock
 
 from tests.debian_kernel.encrypted_nodes import arrange, encrypt, exchange_keys, set_mode
 from tests.debian_kernel.pings import reaches
-from tests.kernel.cluster import Cluster, Node, Pod, cluster
+from tests.kernel.cluster import Cluster, Node, cluster
 from tests.waiting import wait_until
 from weave_router.core.encryption import Mode
 from weave_router.kernel.host.wireguard import WireguardDevices
@@ -44,15 +44,6 @@ class Carriers:
         process = self.running.pop(number)
         process.kill()
         process.wait()
-
-
-def restart(carriers: Carriers, node: Node, near: Pod, far: Pod) -> None:
-    """Kills the process of a node, and starts another one. Returns when no packet waits for it."""
-    carriers.kill(node.number)
-    carriers.start(node.number)
-    # The first ping waited for the process, and others may be behind it.
-    assert reaches(near, far.ip)
-    assert reaches(near, far.ip)
 
 
 @contextlib.contextmanager
