@@ -57,6 +57,10 @@ def vxlan(mtu: int = MTU) -> Iterator[Way]:
             _pod_address(2),
         )
     finally:
+        # wireguard-go keeps its namespace until its device is gone.
+        for number in (1, 2):
+            command = ["ip", "-n", _node(number), "link", "del", f"wg{number}"]
+            subprocess.run(command, check=False, capture_output=True)
         for name in names:
             subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
 
