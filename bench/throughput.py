@@ -154,6 +154,7 @@ def preferred() -> Iterator[None]:
 class _Ends:
     client: socket.socket
     server: socket.socket
+    name: str
 
 
 def _rate(ends: _Ends, drain: subprocess.Popen[str], burst: int) -> float:
@@ -167,7 +168,7 @@ def _rate(ends: _Ends, drain: subprocess.Popen[str], burst: int) -> float:
             ends.client.sendall(CHUNK)
         answer = ends.client.recv(1)
     except OSError as error:
-        raise BenchError(f"a burst did not arrive: {error}") from error
+        raise BenchError(f"a burst through {ends.name} did not arrive: {error}") from error
     if not answer:
         raise BenchError("the receiver of the bursts has ended")
     return burst * 8 / (time.perf_counter() - began) / 1e9
@@ -199,7 +200,7 @@ def _connected(way: Way) -> Iterator[_Ends]:
             client.settimeout(TIMEOUT_S)
             with _accepted(listening, client) as server:
                 server.setblocking(True)
-                yield _Ends(client, server)
+                yield _Ends(client, server, way.name)
 
 
 def _accepted(listening: socket.socket, client: socket.socket) -> socket.socket:

@@ -221,7 +221,7 @@ void device_keep_alive(struct device *device, uint32_t peer)
 		const union address *to = &device->table->peers[peer].address;
 		uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
 		cipher_seal(cipher, session->sending, session->remote, number, message, 0);
-		sendto(device->udp, message, sizeof message, 0, &to->any,
+		sendto(device->udp, message, sizeof message, MSG_DONTWAIT, &to->any,
 		       to->any.sa_family == AF_INET6 ? sizeof to->v6 : sizeof to->v4);
 		traffic_sent(&device->table->peers[peer].traffic, 1, 0, now);
 	}
@@ -229,12 +229,13 @@ void device_keep_alive(struct device *device, uint32_t peer)
 	EVP_CIPHER_CTX_free(cipher);
 }
 
-/* Sends a message of a handshake to any address. */
+/* Sends a message of a handshake to any address. A full socket drops it: to wait would stop the timers of all peers. */
 void device_reply(const struct device *device, const void *address, const void *message, uint32_t length)
 {
 	union address to = {0};
 	memcpy(&to, address, sizeof to);
-	sendto(device->udp, message, length, 0, &to.any, to.any.sa_family == AF_INET6 ? sizeof to.v6 : sizeof to.v4);
+	sendto(device->udp, message, length, MSG_DONTWAIT, &to.any,
+	       to.any.sa_family == AF_INET6 ? sizeof to.v6 : sizeof to.v4);
 }
 
 /* The same to the current address of a peer. */

@@ -1,5 +1,5 @@
 /* One thread carries both directions. A packet for a pod often causes one from it at once, such as an acknowledgement of TCP.
- * This thread finds it without waking another one. A second thread sends only while both directions are busy. */
+ * This thread finds it without waking another one. A second thread takes over the sending when both directions are busy. */
 #include "loop.h"
 
 #include "pace.h"

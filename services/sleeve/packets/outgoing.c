@@ -72,7 +72,7 @@ static ssize_t put(int udp, const union address *to, uint8_t *bytes, size_t leng
 static void flush(const struct device *device, struct outgoing *o)
 {
 	int udp = device->udp, length = o->used, each = o->each;
-	if (length && put(udp, &o->to, o->batch, (size_t)length, (uint16_t)each, o->ecn) < 0 && length > each)
+	if (length && put(udp, &o->to, o->batch, (size_t)length, (uint16_t)each, o->ecn) < 0 && length > each && errno != EAGAIN)
 		/* Some devices cannot divide datagrams. */
 		for (int at = 0; at < length; at += each)
 			put(udp, &o->to, o->batch + at, (size_t)(length - at < each ? length - at : each), (uint16_t)each,

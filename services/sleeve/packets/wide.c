@@ -32,6 +32,10 @@ static int release_code(struct dl_phdr_info *library, size_t size, void *functio
 
 __attribute__((constructor)) static void find_functions(void)
 {
+	/* The library asks only the processor. This also asks whether the kernel has turned AVX-512 on. */
+	__builtin_cpu_init();
+	if (!__builtin_cpu_supports("avx512f"))
+		return;
 	IMB_MGR *manager = alloc_mb_mgr(0);
 	if (!manager)
 		return;
