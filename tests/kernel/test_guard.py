@@ -143,6 +143,8 @@ def test_pods_cannot_reach_mesh_ports_of_their_node_through_a_service(a: Node) -
 def test_pods_cannot_send_into_a_tunnel_at_an_unknown_address(a: Node, b: Node) -> None:
     """A peer may have more addresses than it publishes."""
     b.netns.run("ip", "addr", "add", "10.99.0.77/24", "dev", "eth0")
+    # `guard_fwd` would stop VXLAN, too.
+    a.forget_rule("guard_fwd", "jump mesh_fwd")
 
     def decapsulated() -> bool:
         return arrives_by_tunnel(b, a.pods[0].netns, a.pods[1].ip, address="10.99.0.77")
@@ -158,6 +160,7 @@ def test_pods_cannot_send_into_a_tunnel_at_an_unknown_address(a: Node, b: Node) 
 
 def test_other_containers_cannot_send_into_a_tunnel(a: Node, b: Node) -> None:
     """Their runtime masquerades their packets, which then come from a peer."""
+    a.forget_rule("guard_fwd", "jump mesh_fwd")
     with other_container(a) as container:
 
         def decapsulated() -> bool:
@@ -171,6 +174,7 @@ def test_other_containers_cannot_send_into_a_tunnel(a: Node, b: Node) -> None:
 
 def test_pods_cannot_send_into_a_tunnel_through_a_rewritten_port(a: Node, b: Node) -> None:
     """Connection tracking does not know this translation."""
+    a.forget_rule("guard_fwd", "jump mesh_fwd")
     pod = a.pods[0]
     a.foreign(
         "table inet mangle { chain early { type filter hook prerouting priority -250; "
@@ -245,6 +249,7 @@ def test_forbidden_connection_opened_without_rules_ends_when_rules_load(
         assert decapsulated()
 
         ended = a.netns.call(a.load_rules_only)
+        a.forget_rule("guard_fwd", "jump mesh_fwd")
         assert decapsulated(), "nothing but its end helps"
 
         assert ended() == 1

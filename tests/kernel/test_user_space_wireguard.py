@@ -15,6 +15,7 @@ from tests.debian_kernel.pings import PATIENCE_S, pinging, reaches
 from tests.debian_kernel.underlay import count, counted
 from tests.kernel import packets
 from tests.kernel.cluster import Cluster, Node, Pod
+from tests.kernel.forgeries import dnat
 from tests.sleeve.nodes import Carriers, encrypting_nodes
 from tests.waiting import wait_until
 from weave_router.core import naming
@@ -86,6 +87,36 @@ def test_pod_cannot_send_into_the_tunnel(
 
         assert listener.recv(100) == b"true"
     a.drop_foreign()
+
+
+def test_answer_of_a_pod_does_not_enter_the_tunnel(made: tuple[Cluster, Carriers]) -> None:
+    """An answer from behind a host port has the address of the node, too."""
+    a, b = made[0].nodes
+    client, pod = a.pods[0], b.pods[0]
+    a.foreign(
+        "table ip services { chain out { type nat hook postrouting priority 99; "
+        f"udp dport 30000 snat to {a.overlay}:{TUNNEL_PORT}; }} ; }}"
+    )
+    b.foreign(dnat(f"{pod.ip}:5000", "prerouting", "udp dport 30000"))
+    forged = packets.udp_packet(b.overlay, client.ip, PORT, b"forged")
+    inner = packets.vxlan(packets.frame(NO_MAC, naming.tunnel_mac(a.name), forged))
+
+    try:
+        with (
+            packets.udp_socket(pod.netns, 5000) as server,
+            packets.udp_socket(client.netns, PORT) as listener,
+        ):
+            server.settimeout(PATIENCE_S)
+            listener.settimeout(PATIENCE_S)
+            listener.sendto(b"question", (b.overlay, 30000))
+            assert packets.received(server) == (b"question", (a.overlay, TUNNEL_PORT))
+            server.sendto(inner, (a.overlay, TUNNEL_PORT))
+            server.sendto(b"true", (client.ip, PORT))
+
+            assert listener.recv(100) == b"true"
+    finally:
+        a.drop_foreign()
+        b.drop_foreign()
 
 
 def test_pod_cannot_send_into_the_tunnel_of_the_kernel(made: tuple[Cluster, Carriers]) -> None:

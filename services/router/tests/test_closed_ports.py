@@ -167,4 +167,8 @@ def test_no_masqueraded_packet_enters_the_tunnel_of_a_process() -> None:
 
     # Addresses are translated at 100.
     assert "postrouting priority 150" in hooked
-    assert rules == ['oifname { "weave-wg", "weave-wg1" } ct status snat udp dport 6784 drop']
+    devices = 'oifname { "weave-wg", "weave-wg1" }'
+    assert rules == [
+        f"{devices} ct status snat udp dport 6784 drop",
+        f"{devices} ct status dnat ct direction reply udp dport 6784 drop",
+    ]

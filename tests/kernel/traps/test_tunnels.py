@@ -148,6 +148,7 @@ def test_pods_cannot_send_into_the_tunnel_of_another_node(a: Node, b: Node) -> N
     def decapsulated() -> bool:
         return arrives_by_tunnel(b, a.pods[0].netns, a.pods[1].ip)
 
+    a.forget_rule("guard_fwd", "jump mesh_fwd")
     a.forget_rule("new_out", "daddr @peers4 goto mesh_ports")
     a.forget_rule("new_out", "udp dport 6783-6784 drop")
     assert decapsulated()

@@ -47,6 +47,7 @@ def chains(*, exposed: bool, encryption: Encryption) -> Chains:
         **spare_port.chains(encryption),
         "mesh_ports": ("", _drops(closed_ports.MESH_PORTS)),
         "mesh_in": ("", _mesh_in()),
+        "mesh_fwd": ("", _mesh_fwd()),
         "loopback": ("", ["ct status dnat accept", "drop"]),
         "redirects": ("", _redirects()),
         "guard_in": (hook("filter", "input", -300), guard_in),
@@ -93,7 +94,30 @@ def _guard_fwd(encryption: Encryption) -> list[str]:
     # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
     is_kernel = encryption.devices and not encryption.is_process
     closed = [f"oifname {encryption.names} udp dport {TUNNEL_PORT} drop"] if is_kernel else []
-    return [*closed, *limits.where_pods_leave()]
+    return [*closed, f"{_TO_MESH_PORTS} jump mesh_fwd", *limits.where_pods_leave()]
+
+
+def _mesh_fwd() -> list[str]:
+    """Drops VXLAN and trials that could leave with the address of this node.
+
+    `new_out` does not see answers, and a masquerade can give a connection any source port. Here
+    fragments are reassembled, and the source is not translated yet. Other answers must pass.
+    """
+    forged = (
+        f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}",
+        f"udp dport {_span(closed_ports.ALL_PORTS)} {spare_port.IS_TRIAL}",
+    )
+    return [
+        # Another peer may send through this node.
+        *(f"{HEADER[f]} saddr @peers{f} return" for f in Family),
+        *(
+            f"{kind} {HEADER[f]} daddr {where}{f} drop"
+            for kind in forged
+            for f in Family
+            # A network of the hosts may be inside the universe.
+            for where in ("!= @universe", "@peers")
+        ),
+    ]
 
 
 def _guard_out(encryption: Encryption, *, exposed: bool) -> list[str]:

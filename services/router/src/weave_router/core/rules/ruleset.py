@@ -14,7 +14,8 @@ The guard (-450) runs before the kernel reassembles fragments (-400) and tracks 
 |             |           | its loopback device. Only known peers may send tunnel packets.        |
 | forward     | guard_fwd | Packets that leave the overlay from a pod must belong to a            |
 |             |           | connection. Each pod may use only a few new next hops per second      |
-|             |           | (`limits`).                                                           |
+|             |           | (`limits`). Only VXLAN and trials of peers pass to the ports of the   |
+|             |           | mesh on a host. This holds for answers, too.                          |
 | output      | guard_out | No redirects. They would tell pods on the same node to send to each   |
 |             |           | other directly.                                                       |
 | prerouting  | new_from  | A device whose group and name do not match cannot open a connection.  |

@@ -94,8 +94,11 @@ def _from_wireguard() -> list[str]:
 
 def _masqueraded(encryption: Encryption) -> list[str]:
     """The process takes a packet for one of the tunnel if it has the address of this node, as all
-    masqueraded packets have."""
-    return [f"oifname {encryption.names} ct status snat udp dport {TUNNEL_PORT} drop"]
+    masqueraded packets have. So do answers from behind a port of this node."""
+    return [
+        f"oifname {encryption.names} {translated} udp dport {TUNNEL_PORT} drop"
+        for translated in ("ct status snat", "ct status dnat ct direction reply")
+    ]
 
 
 def _guard_clear(encryption: Encryption) -> list[str]:
