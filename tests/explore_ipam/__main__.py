@@ -22,6 +22,8 @@ SCOPES = (
     (2, Budget(requests=1, crashes=1, removals=1, returns=1)),
     (3, Budget(requests=1, crashes=1, removals=1, returns=0)),
     (3, Budget(requests=1, crashes=1, removals=1, returns=1)),
+    (2, Budget(requests=1, crashes=0, removals=0, returns=0, lost_states=1)),
+    (3, Budget(requests=1, crashes=0, removals=0, returns=0, lost_states=1)),
     (3, Budget(requests=2, crashes=2, removals=2, returns=1)),
 )
 

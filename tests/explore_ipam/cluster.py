@@ -41,6 +41,7 @@ class Budget(NamedTuple):
     crashes: int
     removals: int
     returns: int
+    lost_states: int = 0
 
 
 class World(NamedTuple):
@@ -104,6 +105,8 @@ class Cluster:
                         yield Step("ask", peer, world.nodes[other].held[0].address)
             if world.left.crashes and len(running) > 1:
                 yield Step("crash", peer)
+            if world.left.lost_states:
+                yield from (Step("lose", peer, other) for other in running)
             if world.left.removals:
                 yield from (
                     Step("remove", peer, victim)
@@ -152,14 +155,25 @@ class Cluster:
             case "crash":
                 world = world._replace(left=left._replace(crashes=left.crashes - 1))
                 return self._notice(world._replace(up=_with(world.up, peer, value=False)))
+            case "lose":
+                world = world._replace(left=left._replace(lost_states=left.lost_states - 1))
+                return self._start(self._restore(world, peer, step.detail), peer, State())
             case _:
                 world = world._replace(left=left._replace(returns=left.returns - 1))
-                state = self.nodes.state(world.nodes[peer])
-                node, effects = self.nodes.start(self._options[peer], state)
-                world = world._replace(
-                    up=_with(world.up, peer, value=True), nodes=_with(world.nodes, peer, node)
-                )
-                return self._notice(self._feed(self._perform(world, peer, effects), peer))
+                return self._start(world, peer, self.nodes.state(world.nodes[peer]))
+
+    def _restore(self, world: World, peer: int, source: int) -> World:
+        """Gives the peer the documents that `source` has. Its own one gets the newest version."""
+        copied = world.replicas[source]
+        own = world.replicas[peer][peer][0] + 1, copied[peer][1]
+        return world._replace(replicas=_with(world.replicas, peer, _with(copied, peer, own)))
+
+    def _start(self, world: World, peer: int, state: State) -> World:
+        node, effects = self.nodes.start(self._options[peer], state)
+        world = world._replace(
+            up=_with(world.up, peer, value=True), nodes=_with(world.nodes, peer, node)
+        )
+        return self._notice(self._feed(self._perform(world, peer, effects), peer))
 
     def fault(self, world: World) -> str:
         """The addresses that two peers may allocate. Empty: there are none."""
