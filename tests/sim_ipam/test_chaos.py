@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.sim_ipam.broken import Broken
 from tests.sim_ipam.chaos import NEWEST, Chaos
 
 pytestmark = pytest.mark.sim
@@ -36,11 +37,19 @@ FOUND = {
     (70008622, 1000): "a peer without blocks forgot the first ring, and created another one",
     (70012684, 1000): "a peer forgot a removal, and the removed peer's claim delayed a grant",
 }
+# Seeds that still give an address twice.
+OPEN = (80024464, 80026280, 80027750, 80033389)
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
 def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
+
+
+@pytest.mark.xfail(raises=Broken, reason="open defects, see docs/adr/0018")
+@pytest.mark.parametrize("seed", OPEN)
+def test_seeds_with_open_defects_pass(seed: int) -> None:
+    Chaos(seed, 1000).run()
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
