@@ -51,6 +51,10 @@ RETRIED = 0.2
 # repeat the histories that found defects.
 NEWER = 10_000_000
 NEWEST = 80_000_000
+# From this seed on, each seed makes some operations frequent and leaves out others. So rare faults
+# meet more often (Groce et al., "Swarm Testing", ISSTA 2012).
+SWARM = 90_000_000
+SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
 
@@ -151,6 +155,8 @@ class Chaos:
                 (1, self.faults.restart_without_files),
                 (1, self.operators.restore_records),
             ]
+        if self.seed >= SWARM:
+            operations[2:] = [(w * self.rng.choice(SWARM_FACTORS), op) for w, op in operations[2:]]
         weights = list(accumulate(weight for weight, _ in operations))
         for _ in range(self.operations):
             (_, operation) = self.rng.choices(operations, cum_weights=weights)[0]

@@ -83,7 +83,7 @@ class Faults:
         mistake, they start at once. Otherwise it is a machine that runs without Coordination.
         """
         pause = self._world.rng.choice((0.0, 0.1, 3.0))
-        if self._knows_its_removal(number) and not self._is_being_removed(number):
+        if self.knows_its_removal(number) and not self._is_being_removed(number):
             self._world.run(pause)
 
     def partition(self) -> None:
@@ -158,11 +158,11 @@ class Faults:
             coordination.join(name)
         elif self._stage.is_newer and name not in coordination.returns:
             return  # Coordination has lost its registration, and only this node can write it again.
-        elif self._knows_its_removal(number) and not self._is_being_removed(number):
+        elif self.knows_its_removal(number) and not self._is_being_removed(number):
             # A machine that runs without Coordination must not be removed (docs/operations.md).
             coordination.cut(name)
 
-    def _knows_its_removal(self, number: int) -> bool:
+    def knows_its_removal(self, number: int) -> bool:
         """Whether the node was never removed, or has begun its next life since."""
         removed = self._world.coordination.removed.get(peer_name(number), FIRST)
         documents = self._world.peers[number].state.documents.values()
@@ -172,7 +172,7 @@ class Faults:
     def _can_know(self, number: int) -> bool:
         """Whether the node knows its removal, or finds its fence when it starts."""
         has_fence = self._world.coordination.has_fence(peer_name(number))
-        return self._knows_its_removal(number) or (self._stage.is_newer and has_fence)
+        return self.knows_its_removal(number) or (self._stage.is_newer and has_fence)
 
     def _is_being_removed(self, number: int) -> bool:
         """Whether a peer is about to write the fence of this node."""

@@ -154,5 +154,9 @@ class Operators:
 
     @property
     def _is_one_cut_off(self) -> bool:
-        """Whether a node does not reach Coordination, so that it could not register again."""
-        return self._stage.is_newer and bool(self._world.coordination.cut_off)
+        """Whether a node does not reach Coordination, so that it could not register again. Or a
+        removed node runs, and has not read its fence yet."""
+        is_unaware = not all(map(self._faults.knows_its_removal, self._books.up()))
+        return (self._stage.is_newer and bool(self._world.coordination.cut_off)) or (
+            self._stage.is_newest and is_unaware
+        )

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.broken import Broken
-from tests.sim_ipam.chaos import NEWEST, Chaos
+from tests.sim_ipam.chaos import SWARM, Chaos
 
 pytestmark = pytest.mark.sim
 
@@ -36,9 +35,11 @@ FOUND = {
     (70002040, 1000): "a node without files used what it granted to a peer that was removed since",
     (70008622, 1000): "a peer without blocks forgot the first ring, and created another one",
     (70012684, 1000): "a peer forgot a removal, and the removed peer's claim delayed a grant",
+    (80024464, 1000): "a copy of a disk without state ended the life of the original",
+    (80033389, 1000): "the same while the original lost its files",
+    (80026280, 1000): "a removal took an older fence for its own, so a life did not end",
+    (80027750, 1000): "the simulation restored old records while a removed node started alone",
 }
-# Seeds that still give an address twice.
-OPEN = (80024464, 80026280, 80027750, 80033389)
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
@@ -46,11 +47,5 @@ def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
 
 
-@pytest.mark.xfail(raises=Broken, reason="open defects, see docs/adr/0018")
-@pytest.mark.parametrize("seed", OPEN)
-def test_seeds_with_open_defects_pass(seed: int) -> None:
-    Chaos(seed, 1000).run()
-
-
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
-    Chaos(NEWEST + sim_seed, 500).run()
+    Chaos(SWARM + sim_seed, 500).run()

@@ -160,3 +160,25 @@ def test_peer_that_forgot_its_removal_registers_again_when_its_fence_comes_back(
     world.run(0.1)
 
     assert world.coordination.returns.get(peer_name(2)) == 1
+
+
+def test_removal_does_not_take_an_older_fence_for_its_own() -> None:
+    """Peer 1 writes a lost fence again while it removes the next life of the same peer."""
+    world = sixteen(1, 2, 3, speed=Speed(coordination_s=0.1))
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.start_node(2)
+    fill(world, 2, 2)
+    dead(world, 2)
+    world.coordination.lose_records()
+    older = Fence(peer_name(2), Epoch(1), peer_name(1))
+    peer = world.peers[1]
+    assert peer.allocator is not None
+
+    call = world.reclaim(1, 2)
+    world.coordination.swap(older, FIRST)
+    peer.allocator.coordination.fence_written(older, peer.now)
+    world.run(10.0)
+
+    assert call.is_answered
+    assert world.coordination.fences[peer_name(2)].epoch == 2

@@ -146,10 +146,11 @@ class Allocator:
         addresses that pods on this node still use.
 
         After this call the peer allocates no addresses. The request is refused if no other peer can
-        take the blocks.
+        take the blocks, or if another machine has the name of this peer.
         """
         self._progress.advance(now)
         refusal = self._leaving.refusal() if self._progress.unknown() is None else ""
+        refusal = self._peers.collision or refusal
         if refusal:
             self._effects.append(Answer(request, NotReady(refusal)))
             return

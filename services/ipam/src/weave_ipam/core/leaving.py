@@ -38,8 +38,8 @@ class Leaving:
         self.deadline: float | None = None
 
     def refusal(self) -> str:
-        """Returns the reason why this peer cannot leave: no other peer can take over its addresses.
-        Empty if it can leave.
+        """Returns the reason why no other peer can take over the addresses of this one. Empty if
+        this peer can leave.
 
         The last peer of a cluster can always leave.
         """

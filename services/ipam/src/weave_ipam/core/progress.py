@@ -172,10 +172,12 @@ class Progress:
             written = max([FIRST] + [each.epoch for each in own if each is not None])
             parts.takeovers.own_life.step(now, written)
             self._epoch = parts.takeovers.own_life.epoch
-        if self._recovery.step(has_heard=not (self._missing or self._listening.is_running)):
+        # Each of two machines with one name knows only its own pods and its own grants.
+        must_wait = bool(self._missing or parts.peers.collision)
+        if self._recovery.step(may_renew=not (must_wait or self._listening.is_running)):
             self._epoch = parts.takeovers.own_life.epoch
             self.touch()
-        may_write = not (self._missing or self._recovery.is_running)
+        may_write = not (must_wait or self._recovery.is_running)
         may_gain = may_write and not parts.leaving.is_leaving
         for pool in self._pools:
             if pool.refresh(self._epoch if may_write else None):

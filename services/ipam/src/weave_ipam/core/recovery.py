@@ -55,9 +55,10 @@ class Recovery:
         if has_addresses:
             self._notice_loss()
 
-    def step(self, *, has_heard: bool) -> bool:
+    def step(self, *, may_renew: bool) -> bool:
         """Continues the recovery. Returns whether the life of this peer must change, or has
-        changed. `has_heard` says that the other peers have had time to send their documents."""
+        changed. `may_renew` says that the other peers have had time to send their documents, and
+        that no other machine has this name."""
         parts = self._parts
         for pool in parts.pools.values():
             if pool.ring.replicas.take_restored():
@@ -66,7 +67,7 @@ class Recovery:
             self._store_name()
             return False
         epoch = parts.takeovers.own_life.epoch
-        if epoch is None or self.needs_adoption or not has_heard or not self._has_rings():
+        if epoch is None or self.needs_adoption or not may_renew or not self._has_rings():
             return False
         if self._stage is _Stage.LOST:
             self._stage = _Stage.RENEWING

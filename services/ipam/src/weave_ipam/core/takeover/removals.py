@@ -29,6 +29,8 @@ class _Removal:
     requests: list[RequestId]
     # Whether this peer must still read the fence, and write it if necessary.
     needs_fence: bool = True
+    # The fence that ends all known lives of the peer. None: this peer has not read the old one yet.
+    fence: Fence | None = None
     # The space of the peer when its fence was written, and the value of `Claimant.begun` at that
     # time. Empty before.
     space: dict[Family, list[Prefix]] = field(default_factory=dict)
@@ -43,7 +45,11 @@ class _Removal:
 
     def fenced(self) -> None:
         """Coordination has the fence now."""
-        self.needs_fence = False
+        self.needs_fence, self.fence = False, None
+
+    def expect(self, fence: Fence) -> None:
+        """Notes the fence that this peer writes."""
+        self.fence = fence
 
 
 class Removals:
@@ -121,7 +127,9 @@ class Removals:
         if fence is None or fence.is_back or max(lives, default=-1) >= fence.epoch:
             written = fence.epoch if fence is not None else FIRST
             epoch = Epoch(max(written, self._lives.before(peer), *lives) + 1)
-            self._effects.append(WriteFence(Fence(peer, epoch, self._peers.me), written))
+            wanted = Fence(peer, epoch, self._peers.me)
+            self._removals[peer].expect(wanted)
+            self._effects.append(WriteFence(wanted, written))
         elif self._is_claimed_by_other(fence):
             claimant = self._peers.label(fence.claimant)
             text = (
@@ -129,12 +137,15 @@ class Removals:
             )
             self._fail(peer, Conflict(text))
         else:
-            self.written(fence)
+            self._claim(fence)
 
     def written(self, fence: Fence) -> None:
-        """Coordination has this fence now, so this peer claims the space of the removed one."""
-        if not self._needs_fence(fence.peer):
-            return
+        """Coordination has this fence now. It may be an older one that this peer wrote again."""
+        if fence.peer in self._removals and self._removals[fence.peer].fence == fence:
+            self._claim(fence)
+
+    def _claim(self, fence: Fence) -> None:
+        """Claims the space of the peer whose lives the fence has ended."""
         removal = self._removals[fence.peer]
         removal.fenced()
         if removal.space and fence.epoch <= self._lives.before(fence.peer):
