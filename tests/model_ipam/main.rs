@@ -105,7 +105,7 @@ fn way_to(seen: &Seen, mut code: u64) -> Vec<Step> {
 fn twice(state: &State, peers: usize) -> Option<String> {
     let mut owned = 0;
     for i in (0..peers).filter(|&i| state.peers[i].is_up) {
-        let blocks = state.peers[i].documents[i].blocks;
+        let blocks = state.original(i).documents[i].blocks;
         if owned & blocks != 0 {
             return Some(format!(
                 "address {:b} is owned by peer {i} and by another",
@@ -142,6 +142,7 @@ fn lost(protocol: &Protocol, state: &State) -> Option<String> {
 
 fn rank(step: &Step) -> u8 {
     match step {
+        Step::StopCopy(_) => 7,
         Step::Register(_) | Step::WriteAgain { .. } => 6,
         Step::Remove { .. } => 5,
         Step::Receive { .. } => 4,
@@ -256,10 +257,12 @@ fn main() -> ExitCode {
         claims: 1,
         lost_states: 0,
         lost_records: 0,
+        copies: 0,
     };
     let small = Scope { grants: 3, crashes: 2, removals: 2, claims: 2, ..tiny };
     let without_state = Scope { lost_states: 1, ..tiny };
     let without_records = Scope { lost_records: 1, ..tiny };
+    let with_copy = Scope { copies: 1, ..tiny };
     for (defect, scope) in [
         (Defect::Hasty, small),
         (Defect::Twice, small),
@@ -269,6 +272,7 @@ fn main() -> ExitCode {
         (Defect::Rivals, small),
         (Defect::Trusting, without_state),
         (Defect::Unconfirmed, Scope { crashes: 2, removals: 2, claims: 1, ..without_records }),
+        (Defect::Restless, with_copy),
     ] {
         let outcome = explore(scope, defect, limit);
         match outcome.fault {
@@ -292,6 +296,9 @@ fn main() -> ExitCode {
         Scope { grants: 2, ..tiny },
         Scope { crashes: 0, removals: 0, claims: 2, ..without_state },
         without_records,
+        Scope { crashes: 0, removals: 0, ..with_copy },
+        Scope { grants: 0, ..with_copy },
+        with_copy,
         small,
         Scope { addresses: 2, grants: 2, lost_states: 1, lost_records: 1, ..small },
         Scope { peers: 4, crashes: 3, removals: 3, claims: 3, ..small },
@@ -299,7 +306,7 @@ fn main() -> ExitCode {
         let outcome = explore(scope, Defect::None, limit);
         println!(
             "{} peers, {} addresses, {} grants, {} crashes, {} removals, {} claims, \
-             {} lost states, {} losses of Coordination: {} states, depth {}{}, {:.1} s",
+             {} lost states, {} losses of Coordination, {} copied disks: {} states, depth {}{}, {:.1} s",
             scope.peers,
             scope.addresses,
             scope.grants,
@@ -308,6 +315,7 @@ fn main() -> ExitCode {
             scope.claims,
             scope.lost_states,
             scope.lost_records,
+            scope.copies,
             outcome.states,
             outcome.depth,
             if outcome.is_complete { ", all of them" } else { "" },

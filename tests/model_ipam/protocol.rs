@@ -6,9 +6,14 @@
 //!
 //! After a loss of Coordination the operator keeps two rules of docs/operations.md. A removed peer starts only when its
 //! fence is back. A peer in a later life runs until it has registered again.
+//!
+//! A copy of a disk may start at any later time. It meets the original, and both run until the operator stops the copy.
+//! In the meantime the other peers reach one of the two, in any order.
 
 /// Peers in the model at most; a smaller scope leaves the last ones out.
 pub const PEERS: usize = 4;
+/// The place of a copied disk, or of the machine that the other peers do not reach. Its scope must leave it free.
+const ASIDE: usize = PEERS - 1;
 /// Open grants of one peer at most.
 const GRANTS: usize = 3;
 
@@ -48,6 +53,8 @@ pub struct Document {
 pub struct Peer {
     pub is_up: bool,
     pub documents: [Document; PEERS],
+    /// The ended lives that any received document has named. They are stored, so an old document does not undo them.
+    pub ended: Epochs,
     /// Which life of each peer has acknowledged the current claim, plus one; 0: none.
     pub acknowledged: Epochs,
     /// What no acknowledgement has taken out of the claim.
@@ -63,12 +70,25 @@ pub struct Record {
     pub registered: u8,
 }
 
+/// What has become of the copy of a peer's disk.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
+pub enum Image {
+    #[default]
+    None,
+    Stored(u8),
+    /// Both machines run, and the other peers reach the original.
+    Refused(u8),
+    /// Both machines run, and the other peers reach the copy.
+    Reached(u8),
+}
+
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
 pub struct State {
     pub peers: [Peer; PEERS],
     pub records: [Record; PEERS],
     /// The latest fence of each peer, also after Coordination has lost it.
     pub removed: Epochs,
+    pub image: Image,
     /// How often each of these may still happen.
     pub grants: u8,
     pub crashes: u8,
@@ -76,6 +96,19 @@ pub struct State {
     pub claims: u8,
     pub lost_states: u8,
     pub lost_records: u8,
+    pub copies: u8,
+}
+
+impl State {
+    /// The machine that has the pods of a peer.
+    pub fn original(&self, i: usize) -> &Peer {
+        &self.peers[if self.image == Image::Reached(i as u8) { ASIDE } else { i }]
+    }
+
+    /// Do two machines run with the name of this peer?
+    fn collides(&self, i: usize) -> bool {
+        self.image == Image::Refused(i as u8) || self.image == Image::Reached(i as u8)
+    }
 }
 
 /// How large the model is: how many peers and addresses there are, and how often something may happen.
@@ -89,6 +122,7 @@ pub struct Scope {
     pub claims: u8,
     pub lost_states: u8,
     pub lost_records: u8,
+    pub copies: u8,
 }
 
 /// A rule that the protocol needs. `None` is the protocol itself; the others leave one rule out.
@@ -111,6 +145,8 @@ pub enum Defect {
     Trusting,
     /// A claimant does not read the fences again, so it misses that Coordination has lost its records.
     Unconfirmed,
+    /// Two machines with one name continue to change their documents.
+    Restless,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -128,6 +164,11 @@ pub enum Step {
     LoseRecords,
     Register(usize),
     WriteAgain { by: usize, victim: usize },
+    CopyDisk(usize),
+    StartCopy(usize),
+    /// The other peers lose one of two machines with this name, and reach the other one.
+    Switch(usize),
+    StopCopy(usize),
 }
 
 pub struct Protocol {
@@ -146,6 +187,7 @@ impl Protocol {
             claims,
             lost_states,
             lost_records,
+            copies,
             ..
         } = scope;
         let mut state = State {
@@ -155,6 +197,7 @@ impl Protocol {
             claims,
             lost_states,
             lost_records,
+            copies,
             ..State::default()
         };
         for record in &mut state.records[..self.peers] {
@@ -185,11 +228,22 @@ impl Protocol {
                 }
                 continue;
             }
+            if state.copies > 0 {
+                found.push(Step::CopyDisk(i));
+            } else if state.image == Image::Stored(i as u8) {
+                found.push(Step::StartCopy(i));
+            } else if state.collides(i) {
+                found.extend([Step::Switch(i), Step::StopCopy(i)]);
+            }
+            if self.stands_still(state, i) {
+                (0..self.peers).filter(|&k| k != i).for_each(|k| self.arrivals(state, i, k, found));
+                continue;
+            }
             if state.records[i].registered == 0 && self.defect != Defect::Unregistered {
                 found.push(Step::Register(i));
             }
             let is_known = is_in_first_life(i) || state.records[i].registered > 0;
-            if state.crashes > 0 && (is_known || self.defect == Defect::Unregistered) {
+            if state.crashes > 0 && !state.collides(i) && (is_known || self.defect == Defect::Unregistered) {
                 found.push(Step::Crash(i));
             }
             for k in (0..self.peers).filter(|&k| k != i) {
@@ -236,8 +290,12 @@ impl Protocol {
             }
             Step::Restart(i) => self.restart(&mut state, i),
             Step::Receive { to, writer, from } => {
-                state.peers[to].documents[writer] = before.peers[from].documents[writer];
-                self.settle(&mut state.peers[to], to);
+                let (peer, document) = (&mut state.peers[to], before.peers[from].documents[writer]);
+                peer.documents[writer] = document;
+                peer.ended = std::array::from_fn(|k| peer.ended[k].max(document.ended[k]));
+                if !self.stands_still(before, to) {
+                    self.settle(&mut state.peers[to], to);
+                }
             }
             Step::Grant { from, to, address } => {
                 state.grants -= 1;
@@ -292,8 +350,39 @@ impl Protocol {
                     self.register(&mut state, victim);
                 }
             }
+            Step::CopyDisk(i) => {
+                state.copies -= 1;
+                state.peers[ASIDE] = Peer { acknowledged: Epochs::default(), free: 0, ..before.peers[i] };
+                state.image = Image::Stored(i as u8);
+            }
+            Step::StartCopy(i) => {
+                state.peers.swap(i, ASIDE);
+                self.restart(&mut state, i);
+                state.peers.swap(i, ASIDE);
+                state.image = Image::Refused(i as u8);
+            }
+            Step::Switch(i) => switch(&mut state, i),
+            Step::StopCopy(i) => self.stop_copy(&mut state, i),
         }
         state
+    }
+
+    /// A peer changes no document and acknowledges no claim while another machine has its name.
+    fn stands_still(&self, state: &State, i: usize) -> bool {
+        state.collides(i) && self.defect != Defect::Restless
+    }
+
+    /// The original continues. Its claim begins again, because the document of the copy may have replaced it.
+    fn stop_copy(&self, state: &mut State, i: usize) {
+        if state.image == Image::Reached(i as u8) {
+            switch(state, i);
+        }
+        (state.image, state.peers[ASIDE]) = (Image::None, Peer::default());
+        let peer = &mut state.peers[i];
+        if peer.documents[i].claim != 0 {
+            self.begin_claim(peer, i, peer.documents[i].claim);
+        }
+        self.settle(peer, i);
     }
 
     /// Documents that `i` may receive of `writer`: from it, or from a peer that holds an older one.
@@ -327,8 +416,7 @@ impl Protocol {
         peer.documents[..self.peers]
             .iter()
             .map(|document| document.ended[k])
-            .max()
-            .unwrap_or(0)
+            .fold(peer.ended[k], u8::max)
     }
 
     /// Does the document of `k` count, or is its life over?
@@ -432,7 +520,8 @@ impl Protocol {
 
     fn register(&self, state: &mut State, i: usize) {
         if self.defect != Defect::Unregistered {
-            state.records[i].registered = state.peers[i].documents[i].epoch + 1;
+            let record = &mut state.records[i];
+            record.registered = record.registered.max(state.peers[i].documents[i].epoch + 1);
         }
     }
 
@@ -459,6 +548,7 @@ impl Protocol {
         let (seen, asked) = (&peer.documents[i], &claimant.documents[i]);
         k != i
             && peer.is_up
+            && !self.stands_still(state, k)
             && asked.claim != 0
             && seen.claim != 0
             && seen.claims == asked.claims
@@ -494,7 +584,7 @@ impl Protocol {
         })
     }
 
-    /// Asks for acknowledged from now on. The document names the lives that are over, so that who acknowledged knows it.
+    /// Begins to collect acknowledgements. The document names the ended lives, so each peer that answers knows them.
     fn begin_claim(&self, peer: &mut Peer, i: usize, claim: Addresses) {
         let mut ended = Epochs::default();
         for k in 0..self.peers {
@@ -519,6 +609,15 @@ impl Protocol {
         peer.acknowledged = Epochs::default();
         self.settle(peer, i);
     }
+}
+
+/// Exchanges the two machines with one name. Gossip publishes the document of the reached one as the newest version.
+fn switch(state: &mut State, i: usize) {
+    let newest = state.peers.iter().map(|peer| peer.documents[i].version).max().unwrap_or(0);
+    state.peers.swap(i, ASIDE);
+    state.peers[i].documents[i].version = newest + 1;
+    let is_reached = state.image == Image::Reached(i as u8);
+    state.image = if is_reached { Image::Refused(i as u8) } else { Image::Reached(i as u8) };
 }
 
 fn write(peer: &mut Peer, i: usize, change: impl FnOnce(&mut Document)) {

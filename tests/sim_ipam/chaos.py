@@ -75,6 +75,7 @@ class Chaos:
             self.books,
             is_newer=seed >= NEWER,
             is_newest=seed >= NEWEST,
+            is_swarm=seed >= SWARM,
             are_records_losable=self.rng.random() < LOSES_RECORDS,
         )
         self.world.coordination.shows_returns = self.stage.is_newest
@@ -155,7 +156,7 @@ class Chaos:
                 (1, self.faults.restart_without_files),
                 (1, self.operators.restore_records),
             ]
-        if self.seed >= SWARM:
+        if self.stage.is_swarm:
             operations[2:] = [(w * self.rng.choice(SWARM_FACTORS), op) for w, op in operations[2:]]
         weights = list(accumulate(weight for weight, _ in operations))
         for _ in range(self.operations):

@@ -9,6 +9,7 @@ from tests.sim_ipam.callers import Callers
 from tests.sim_ipam.coordination import Copy
 from tests.sim_ipam.faults import Faults
 from tests.sim_ipam.invariants import Fate
+from tests.sim_ipam.peer import Disk
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, peer_name
 
@@ -23,6 +24,8 @@ class Operators:
         self._callers = callers
         self._faults = faults
         self._backup: Copy | None = None
+        # Earlier copies of disks, by the number of their node.
+        self._disks: dict[int, Disk] = {}
 
     def remove(self) -> None:
         """One or two peers remove a dead peer at the same time."""
@@ -103,16 +106,20 @@ class Operators:
         self._world.leave(number)
 
     def copy_disk(self) -> None:
-        """Starts a copy of a machine, where the others can notice that it is one."""
+        """Starts a copy of a machine, where the others can notice that it is one. Its disk may be
+        from an earlier time."""
         number = self._stage.any_staying()
         if number is None or number + COPY in self._world.peers:
             return
-        known = self._world.peers[number].replica.heard_of
+        disk = self._world.peers[number].disk()
+        if self._stage.is_swarm and self._world.rng.random() < 0.5:
+            disk, self._disks[number] = self._disks.get(number, disk), disk
+        known = disk.replica.heard_of
         if not any(peer_name(other) in known for other in self._books.up()):
             return  # A copy of a peer that knows no running one has no peer that could notice it.
         self._stage.note("copy", f"{number}")
         self._world.heal()
-        copy = self._world.copy(number)
+        copy = self._world.copy(number, disk)
         # Its pods did not survive. The runtime releases all their addresses.
         gone = set(self._world.peers[copy].state.allocations)
         self._books.fates[copy] = Fate(gone=gone, is_copy=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from tests.sim.scheduler import Scheduler
 from tests.sim_ipam.alarm import Alarm
@@ -52,6 +53,13 @@ class Speed:
     start_s: float = 0.0
 
 
+class Disk(NamedTuple):
+    """The stores of ipam and gossip at one time."""
+
+    state: State
+    replica: Replica
+
+
 class Peer:
     """A machine with ipam. It may be killed between any two effects."""
 
@@ -63,11 +71,11 @@ class Peer:
         coordination: Coordination,
         rng: random.Random,
         speed: Speed,
-        original: Peer | None = None,
+        disk: Disk | None = None,
     ) -> None:
-        """With an `original`, the machine starts with a copy of that one's disk."""
+        """With a `disk`, the machine is a copy of another one."""
         self.options = options
-        self.state: State = State() if original is None else original.state
+        self.state: State = State() if disk is None else disk.state
         self.allocator: Allocator | None = None
         # The containers on the node, as the kernel knows them.
         self.containers: dict[AttachmentKey, InUse] = {}
@@ -87,9 +95,7 @@ class Peer:
         self._life = 0
         self._requests = 0
         self._alarm = Alarm(scheduler, self.tick)
-        self.replica: Replica = mesh.add(
-            options.name, self, original.replica if original is not None else None
-        )
+        self.replica: Replica = mesh.add(options.name, self, disk.replica if disk else None)
         self._fences: CoordinationClient
         self.use(coordination)
 
@@ -106,6 +112,10 @@ class Peer:
     def now(self) -> float:
         """The time of this node's clock."""
         return 1_700_000_000.0 + self._scheduler.now + self.clock_offset
+
+    def disk(self) -> Disk:
+        """Returns a copy of the disk."""
+        return Disk(self.state, self.replica.image())
 
     # Life of the service
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from weave_ipam.core.documents import DocumentVersion, Message, PublishedValue
@@ -60,6 +60,15 @@ class Replica:
     def place(self) -> PeerName:
         """The place of this machine in `Links.group`."""
         return self.machine or self.name
+
+    def image(self) -> Replica:
+        """Returns a copy of what is on the disk now."""
+        return replace(
+            self,
+            documents=dict(self.documents),
+            removed=dict(self.removed),
+            heard_of=set(self.heard_of),
+        )
 
     def lose_state(self) -> None:
         """Empties the store of gossip. The kernel still has the name."""

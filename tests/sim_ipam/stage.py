@@ -21,6 +21,8 @@ class Stage:
     is_newer: bool = False
     # Whether nodes also lose their files behind a partition, and see the registrations.
     is_newest: bool = False
+    # Whether the frequency of each operation depends on the seed, and copied disks may be old.
+    is_swarm: bool = False
     # Whether Coordination may lose its records. Afterwards no node may start behind a partition.
     are_records_losable: bool = False
     # Whether Coordination has lost its records. From then on only the other peers know them.

@@ -74,3 +74,22 @@ def test_reset_of_a_copy_gives_no_address_of_the_original_away() -> None:
     assert isinstance(left.outcome, NotReady)
     assert "another machine" in str(left.outcome)
     ends_well(world, copy, 1, 2, 3)
+
+
+def test_claim_needs_new_acknowledgements_after_a_copy_replaced_its_document() -> None:
+    """A peer keeps its promise only while it has the document with the claim."""
+    world = sixteen(1, 2, 3)
+    dead(world, 3)
+    disk = world.peers[1].disk()
+    world.reclaim(1, 3)
+    world.run(1.5)
+    copy = world.copy(1, disk)
+    world.run(0.1)
+    world.partition([1])
+    world.run(5.0)
+
+    world.discard(copy)
+    world.run(2 * COLLISION_S)
+
+    assert not any("taken over" in note for note in world.peers[1].notes)
+    comes_to_rest(world, 1, 2)

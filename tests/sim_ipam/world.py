@@ -12,7 +12,7 @@ from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.journal import Journal
 from tests.sim_ipam.mesh import Mesh
 from tests.sim_ipam.network import Links
-from tests.sim_ipam.peer import Peer, Speed
+from tests.sim_ipam.peer import Disk, Peer, Speed
 from tests.sim_ipam.replica import copy_of
 from weave_ipam.core.options import FamilyOptions, InitMode, Options
 from weave_ipam.core.results import Allocated, InUse
@@ -86,9 +86,9 @@ class World:
         self._start(number, peer)
         return peer
 
-    def copy(self, number: int) -> int:
-        """Starts another machine with a copy of this node's disk. Returns the number of the
-        copy.
+    def copy(self, number: int, disk: Disk | None = None) -> int:
+        """Starts another machine with a copy of this node's disk, or with an earlier copy. Returns
+        the number of the machine.
         """
         original = self.peers[number]
         copy = number + COPY
@@ -99,7 +99,7 @@ class World:
             self.coordination,
             self._fork(),
             self.speed,
-            original,
+            disk or original.disk(),
         )
         self._start(copy, peer)
         return copy

@@ -78,6 +78,7 @@ class GossipInputs:
             # A name collision refuses waiting requests. After its end they can succeed.
             for pool in pools:
                 pool.supply()
+            self._parts.takeovers.claim_again()
 
     def message_received(self, source: PeerName, message: Message, now: float) -> None:
         """Another peer has sent a message. It may arrive late or twice."""

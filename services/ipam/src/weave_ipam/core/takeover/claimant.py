@@ -102,6 +102,11 @@ class Claimant:
         if current is not None and message.number == current.claim.number:
             current.acknowledge(source, message)
 
+    def restart(self) -> None:
+        """Makes the next `step` begin the current claim again."""
+        if self._round is not None:
+            self._round.restart()
+
     def give_way(self, prefixes: Iterable[Prefix]) -> None:
         """Leaves `prefixes` to another peer that claims them, too, and has the lower name."""
         if self._round is not None:

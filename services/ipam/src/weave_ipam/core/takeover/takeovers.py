@@ -71,6 +71,12 @@ class Takeovers:
         """Makes the next `step` claim the space inside `within` that has no owner."""
         self._claimants[family].want(within)
 
+    def claim_again(self) -> None:
+        """Drops all acknowledgements. Their senders may have got a document of another machine with
+        this name, which lacks the claim."""
+        for claimant in self._claimants.values():
+            claimant.restart()
+
     def troubles(self, family: Family) -> str:
         """Returns a text with the reason if a claim cannot end, so that space stays unused. Empty
         if there is no such claim."""
