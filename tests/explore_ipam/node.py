@@ -135,8 +135,8 @@ class Nodes:
 
     def _key(self, core: Allocator) -> str:
         pool = core._pools[Family.IPV4]
-        claimant = core._takeovers._claimants[Family.IPV4]
-        claim = claimant._round
+        claimant = core._takeovers.claimants[Family.IPV4]
+        claim = claimant.round
         answers = None
         if claim is not None:
             known = sorted((peer, each.epoch) for peer, each in claim.answers.items())

@@ -178,7 +178,7 @@ class Faults:
         """Whether a peer is about to write the fence of this node."""
         allocators = [peer.allocator for peer in self._world.peers.values()]
         return any(
-            allocator._takeovers.removals._needs_fence(peer_name(number))
+            peer_name(number) in allocator._takeovers.removals._fencing
             for allocator in allocators
             if allocator is not None
         )

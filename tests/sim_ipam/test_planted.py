@@ -17,9 +17,10 @@ from weave_ipam.core.pool.space import Space
 from weave_ipam.core.recovery import Recovery
 from weave_ipam.core.requests.allocations import Allocations
 from weave_ipam.core.requests.queue import RequestQueue
-from weave_ipam.core.ring.lives import OwnLife
+from weave_ipam.core.ring.own_life import OwnLife
 from weave_ipam.core.ring.paxos import Election
 from weave_ipam.core.takeover.claimant import Claimant
+from weave_ipam.core.takeover.round import Round
 from weave_model.prefix import Prefix, coalesce
 
 pytestmark = pytest.mark.sim
@@ -53,8 +54,7 @@ def claims_wait_for_no_peer(patch: pytest.MonkeyPatch) -> None:
 
 def rivals_both_claim(patch: pytest.MonkeyPatch) -> None:
     """Two peers claim the same space, and both take it."""
-    patch.setattr(Claimant, "free", property(lambda self: []))
-    patch.setattr(Claimant, "give_way", lambda self, prefixes: None)
+    patch.setattr(Round, "rival", lambda self, prefixes, wins: [])
 
 
 def removed_peers_keep_their_space(patch: pytest.MonkeyPatch) -> None:

@@ -68,5 +68,5 @@ def assemble(
     queue = RequestQueue(allocations, pools, effects, quarantine_s=options.quarantine_s)
     allocations.load(fit.quarantine, now, options.quarantine_s)
     takeovers = Takeovers(peers, lives, pools, rng, effects)
-    leaving = Leaving(peers, all_pools, takeovers, effects)
+    leaving = Leaving(peers, all_pools, takeovers.own_life, effects)
     return Parts(peers, lives, pools, allocations, queue, takeovers, leaving)

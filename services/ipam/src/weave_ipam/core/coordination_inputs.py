@@ -18,7 +18,11 @@ class CoordinationInputs:
     def __init__(self, parts: Parts, progress: Progress) -> None:
         self._peers = parts.peers
         self._pools = parts.pools
-        self._takeovers = parts.takeovers
+        self._lives = parts.lives
+        self._own_life = parts.takeovers.own_life
+        self._removals = parts.takeovers.removals
+        self._fence_check = parts.takeovers.fence_check
+        self._claimants = tuple(parts.takeovers.claimants.values())
         self._progress = progress
 
     def fence_read(self, peer: PeerName, fence: Fence | None, now: float) -> None:
@@ -26,38 +30,58 @@ class CoordinationInputs:
         may also call it without a `ReadFence`."""
         self._progress.advance(now)
         self._progress.run()
-        self._takeovers.fence_read(peer, fence)
+        if peer == self._peers.me:
+            self._own_life.read(fence)
+        else:
+            self._removals.read(peer, fence)
+            self._fence_check.read(peer, fence)
+            for claimant in self._claimants:
+                claimant.fence_read(peer, fence)
+            if fence is not None:
+                self._lives.fence_read(fence)
         self._progress.touch()
 
     def fence_written(self, fence: Fence, now: float) -> None:
         """Answers `WriteFence`: Coordination has this fence now."""
         self._progress.advance(now)
         self._progress.run()
-        self._takeovers.fence_written(fence)
+        if fence.peer == self._peers.me:
+            self._own_life.written()
+        else:
+            self._removals.written(fence)
         self._progress.touch()
 
     def fence_raced(self, peer: PeerName, now: float) -> None:
         """Answers `WriteFence`: the current fence has another epoch than expected."""
         self._progress.advance(now)
-        self._takeovers.fence_raced(peer)
+        if peer == self._peers.me:
+            self._own_life.raced()
+        else:
+            self._removals.raced(peer)
 
     def fence_failed(self, peer: PeerName, reason: str, now: float) -> None:
         """Answers `ReadFence`, `WriteFence` and `RegisterReturn`: the shell cannot reach
         Coordination."""
         self._progress.advance(now)
-        self._takeovers.fence_failed(peer, reason, self._progress.now)
+        if peer == self._peers.me:
+            self._own_life.failed(self._progress.now)
+        else:
+            self._removals.failed(peer, reason)
         self._progress.touch()
 
     def return_registered(self, epoch: Epoch, now: float) -> None:
         """Answers `RegisterReturn`: Coordination knows that this peer is back."""
         self._progress.advance(now)
-        self._takeovers.own_life.registered(epoch)
+        self._own_life.registered(epoch)
         self._progress.touch()
 
     def returns_read(self, claim: int, lives: Iterable[Ended], now: float) -> None:
         """Answers `ReadReturns`. `lives` has the registered life of each peer."""
         self._progress.advance(now)
-        self._takeovers.returned(claim, lives)
+        epochs = {each.peer: each.epoch for each in lives}
+        for claimant in self._claimants:
+            if claimant.round is not None:
+                claimant.round.returned(claim, epochs)
         self._progress.touch()
 
     def peers_registered(self, registrations: Iterable[Registration], now: float) -> None:

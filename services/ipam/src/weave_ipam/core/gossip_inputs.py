@@ -78,7 +78,10 @@ class GossipInputs:
             # A name collision refuses waiting requests. After its end they can succeed.
             for pool in pools:
                 pool.supply()
-            self._parts.takeovers.claim_again()
+            # The other peers may have got a document of the other machine, which lacks the claim.
+            for claimant in self._parts.takeovers.claimants.values():
+                if claimant.round is not None:
+                    claimant.round.restart()
 
     def message_received(self, source: PeerName, message: Message, now: float) -> None:
         """Another peer has sent a message. It may arrive late or twice."""
@@ -105,7 +108,9 @@ class GossipInputs:
         self, source: PeerName, message: ClaimQuestion | Acknowledgement
     ) -> None:
         if isinstance(message, Acknowledgement):
-            self._parts.takeovers.acknowledged(source, message)
+            claimant = self._parts.takeovers.claimants.get(message.within.family)
+            if claimant is not None and claimant.round is not None:
+                claimant.round.acknowledge(source, message)
             self._progress.touch()
         elif self._progress.unknown() is None and not self._parts.peers.collision:
             self._parts.takeovers.asked(source, message)

@@ -8,7 +8,7 @@ from weave_ipam.core.effects import Answer, Effect, RequestId
 from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.results import Left
-from weave_ipam.core.takeover.takeovers import Takeovers
+from weave_ipam.core.ring.own_life import OwnLife
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
 from weave_model.ring import Grant
@@ -22,12 +22,12 @@ class Leaving:
     way back in this process."""
 
     def __init__(
-        self, peers: Peers, pools: tuple[Pool, ...], takeovers: Takeovers, effects: list[Effect]
+        self, peers: Peers, pools: tuple[Pool, ...], life: OwnLife, effects: list[Effect]
     ) -> None:
         self.is_leaving = False
         self._peers = peers
         self._pools = pools
-        self._takeovers = takeovers
+        self._life = life
         self._effects = effects
         self._requests: list[RequestId] = []
         self._handed = 0
@@ -70,7 +70,7 @@ class Leaving:
         receivers = sorted({str(grant.to) for pool in self._pools for grant in self._grants(pool)})
         if receivers:
             return f"peers {', '.join(receivers)} to take over the addresses"
-        if self._takeovers.own_life.has_left:
+        if self._life.has_left:
             return "Coordination to record that this peer has left"
         return "a reachable peer that takes over the addresses"
 
@@ -99,10 +99,13 @@ class Leaving:
         If other peers own its addresses now, Coordination must know that first. Otherwise a peer
         that was off in the meantime could take the same addresses.
         """
-        life = self._takeovers.own_life
+        life = self._life
         begins = not life.has_left
         if begins:
-            self._takeovers.leave(self._last_receiver or self._owner())
+            ended = life.leave(self._last_receiver or self._owner())
+            # Claims do not wait for a peer whose document ends its own life.
+            for pool in self._pools:
+                pool.ring.claim(None, (ended,))
         if self._owners() and not life.is_announced:
             return begins
         self._effects.extend(Answer(request, Left(self._handed)) for request in self._requests)

@@ -100,7 +100,7 @@ class Recovery:
             # Other peers may recover, too. The space between their pods must not go to this peer:
             # each block there would cost a route on every node.
             around_pods = [each for each in ring.unowned() if overlap([each], used)]
-            parts.takeovers.claim_at_once(pool.family, ring.space_of(parts.peers.me) + around_pods)
+            parts.takeovers.claimants[pool.family].want(ring.space_of(parts.peers.me) + around_pods)
             ring.renew(epoch, used)
         parts.lives.learn([Ended(parts.peers.me, epoch)])
         text = (

@@ -27,9 +27,8 @@ def describe(
     obstacle: str | None,
 ) -> Status:
     """Returns everything that `weave status ipam` shows."""
-    families = tuple(
-        _family(pool, peers, queue, obstacle, takeovers.troubles(pool.family)) for pool in pools
-    )
+    delay = takeovers.removals.missing()
+    families = tuple(_family(pool, peers, queue, obstacle, delay) for pool in pools)
     unready = next((family.status for family in families if not family.ready), "")
     reason = obstacle if obstacle is not None else unready
     return Status(families, not reason, reason)
@@ -52,7 +51,7 @@ def status_text(pool: Pool, peers: Peers, queue: RequestQueue) -> str:
 
 
 def _family(
-    pool: Pool, peers: Peers, queue: RequestQueue, obstacle: str | None, unused: str
+    pool: Pool, peers: Peers, queue: RequestQueue, obstacle: str | None, delay: str
 ) -> FamilyStatus:
     text = status_text(pool, peers, queue)
     allocates, claims = queue.waiting(AllocateRequest), queue.waiting(ClaimRequest)
@@ -71,12 +70,16 @@ def _family(
         pending_allocates=len(allocates),
         pending_claims=len(claims),
         conflicting=_conflicts(pool, queue),
-        troubles=_troubles(pool, peers, unused),
+        troubles=_troubles(pool, peers, delay),
         exhausted=pool.exhaustion(),
     )
 
 
-def _troubles(pool: Pool, peers: Peers, unused: str) -> tuple[str, ...]:
+def _troubles(pool: Pool, peers: Peers, delay: str) -> tuple[str, ...]:
+    """`delay` is what the claims wait for. Empty if they do not wait."""
+    size = sum(prefix.size for prefix in pool.ring.unowned())
+    text = f"{size} IPs without an owner are unused: waiting for {delay}"
+    unused = text if size and delay else ""
     rejected = pool.ring.initial.rejected | pool.ring.report.rejected
     found = [f"{peers.label(writer)}: {reason}" for writer, reason in rejected.items()]
     found += filter(None, (pool.ring.contradiction(), _crowding(pool, peers), unused))

@@ -10,11 +10,11 @@ from __future__ import annotations
 import random
 
 from weave_ipam.core.documents import Fence
-from weave_ipam.core.effects import Effect, ReadFence, WriteFence
+from weave_ipam.core.effects import Effect, ReadFence
 from weave_ipam.core.peers import Peers
-from weave_ipam.core.ring.lives import Lives, OwnLife
+from weave_ipam.core.ring.lives import Lives
+from weave_ipam.core.ring.own_life import OwnLife
 from weave_model.peer import PeerName
-from weave_model.ring import FIRST
 
 # On average, one of the peers looks after this time.
 CHECK_S = 10.0
@@ -60,18 +60,12 @@ class FenceCheck:
             self._effects.append(ReadFence(self._asked))
 
     def read(self, peer: PeerName, fence: Fence | None) -> None:
-        """Takes a fence from Coordination. None: the peer has none.
-
-        If it is lost, this peer writes it again.
-        """
+        """Takes a fence from Coordination, or None, and writes it again if it is lost."""
         if peer != self._asked:
             return
         self._asked = None
-        written, ended = fence.epoch if fence is not None else FIRST, self._lives.before(peer)
-        if written < ended:
-            self._effects.append(WriteFence(Fence(peer, ended, self._peers.me), written))
-            if peer in self._removed()[-1:]:
-                self._doubtful = self._removed()[:-1]
+        if self._lives.repair(peer, fence, self._peers.me) and peer in self._removed()[-1:]:
+            self._doubtful = self._removed()[:-1]
         if self._doubtful:
             self.deadline = 0.0
 

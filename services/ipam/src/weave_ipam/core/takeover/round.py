@@ -12,8 +12,7 @@ from weave_model.ring import Claim, Epoch
 
 # The interval between two questions to a peer that has not answered.
 ASK_AGAIN_S = 1.0
-# The interval between two reads of the fence of an unreachable peer, which another peer may have
-# removed.
+# The interval between two reads of the fence of an unreachable peer. Another peer may remove it.
 LOOK_AGAIN_S = 10.0
 
 
@@ -37,13 +36,16 @@ class Round:
     fenced: set[PeerName] = field(default_factory=set)
 
     def acknowledge(self, source: PeerName, message: Acknowledgement) -> None:
-        """Takes the answer of another peer."""
-        self.leave_out(message.owned)
-        self.answers[source] = message
+        """Takes an answer to this claim, and leaves out the parts with a living owner."""
+        if message.number == self.claim.number:
+            self.free = subtract(self.free, message.owned)
+            self.answers[source] = message
 
-    def leave_out(self, prefixes: Iterable[Prefix]) -> None:
-        """Leaves `prefixes` to other peers."""
-        self.free = subtract(self.free, prefixes)
+    def rival(self, prefixes: Iterable[Prefix], *, wins: bool) -> list[Prefix]:
+        """Another peer claims `prefixes`. Returns the space that it must leave out."""
+        if not wins:
+            self.free = subtract(self.free, prefixes)
+        return self.free if wins else []
 
     def contested(self, own: Iterable[Prefix]) -> list[Prefix]:
         """Returns the addresses that pods of two peers use, as far as these peers know. `own` are
@@ -59,10 +61,10 @@ class Round:
             used += answer.used
         return contested
 
-    def returned(self, lives: Mapping[PeerName, Epoch]) -> None:
-        """Takes the lives of the removed peers that are back. `step` asks the next question at
-        once."""
-        self.returns, self.asked_at = lives, -1.0
+    def returned(self, number: int, lives: Mapping[PeerName, Epoch]) -> None:
+        """Takes the registered lives, if they were read for this claim."""
+        if number == self.claim.number:
+            self.returns, self.asked_at = lives, -1.0
 
     def restart(self) -> None:
         """Makes the next `step` begin the claim again."""
@@ -76,8 +78,7 @@ class Round:
         return is_due
 
     def may_look(self, now: float) -> bool:
-        """Returns whether the fences of unreachable peers are due. Then the caller must read
-        them."""
+        """Returns whether the caller must read the fences of unreachable peers now."""
         is_due = now >= self.looked_at + LOOK_AGAIN_S
         if is_due:
             self.looked_at = now
