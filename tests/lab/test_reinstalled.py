@@ -8,6 +8,7 @@ import pytest
 
 from weave_lab import Lab, LabSpec, Node, traffic
 from weave_lab.layout import LabLayout
+from weave_lab.spec import DEFAULT_RANGE
 
 pytestmark = pytest.mark.lab
 
@@ -43,14 +44,14 @@ def is_answered(node: Node, address: str) -> bool:
     return node.exec(["ping", "-c1", "-W1", address]).returncode == 0
 
 
-def up(name: str) -> Lab:
+def up(name: str, address_range: str = DEFAULT_RANGE) -> Lab:
     """Three nodes that agree on their ring through a shared value, as on Kubernetes."""
     shared = LabLayout(name).disk_dir / "shared"
     environment = {
         "IPALLOC_INIT": "coordination",
         "WEAVE_COORDINATION": f"file:{shared}/coordination.json",
     }
-    lab = Lab.create(LabSpec(name=name, nodes=3, environment=environment))
+    lab = Lab.create(LabSpec(name, 3, address_range, environment))
     try:
         shared.mkdir()
         shared.chmod(0o777)

@@ -182,3 +182,17 @@ def test_removal_does_not_take_an_older_fence_for_its_own() -> None:
 
     assert call.is_answered
     assert world.coordination.fences[peer_name(2)].epoch == 2
+
+
+def test_older_fences_come_back_after_a_new_peer_has_written_the_newest_one() -> None:
+    """A peer that joined late knows only the last removal, so it writes only that fence again."""
+    world = sixteen(1, 2, 3)
+    for victim in (2, 3):
+        dead(world, victim)
+        removed(world, 1, victim)
+
+    world.coordination.lose_records()
+    world.coordination.swap(Fence(peer_name(3), Epoch(1), peer_name(4)), FIRST)
+    world.run(20.0)
+
+    assert world.coordination.has_fence(peer_name(2))

@@ -11,6 +11,7 @@ from tests.k8s.cluster import Cluster, KubeNode, wait
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.workload import Counting, deploy, failures, remove, running
 from weave.ipam.v1 import ring_pb2
+from weave_gossip.kubernetes.configmap import decode_key
 
 UNIVERSE = 1 << 20
 RETURNED_S = 60
@@ -59,6 +60,15 @@ def _registrations(cluster: Cluster) -> tuple[int, ring_pb2.Returns]:
     data = cluster.get("configmap", "-n", "kube-system", "weave-net")["data"]
     revision, _, value = data[REGISTRATIONS].partition(":")
     return int(revision), ring_pb2.Returns.FromString(base64.b64decode(value))
+
+
+def _records(cluster: Cluster) -> set[str]:
+    """The kinds of ipam's records in the ConfigMap."""
+    found = cluster.get(
+        "configmap", "-n", "kube-system", "--field-selector=metadata.name=weave-net"
+    )
+    keys = [decode_key(key) for item in found["items"] for key in item["data"]]
+    return {key.split("/")[1] for key in keys if key.startswith("ipam/")}
 
 
 def _register_stranger(cluster: Cluster) -> None:
@@ -157,3 +167,20 @@ def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> No
     assert failures(cluster, new, new, "ping", "fetch") == []
     assert sum(_owners(cluster).values()) == UNIVERSE
     remove(cluster, "replaced")
+
+
+def test_nodes_write_the_records_of_a_deleted_configmap_again(cluster: Cluster) -> None:
+    """The records are the first ring, the registrations, and the fences of the tests above."""
+    records, shares = _records(cluster), _owners(cluster)
+    assert {"reclaims", "returns"} < records
+
+    cluster.kubectl("delete", "configmap", "-n", "kube-system", "weave-net")
+    deploy(cluster, "meanwhile", 3)
+    seconds = wait("records of each kind are back", lambda: _records(cluster) >= records, 120)
+
+    figures.note("records of a deleted ConfigMap were back after", f"{seconds:.0f} s")
+    assert len(_registrations(cluster)[1].lives) == len(cluster.nodes)
+    assert _owners(cluster) == shares
+    new = running(cluster, "meanwhile")
+    assert failures(cluster, new, new, "ping") == []
+    remove(cluster, "meanwhile")

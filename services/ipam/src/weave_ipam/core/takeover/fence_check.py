@@ -21,8 +21,9 @@ CHECK_S = 10.0
 
 
 class FenceCheck:
-    """Reads the newest fence now and then. An old copy of Coordination lacks that one first. Only
-    if it is lost, this peer reads the others, too.
+    """Reads the newest fence now and then, which an old copy of Coordination lacks first. A new
+    peer may know and repair only that one, so this peer also reads a random older fence. If one of
+    the two is lost, it reads all others.
 
     `deadline` is the time of the next `step`. None: there was no step yet.
     """
@@ -44,6 +45,7 @@ class FenceCheck:
         self._asked: PeerName | None = None
         # The peers whose fence may be lost, too. The last one is next.
         self._doubtful: list[PeerName] = []
+        self._is_sample = True
 
     def step(self, now: float) -> None:
         """Reads the next fence if it is due."""
@@ -54,7 +56,8 @@ class FenceCheck:
         self.deadline = now + self._pause()
         if not self._doubtful:
             self._own_life.register()
-            self._doubtful = self._removed()[-1:]
+            removed, self._is_sample = self._lives.last_removed(self._peers.me), True
+            self._doubtful = self._rng.sample(removed[1:], int(len(removed) > 1)) + removed[:1]
         if self._doubtful:
             self._asked = self._doubtful.pop()
             self._effects.append(ReadFence(self._asked))
@@ -64,14 +67,11 @@ class FenceCheck:
         if peer != self._asked:
             return
         self._asked = None
-        if self._lives.repair(peer, fence, self._peers.me) and peer in self._removed()[-1:]:
-            self._doubtful = self._removed()[:-1]
+        if self._lives.repair(peer, fence, self._peers.me) and self._is_sample:
+            removed, self._is_sample = self._lives.last_removed(self._peers.me), False
+            self._doubtful = [each for each in reversed(removed) if each != peer]
         if self._doubtful:
             self.deadline = 0.0
-
-    def _removed(self) -> list[PeerName]:
-        """Returns the peers that were removed last, the newest one at the end."""
-        return self._lives.last_removed(self._peers.me)[::-1]
 
     def _pause(self) -> float:
         """The more peers there are, the less often each of them looks."""
