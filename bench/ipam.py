@@ -45,6 +45,7 @@ def core_rate(count: int, batch: int) -> float:
     family = FamilyOptions(universe, universe)
     options = Options(name=me, families=(family,), init=Seeded(Genesis((me,))))
     core = Allocator(options, State(), random.Random(1), 0.0)
+    core.gossip.peers_changed([], 0.0)
     for topic in TOPICS_NEEDED:
         core.gossip.documents_synced(topic, 0.0)
     core.adopt([], 0.0)

@@ -95,6 +95,12 @@ def test_status_shows_the_error_of_a_service(node: FakeNode, weave: Weave) -> No
     assert done.out == "ipam: the store is unreadable\n"
 
 
+def test_status_of_ipam_says_why_it_gives_no_addresses(node: FakeNode, weave: Weave) -> None:
+    node.answers["ipam", "GetStatus"].reason = "another machine uses the identity of this node"
+
+    assert "\nproblem: another machine uses the identity" in weave("status", "ipam").out
+
+
 def test_status_removes_control_characters_of_other_peers(node: FakeNode, weave: Weave) -> None:
     answer = node.answers["gossip", "GetStatus"]
     answer.quarantined.add(topic="ring", key="\x1b[2J\n", writer="w", reason="no ring document")

@@ -23,6 +23,8 @@ class Callers:
         self._world = stage.world
         self._books = stage.books
         self._names = 0
+        # The number of the latest start of each container that has started again, by its node.
+        self._starts: dict[tuple[int, AttachmentKey], int] = {}
 
     def allocate(self) -> None:
         number = self._stage.any_caller()
@@ -115,12 +117,16 @@ class Callers:
         peer, gone = self._world.peers[number], self._books.fates[number].gone
         peer.containers.pop(key, None)
         gone.discard(key)
+        start = self._starts[number, key] = self._starts.get((number, key), 0) + 1
 
         def done(outcome: Outcome) -> None:
             self._started(number, key, outcome, is_new=False)
             end(is_over=not isinstance(outcome, Allocated))
 
         def end(*, is_over: bool) -> None:
+            # A runtime never sends DEL while a later ADD of the same container waits.
+            if start != self._starts[number, key]:
+                return
             # After an error the runtime removes what is left.
             if is_over and key not in peer.containers:
                 gone.add(key)

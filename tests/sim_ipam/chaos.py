@@ -105,6 +105,8 @@ class Chaos:
         speed.commit_s = rng.choice((0.0, 0.001, 0.05))
         speed.coordination_s = rng.choice((0.0, 0.05))
         speed.start_s = rng.choice((0.0, 0.3))
+        if self.stage.is_swarm:
+            speed.peers_s = rng.choice((0.0, 0.0, 0.3, 2.0))
         universes = [f"10.32.0.0/{rng.randint(25, 28)}"]
         if rng.random() < 0.3:
             universes.append(f"fd00::/{rng.randint(120, 124)}")

@@ -51,6 +51,8 @@ class Speed:
     commit_s: float = 0.0
     coordination_s: float = 0.0
     start_s: float = 0.0
+    # The list of peers has its own stream. If this is not 0, it begins after about this time.
+    peers_s: float = 0.0
 
 
 class Disk(NamedTuple):
@@ -94,6 +96,7 @@ class Peer:
         self._effects = EffectQueue(rng, self._perform, self._commit)
         self._life = 0
         self._requests = 0
+        self._sees_peers = True
         self._alarm = Alarm(scheduler, self.tick)
         self.replica: Replica = mesh.add(options.name, self, disk.replica if disk else None)
         self._fences: CoordinationClient
@@ -126,6 +129,9 @@ class Peer:
         options = replace(self.options, has_rebooted=has_rebooted)
         self.allocator = Allocator(options, self.state, rng, self.now)
         self._later(self._speed.start_s, self._feed)
+        self._sees_peers = self._speed.peers_s == 0
+        if not self._sees_peers:
+            self._later(self._speed.peers_s, self._watch_peers)
         self._stir()
 
     def crash(self) -> None:
@@ -142,9 +148,14 @@ class Peer:
         assert self.allocator is None
         self.state = State()
 
+    def _watch_peers(self) -> None:
+        self._sees_peers = True
+        self.peers_changed(self._mesh.peers_of(self.replica))
+
     def _feed(self) -> None:
         assert self.allocator is not None
-        self.allocator.gossip.peers_changed(self._mesh.peers_of(self.replica), self.now)
+        if self._sees_peers:
+            self.allocator.gossip.peers_changed(self._mesh.peers_of(self.replica), self.now)
         documents = list(self.replica.documents.items())
         self._rng.shuffle(documents)
         for (topic, writer, key), stored in documents:
@@ -178,7 +189,7 @@ class Peer:
             self._stir()
 
     def peers_changed(self, peers: list[PeerInfo]) -> None:
-        if self.allocator is not None:
+        if self.allocator is not None and self._sees_peers:
             self.allocator.gossip.peers_changed(peers, self.now)
             self._stir()
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from tests.sim_ipam.clusters import comes_to_rest, dead, fill, sixteen, twins
+from tests.sim_ipam.clusters import comes_to_rest, dead, fill, sixteen, twins, why
 from tests.sim_ipam.mesh import COLLISION_S
-from tests.sim_ipam.world import World, peer_name
+from tests.sim_ipam.network import Links
+from tests.sim_ipam.world import COPY, World, address_of, peer_name
 from weave_model.errors import NotReady
 from weave_model.ring import FIRST
 
@@ -92,4 +95,124 @@ def test_claim_needs_new_acknowledgements_after_a_copy_replaced_its_document() -
     world.run(2 * COLLISION_S)
 
     assert not any("taken over" in note for note in world.peers[1].notes)
+    comes_to_rest(world, 1, 2)
+
+
+def copy_of_busy_node() -> tuple[World, int]:
+    """The original has started pods since its disk was copied. Both know of the collision."""
+    world = sixteen(1, 2, 3)
+    disk = world.peers[1].disk()
+    fill(world, 1, 4)
+    copy = world.copy(1, disk)
+    world.run(10.0)
+    return world, copy
+
+
+def test_copy_allocates_nothing_before_it_has_the_list_of_peers() -> None:
+    """The list has its own stream, and only the list shows the collision."""
+    world, copy = copy_of_busy_node()
+    world.speed.peers_s = 10.0
+
+    world.peers[copy].crash()
+    world.peers[copy].start()
+    fill(world, copy, 4, "q")
+
+    assert twins(world) == set()
+
+
+def test_copy_allocates_nothing_until_its_restarted_gossip_finds_the_collision_again() -> None:
+    world, copy = copy_of_busy_node()
+    peer = world.peers[copy]
+    peers = world.mesh.peers_of(peer.replica)
+
+    peer.peers_changed([replace(each, collision="") for each in peers])
+    world.allocate(copy, "new")
+    world.run(1.0)
+    peer.peers_changed(peers)
+    world.run(10.0)
+
+    assert twins(world) == set()
+
+
+def test_copy_listens_for_the_whole_time_if_its_gossip_starts_late() -> None:
+    world = sixteen(1, 2, 3)
+    disk = world.peers[1].disk()
+    fill(world, 1, 4)
+    world.speed.peers_s = 20.0
+    world.partition([1 + COPY])
+    copy = world.copy(1, disk)
+    allocator = world.peers[copy].allocator
+    assert allocator is not None
+    world.allocate(copy, "new")
+
+    world.settle(lambda: bool(allocator._peers.names))
+    world.run(1.0)
+    world.heal()
+    world.run(10.0)
+
+    assert twins(world) == set()
+
+
+def test_reset_of_a_copy_that_has_just_started_is_refused() -> None:
+    world = sixteen(1, 2, 3, links=Links(notice_s=1.0))
+    fill(world, 1, 2)
+    copy = world.copy(1)
+
+    left = world.leave(copy)
+    world.run(5.0)
+    world.partition([1])
+    world.run(2 * COLLISION_S)
+    fill(world, 2, 16)
+
+    assert twins(world) == set()
+    assert isinstance(left.outcome, NotReady)
+
+
+def test_original_finds_the_allocations_that_a_copy_deleted_from_a_shared_store() -> None:
+    """In Redis both machines have the same records, and the copy releases all old allocations."""
+    world = sixteen(1, 2, 3)
+    fill(world, 1, 4)
+    peer, owners = world.peers[1], world.owners(1)
+
+    peer.crash()
+    peer.state = replace(peer.state, allocations={})
+    peer.options = replace(peer.options, may_lack_allocations=True)
+    peer.start()
+    world.run(5.0)
+
+    assert world.owners(1) == owners
+    fill(world, 1, 4, "q")
+    assert twins(world) == set()
+
+
+def test_removal_does_not_call_a_reachable_peer_dead() -> None:
+    world = sixteen(1, 2, 3)
+    dead(world, 3)
+    world.copy(1)
+    world.run(2.0)
+
+    call = world.reclaim(2, 3)
+    world.run(10.0)
+
+    assert "node-1" in why(world, 2, call)
+    assert "weave status" in why(world, 2, call)
+
+
+def test_node_that_goes_back_to_a_snapshot_ends_its_life() -> None:
+    """It would repeat the numbers of grants, and the receiver would take those for old ones."""
+    world = sixteen(1, 2, links=Links(greets=True))
+    disk = world.peers[1].disk()
+    for host in (2, 4):
+        world.allocate(2, f"before{host}", address=f"10.0.0.{host}")
+        world.run(3.0)
+    dead(world, 1)
+
+    world.peers[1].state = disk.state
+    world.start_node(1)
+    world.run(10.0)
+    call = world.allocate(2, "after", address="10.0.0.6")
+    world.run(5.0)
+
+    assert address_of(call) == "10.0.0.6"
+    assert world.coordination.returns[peer_name(1)] > FIRST
     comes_to_rest(world, 1, 2)

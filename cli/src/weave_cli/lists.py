@@ -78,6 +78,8 @@ def ipam(answers: Answers) -> str:
         lines += [_share_line(share, family.active) for share in shares]
         lines += [f"waiting: {pending}" for pending in family.pending]
         lines += [f"problem: {conflict}" for conflict in family.conflicts]
+    if answers.ipam.reason not in ("", *lines):
+        lines.append(f"problem: {answers.ipam.reason}")
     return "\n".join(lines)
 
 

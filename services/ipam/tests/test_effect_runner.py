@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from weave_ipam import fence_book
-from weave_ipam.core.documents import Fence
+from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.effects import ProposeGenesis, ReadFence, WriteFence
 from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner, genesis_key
@@ -85,3 +85,26 @@ async def test_lost_records_are_written_again_but_not_after_an_uninstall(
         revision, _ = gossip.shared.get(key)
         assert revision == (0 if is_uninstalled else 1)
     assert inputs.agreed == ([] if is_uninstalled else [genesis])
+
+
+async def test_each_read_of_a_fence_gets_an_answer_while_a_registration_is_dropped() -> None:
+    """`weave rmpeer` would wait forever for a read without an answer."""
+
+    class Slow(Gossip):
+        async def compare_and_swap(self, key: str, expected: int, value: bytes) -> int | None:
+            await asyncio.Event().wait()
+            return None
+
+    gossip, inputs, fence = Slow(), Inputs(), Fence(OTHER, Epoch(1), ME)
+    gossip.shared.compare_and_swap(fence_book.key_of(OTHER), 0, fence_book.put(b"", fence))
+    stale = fence_book.register(b"", [Registration(OTHER, FIRST)])
+    gossip.shared.compare_and_swap(fence_book.RETURNS, 0, stale)
+    runner = EffectRunner(cast("Owner", inputs), cast("GossipClient", gossip), Table())
+
+    for _ in range(3):
+        inputs.has_read.clear()
+        runner.perform(ReadFence(OTHER))
+        async with asyncio.timeout(5.0):
+            await inputs.has_read.wait()
+
+    await runner.close()

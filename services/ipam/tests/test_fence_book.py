@@ -188,6 +188,7 @@ async def told(coordinated: Raced, effect: Effect) -> object:
     runner.perform(effect)
     async with asyncio.timeout(10.0):
         await core.done.wait()
+        await asyncio.gather(*runner._running.values())
     await runner.close()
     (answer,) = core.told
     return answer

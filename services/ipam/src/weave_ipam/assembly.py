@@ -161,13 +161,16 @@ class Node:
         entries, aside = for_ranges(entries, universes)
         state = state_of(entries, self.store_name)
         boot = identity.boot_of(entries, state.generation, current_boot_id())
+        has_rebooted = boot.to_entry() != entries.get(identity.BOOT)
         options = Options(
             name=name,
             families=families,
             init=await self._init_mode(known, state),
             nickname=known.nickname if known else "",
             quarantine_s=self._config.quarantine.total_seconds(),
-            has_rebooted=boot.to_entry() != entries.get(identity.BOOT),
+            has_rebooted=has_rebooted,
+            # A copy of this machine would have stored its own boot id.
+            may_lack_allocations=has_rebooted and bool(self._config.store_url),
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())

@@ -116,6 +116,8 @@ class EffectRunner:
             await asyncio.wait(tasks)
 
     def _begin(self, what: object, work: Coroutine[Any, Any, None]) -> None:
+        """Starts an action, unless an equal one runs. Then the core gets the answer of that one."""
+        self._forget(what)
         if what in self._running or len(self._running) >= MAX_RUNNING:
             work.close()
             peer = self._name if isinstance(what, RegisterReturn) else _peer_of(what)
@@ -124,7 +126,13 @@ class EffectRunner:
             return
         task = asyncio.create_task(_quietly(what, work))
         self._running[what] = task
-        task.add_done_callback(lambda _: self._running.pop(what, None))
+        task.add_done_callback(lambda _: self._forget(what))
+        # A task that is cancelled before its first step never awaits `work`.
+        task.add_done_callback(lambda _: work.close())
+
+    def _forget(self, what: object) -> None:
+        if what in self._running and self._running[what].done():
+            del self._running[what]
 
     async def _send(self, peer: PeerName, payload: bytes, parent: str) -> None:
         with message_traces.asking(peer, parent):
@@ -168,7 +176,7 @@ class EffectRunner:
         self._owner.post(lambda now: self._inputs.fence_read(peer, fence, now))
         if fence is not None and fence_book.drop(returns, fence) != returns:
             # A peer that did not know of the removal yet has registered the old life again.
-            await self._drop(fence)
+            self._drop(fence)
 
     async def _write_fence(self, effect: WriteFence) -> None:
         fence = effect.fence
@@ -189,7 +197,7 @@ class EffectRunner:
             return
         if is_written:
             self._owner.post(lambda now: self._inputs.fence_written(fence, now))
-            await self._drop(fence)
+            self._drop(fence)
         else:
             self._owner.post(lambda now: self._inputs.fence_raced(fence.peer, now))
 
@@ -220,9 +228,11 @@ class EffectRunner:
         lives = tuple(Ended(each.peer, each.epoch) for each in decode_returns(seen))
         self._owner.post(lambda now: self._inputs.returns_read(claim, lives, now))
 
-    async def _drop(self, fence: Fence) -> None:
-        """Drops the registration of a life that is over."""
-        await self._change_returns(lambda value: fence_book.drop(value, fence))
+    def _drop(self, fence: Fence) -> None:
+        """Drops the registration of a life that is over. This is an action of its own, because an
+        action must end when the core has its answer."""
+        work = self._change_returns(lambda value: fence_book.drop(value, fence))
+        self._begin(("drop", fence), work)
 
     async def _change_returns(
         self, change: Callable[[bytes], bytes], attempts: int = MAX_SWAPS

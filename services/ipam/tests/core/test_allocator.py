@@ -29,6 +29,7 @@ def started(
 ) -> tuple[Allocator, list[Effect]]:
     allocator = Allocator(options, state or State(), random.Random(1), now)
     effects = allocator.take_effects()
+    allocator.gossip.peers_changed([], now)
     for topic in TOPICS_NEEDED:
         allocator.gossip.documents_synced(topic, now)
     allocator.adopt([], now)

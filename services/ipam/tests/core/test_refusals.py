@@ -11,6 +11,7 @@ from services.ipam.tests.core.test_allocator import ME, POD, RANGE, started
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.documents import SpaceDenied, SpaceRequest
 from weave_ipam.core.effects import Answer, Note, RequestId, SendMessage
+from weave_ipam.core.listening import MEET_S
 from weave_ipam.core.options import Consensus, FamilyOptions, Observer, Options, Seeded
 from weave_ipam.core.pool.space import MAX_CURSORS, Space
 from weave_ipam.core.records import State
@@ -215,6 +216,8 @@ def test_peer_allocates_nothing_while_another_machine_uses_its_identity() -> Non
     status = allocator.status()
     allocator.gossip.peers_changed([PeerInfo(ME)], NOW)
     allocator.allocate(RequestId(4), OTHER_POD, Workload(), (), (), NOW)
+    assert answers(allocator) == []
+    allocator.tick(NOW + MEET_S)
     (later,) = answers(allocator)
 
     assert isinstance(refused, NotReady)

@@ -131,6 +131,7 @@ def test_status_lists_a_waiting_claim_with_its_addresses() -> None:
 def test_removal_waits_until_the_addresses_in_use_are_known() -> None:
     options = Options(ME, (FamilyOptions(RANGE, RANGE),), Seeded(Genesis((ME,))))
     allocator = Allocator(options, State(), random.Random(1), NOW)
+    allocator.gossip.peers_changed([], NOW)
     for topic in TOPICS_NEEDED:
         allocator.gossip.documents_synced(topic, NOW)
     allocator.coordination.fence_read(ME, None, NOW)

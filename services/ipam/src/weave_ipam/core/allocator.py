@@ -22,7 +22,7 @@ from weave_ipam.core.coordination_inputs import CoordinationInputs
 from weave_ipam.core.effects import Answer, Effect, RequestId
 from weave_ipam.core.gossip_inputs import GossipInputs
 from weave_ipam.core.options import Options
-from weave_ipam.core.progress import LEAVING, Progress
+from weave_ipam.core.progress import Progress
 from weave_ipam.core.records import Allocation, State
 from weave_ipam.core.requests.checks import by_family, check_requested
 from weave_ipam.core.requests.kinds import AllocateRequest, ClaimRequest
@@ -50,13 +50,7 @@ class Allocator:
         self._takeovers = parts.takeovers
         self._leaving = parts.leaving
         is_new = state.name != options.name
-        self._progress = Progress(
-            parts,
-            self._clock,
-            self._effects,
-            needs_adoption=is_new,
-            has_rebooted=options.has_rebooted and not is_new,
-        )
+        self._progress = Progress(parts, self._clock, self._effects, options=options, is_new=is_new)
         self.gossip = GossipInputs(parts, self._progress, self._effects)
         self.coordination = CoordinationInputs(parts, self._progress)
         self._quarantine_s = options.quarantine_s
@@ -145,21 +139,16 @@ class Allocator:
         """Grants all blocks to other peers, so that this peer can leave the cluster. That includes
         addresses that pods on this node still use.
 
-        After this call the peer allocates no addresses. The request is refused if no other peer can
-        take the blocks, or if another machine has the name of this peer.
+        The request is refused if no other peer can take the blocks, or if another machine has the
+        name of this peer. Otherwise the peer allocates no addresses any more.
         """
         self._progress.advance(now)
-        refusal = self._leaving.refusal() if self._progress.unknown() is None else ""
-        refusal = self._peers.collision or refusal
-        if refusal:
-            self._effects.append(Answer(request, NotReady(refusal)))
-            return
-        self._leaving.begin(request)
-        self._queue.close(LEAVING)
+        self._leaving.ask(request)
+        self._progress.run()
 
     def cancel(self, request: RequestId, now: float) -> bool:
         """Cancels a request that has no answer yet. A cancelled `allocate` or `claim` changes
-        nothing. A cancelled `reclaim` or `leave` continues without an answer.
+        nothing. A `reclaim` or `leave` that has begun continues without an answer.
 
         Returns False if the request is unknown or has its answer. Then an allocation stays.
         """
@@ -181,6 +170,8 @@ class Allocator:
         if waits_for and self._progress.obstacle() is None and self._progress.no_ring():
             return self._progress.no_ring()
         if self._leaving.waits_for(request):
+            if self._peers.collision:
+                return self._peers.collision
             waits_for = self._progress.unknown() or self._leaving.waits_for(request)
         waits_for = waits_for or self._takeovers.removals.waits_for(request)
         return f"waiting for {waits_for}" if waits_for else ""

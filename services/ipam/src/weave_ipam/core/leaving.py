@@ -18,8 +18,8 @@ ABSENCE_S = 5.0
 
 
 class Leaving:
-    """Grants all blocks to other peers when this peer leaves the cluster. After `begin` there is no
-    way back in this process."""
+    """Grants all blocks to other peers when this peer leaves the cluster. Once it has begun, there
+    is no way back in this process."""
 
     def __init__(
         self, peers: Peers, pools: tuple[Pool, ...], life: OwnLife, effects: list[Effect]
@@ -37,27 +37,33 @@ class Leaving:
         # None: a receiver is reachable, or there is no receiver.
         self.deadline: float | None = None
 
-    def refusal(self) -> str:
-        """Returns the reason why no other peer can take over the addresses of this one. Empty if
-        this peer can leave.
+    @property
+    def is_asked(self) -> bool:
+        """Whether a request waits for `decide`."""
+        return bool(self._requests) and not self.is_leaving
+
+    def ask(self, request: RequestId) -> None:
+        """Adds a request. All requests wait for the same end."""
+        self._requests.append(request)
+
+    def decide(self) -> bool:
+        """Begins to leave, or refuses the requests. Returns whether this peer leaves.
 
         The last peer of a cluster can always leave.
         """
         owned = [pool for pool in self._pools if not self._is_empty(pool)]
-        if self.is_leaving or self._is_last() or all(map(self._receiver, owned)):
-            return ""
-        return "no reachable peer can take over the addresses"
-
-    def begin(self, request: RequestId) -> None:
-        """Begins to leave. Later requests wait for the same end."""
-        self.is_leaving = True
-        for pool in self._pools:
-            pool.advice.leave()
-        self._requests.append(request)
+        if self._peers.collision:
+            self._answer(NotReady(self._peers.collision))
+        elif not self._is_last() and not all(map(self._receiver, owned)):
+            self._answer(NotReady("no reachable peer can take over the addresses"))
+        else:
+            self.is_leaving = True
+            for pool in self._pools:
+                pool.advice.leave()
+        return self.is_leaving
 
     def cancel(self, request: RequestId) -> bool:
-        """Forgets a request, but continues to leave. Returns False if the request does not wait
-        here."""
+        """Forgets a request. A peer that leaves continues. Returns False if it does not wait."""
         if request in self._requests:
             self._requests.remove(request)
             return True
@@ -108,9 +114,12 @@ class Leaving:
                 pool.ring.claim(None, (ended,))
         if self._owners() and not life.is_announced:
             return begins
-        self._effects.extend(Answer(request, Left(self._handed)) for request in self._requests)
-        self._requests.clear()
+        self._answer(Left(self._handed))
         return True
+
+    def _answer(self, outcome: Left | NotReady) -> None:
+        self._effects.extend(Answer(request, outcome) for request in self._requests)
+        self._requests.clear()
 
     def _give_up(self, now: float) -> None:
         """Answers the requests with an error if all receivers of the blocks stay unreachable.
@@ -128,8 +137,7 @@ class Leaving:
                 f"{names} got the addresses, but is unreachable. Start that peer again, or remove"
                 " it with `weave rmpeer` on another node. Then repeat this command"
             )
-            self._effects.extend(Answer(request, NotReady(text)) for request in self._requests)
-            self._requests.clear()
+            self._answer(NotReady(text))
             self.deadline = None
 
     def _receiver(self, pool: Pool) -> PeerName | None:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from weave_ipam.core.clock import SteadyClock
 from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
 
-# If this peer runs on a copied disk, another peer reports the name collision within this time. If
-# this peer reaches no other peer, it starts to allocate after this time.
+# If this peer runs on a copied disk, gossip finds the name collision within this time after its
+# start. If this peer reaches no other peer, it starts to allocate after this time.
 MEET_S = 3.0
 # After the first contact, the other peers send their documents within this time. Then this peer
 # knows if it was removed while its machine was off.
@@ -37,27 +38,59 @@ class Listening:
         self._has_lost_state = False
         # The time of the first contact with another peer.
         self._met_at: float | None = None
+        # The time at which gossip delivered its first list of peers. The waits count from here.
+        self._began_at: float | None = None
+        # Until this time, another machine may have the name of this peer. None: it has not.
+        self._doubt_ends_at: float | None = math.inf
 
     def lost_state(self) -> None:
         """This peer had addresses in use, although its store was empty."""
         self._has_lost_state = True
 
-    def step(self) -> None:
-        """Notes the time of the first contact."""
-        if self._met_at is None and self._peers.has_met_others:
-            self._met_at = self._clock.now
+    def step(self) -> bool:
+        """Notes what gossip has reported. Returns whether `doubts_name` has just ended."""
+        peers, now = self._peers, self._clock.now
+        if self._met_at is None and peers.has_met_others:
+            self._met_at = now
+        if peers.collision or not peers.is_told:
+            self._doubt_ends_at = math.inf
+        elif self._doubt_ends_at == math.inf:
+            # The end of a collision may only be a restart of gossip, which must find it again.
+            self._doubt_ends_at = now if self._began_at is None else now + MEET_S
+        if self._began_at is None and peers.is_told:
+            self._began_at = now
+        is_over = self._doubt_ends_at is not None and now >= self._doubt_ends_at
+        if is_over:
+            self._doubt_ends_at = None
+        return is_over
+
+    @property
+    def doubts_name(self) -> bool:
+        """Whether another machine has the name of this peer, or gossip cannot know that yet."""
+        return self._doubt_ends_at is not None
 
     @property
     def is_running(self) -> bool:
-        """Whether this peer still waits."""
-        return self._is_meeting or self._awaits_news
+        """Whether this peer still waits. During a collision it refuses requests instead."""
+        is_unsure = self.doubts_name and not self._peers.collision
+        return is_unsure or self._is_meeting or self._awaits_news
 
     @property
-    def ends_at(self) -> float:
+    def deadline(self) -> float | None:
+        """The time of the next `step`. None: no step is needed before the next input."""
+        ends = [self._doubt_ends_at] if self._doubt_ends_at is not None else []
+        ends += [self._news_at] if self._is_meeting or self._awaits_news else []
+        return min((each for each in ends if each < math.inf), default=None)
+
+    @property
+    def _news_at(self) -> float:
         """The time at which this peer has heard all news, or stops waiting for them."""
         if self._met_at is not None:
             return self._met_at + HEAR_S
-        return SEARCH_S if self._misses_others else MEET_S
+        return self._after(SEARCH_S if self._misses_others else MEET_S)
+
+    def _after(self, seconds: float) -> float:
+        return self._began_at + seconds if self._began_at is not None else math.inf
 
     @property
     def _misses_others(self) -> bool:
@@ -71,7 +104,8 @@ class Listening:
     @property
     def _is_meeting(self) -> bool:
         peers = self._peers
-        return self._clock.now < MEET_S and bool(peers.names) and not peers.has_met_others
+        is_early = self._clock.now < self._after(MEET_S)
+        return is_early and bool(peers.names) and not peers.has_met_others
 
     @property
     def _awaits_news(self) -> bool:
@@ -81,4 +115,4 @@ class Listening:
         peer. Without it, the pods of this peer would lose their routes for some seconds.
         """
         awaits = (self._has_rebooted and self._met_at is not None) or self._has_lost_state
-        return awaits and self._clock.now < self.ends_at
+        return awaits and self._clock.now < self._news_at

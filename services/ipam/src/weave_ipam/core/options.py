@@ -85,6 +85,8 @@ class Options:
     quarantine_s: float = DEFAULT_QUARANTINE_S
     # Whether the machine has booted since this service ran last.
     has_rebooted: bool = False
+    # Whether another machine with this name may have deleted allocations from a shared store.
+    may_lack_allocations: bool = False
 
     def __post_init__(self) -> None:
         families = [option.family for option in self.families]

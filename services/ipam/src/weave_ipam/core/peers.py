@@ -22,16 +22,17 @@ class Peers:
         self.has_met_others = False
         # The registrations in Coordination. Gossip may not know all of these peers.
         self.registered: Mapping[PeerName, Registration] = {}
+        # Whether gossip has delivered its list.
+        self.is_told = False
         self._nickname = nickname
         self._known: dict[PeerName, PeerInfo] = {}
-        self._is_told = False
 
     def replace(self, peers: Iterable[PeerInfo]) -> None:
         """Replaces the list of peers by all that gossip knows now."""
         known = {peer.name: peer for peer in peers}
         own = known.pop(self.me, None)
         self.collision = own.collision if own is not None else ""
-        self._known, self._is_told = known, True
+        self._known, self.is_told = known, True
         self.reachable = frozenset(peer.name for peer in self._known.values() if peer.reachable)
         self.has_met_others |= bool(self.reachable)
 
@@ -47,7 +48,7 @@ class Peers:
     @property
     def is_alone(self) -> bool:
         """Whether gossip has delivered its list, and the list has no other peer."""
-        return self._is_told and not self._known
+        return self.is_told and not self._known
 
     def is_reachable(self, peer: PeerName) -> bool:
         """Returns whether this peer can send messages to `peer`. It can always reach itself."""

@@ -10,6 +10,7 @@ from weave_ipam.core.clock import SteadyClock
 from weave_ipam.core.documents import TOPICS_NEEDED
 from weave_ipam.core.effects import Answer, Effect, Persist, RequestId
 from weave_ipam.core.listening import Listening
+from weave_ipam.core.options import Options
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.records import QuarantineGone
 from weave_ipam.core.recovery import Recovery
@@ -27,8 +28,7 @@ LEAVING = "this peer is leaving"
 class Progress:
     """Runs the steps after each input.
 
-    `needs_adoption` says that pods may use addresses that the stored state lacks. Then the
-    allocator waits for `adopt`. `has_rebooted` says that the machine was off since the last start.
+    `is_new` says that the store has no state of this peer.
     """
 
     def __init__(
@@ -37,10 +37,12 @@ class Progress:
         clock: SteadyClock,
         effects: list[Effect],
         *,
-        needs_adoption: bool,
-        has_rebooted: bool,
+        options: Options,
+        is_new: bool,
     ) -> None:
-        self._recovery = Recovery(parts, effects, needs_adoption=needs_adoption)
+        needs_adoption = is_new or options.may_lack_allocations
+        has_rebooted = options.has_rebooted and not is_new
+        self._recovery = Recovery(parts, effects, needs_adoption=needs_adoption, is_new=is_new)
         # The topics of which gossip has not delivered all documents yet.
         self._missing = set(TOPICS_NEEDED)
         # The waiting `prime` requests. They get their answer when each family has a ring.
@@ -79,8 +81,7 @@ class Progress:
 
     def adopted(self, *, has_addresses: bool) -> None:
         """Ends the wait for `adopt`. `has_addresses` says whether any address was in use."""
-        self._recovery.adopted(has_addresses=has_addresses)
-        if has_addresses:
+        if self._recovery.adopted(has_addresses=has_addresses):
             self._listening.lost_state()
 
     def prime(self, request: RequestId) -> None:
@@ -118,10 +119,10 @@ class Progress:
     def obstacle(self) -> str | None:
         """Returns the reason why this peer can neither allocate nor grant addresses now. None: it
         can."""
-        if self._parts.leaving.is_leaving:
-            return LEAVING
         if self._parts.peers.collision:
             return self._parts.peers.collision
+        if self._parts.leaving.is_leaving:
+            return LEAVING
         waits_for = self.unknown()
         return f"waiting for {waits_for}" if waits_for is not None else None
 
@@ -130,6 +131,8 @@ class Progress:
         None: it lacks nothing."""
         if self._missing:
             return "the documents of the other peers: gossip has not answered"
+        if not self._parts.peers.is_told:
+            return "the list of peers: gossip has not answered"
         if self._recovery.is_renewing:
             return "Coordination to register this peer again: it has lost its state"
         if self._epoch is None:
@@ -151,10 +154,8 @@ class Progress:
     def deadline(self) -> float | None:
         """Returns the time of the next pass if there is no input before, in the time of
         `SteadyClock`. None: no pass is planned."""
-        dues = (self._due, self._parts.leaving.deadline)
+        dues = (self._due, self._parts.leaving.deadline, self._listening.deadline)
         deadlines = [due for due in dues if due is not None]
-        if self._listening.is_running:
-            deadlines.append(self._listening.ends_at)
         for pool in self._pools:
             deadlines += pool.deadlines()
             if pool.space.quarantined:
@@ -163,7 +164,7 @@ class Progress:
 
     def _pass(self, now: float) -> None:
         parts = self._parts
-        self._listening.step()
+        self._needs_takeovers |= self._listening.step()
         self._expire(now)
         is_due = self._needs_takeovers or (self._due is not None and now >= self._due)
         if is_due:
@@ -173,11 +174,12 @@ class Progress:
             parts.takeovers.own_life.step(now, written)
             self._epoch = parts.takeovers.own_life.epoch
         # Each of two machines with one name knows only its own pods and its own grants.
-        must_wait = bool(self._missing or parts.peers.collision)
+        must_wait = bool(self._missing) or self._listening.doubts_name
         if self._recovery.step(may_renew=not (must_wait or self._listening.is_running)):
             self._epoch = parts.takeovers.own_life.epoch
             self.touch()
         may_write = not (must_wait or self._recovery.is_running)
+        self._decide_leaving()
         may_gain = may_write and not parts.leaving.is_leaving
         for pool in self._pools:
             if pool.refresh(self._epoch if may_write else None):
@@ -201,6 +203,13 @@ class Progress:
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
         self._answer_primes()
+
+    def _decide_leaving(self) -> None:
+        """A peer begins to leave only when it knows that the blocks are its own."""
+        leaving = self._parts.leaving
+        may_decide = leaving.is_asked and (self._parts.peers.collision or self.unknown() is None)
+        if may_decide and leaving.decide():
+            self._parts.queue.close(LEAVING)
 
     def _take_over(self, now: float, *, may_claim: bool) -> None:
         takeovers = self._parts.takeovers

@@ -26,18 +26,20 @@ class _Stage(enum.Enum):
 
 
 class Recovery:
-    """The start with an empty store.
+    """The start with an empty or outdated store.
 
     `needs_adoption` says that pods may use addresses that the stored state lacks. Then the
-    allocator waits for `adopt`.
+    allocator waits for `adopt`. `is_new` says that the store has no state of this peer.
     """
 
-    def __init__(self, parts: Parts, effects: list[Effect], *, needs_adoption: bool) -> None:
+    def __init__(
+        self, parts: Parts, effects: list[Effect], *, needs_adoption: bool, is_new: bool
+    ) -> None:
         self.needs_adoption = needs_adoption
         self._parts = parts
         self._effects = effects
         self._stage = _Stage.SOUND
-        self._lacks_name = needs_adoption
+        self._lacks_name = is_new
 
     @property
     def is_running(self) -> bool:
@@ -49,11 +51,14 @@ class Recovery:
         """Whether this peer waits until Coordination has registered its next life."""
         return self._stage is _Stage.RENEWING
 
-    def adopted(self, *, has_addresses: bool) -> None:
-        """Ends the wait for `adopt`. `has_addresses` says whether any address was in use."""
+    def adopted(self, *, has_addresses: bool) -> bool:
+        """Ends the wait for `adopt`. `has_addresses` says whether any address was in use. Returns
+        whether that shows a loss of state."""
         self.needs_adoption = False
-        if has_addresses:
+        is_lost = has_addresses and self._lacks_name
+        if is_lost:
             self._notice_loss()
+        return is_lost
 
     def step(self, *, may_renew: bool) -> bool:
         """Continues the recovery. Returns whether the life of this peer must change, or has
@@ -61,7 +66,7 @@ class Recovery:
         that no other machine has this name."""
         parts = self._parts
         for pool in parts.pools.values():
-            if pool.ring.replicas.take_restored():
+            if pool.ring.replicas.take_outdated():
                 self._notice_loss()
         if self._stage is _Stage.SOUND:
             self._store_name()

@@ -58,7 +58,9 @@ def settle(
     has_share = is_new_here and standing.epoch == FIRST
     received = own.received if own is not None else ()
     if own is None or own.epoch < standing.epoch or is_new_here:
-        present = RingDocument(view.universe, view.genesis, received=received)
+        # A life never repeats the number of a grant, not even in another ring.
+        granted = own.granted if own is not None and own.epoch == standing.epoch else 0
+        present = RingDocument(view.universe, view.genesis, received=received, granted=granted)
     else:
         present = own
     blocks = [

@@ -23,7 +23,7 @@ class Replicas:
         self._universe = universe
         self._me = me
         self._lives = lives
-        self._is_restored = False
+        self._is_outdated = False
         self._faults: dict[PeerName, str] = {}
         self._versions: dict[PeerName, DocumentVersion] = {}
         # The result of `geneses`, and the value of `changes` at that time.
@@ -48,13 +48,14 @@ class Replicas:
 
     def restore_own(self, document: RingDocument) -> None:
         """Takes a document of this peer that its store has lost."""
-        self._is_restored = True
+        self._is_outdated = True
         self.put_own(document)
 
-    def take_restored(self) -> bool:
-        """Returns whether `restore_own` was called since the last call."""
-        is_restored, self._is_restored = self._is_restored, False
-        return is_restored
+    def take_outdated(self) -> bool:
+        """Returns whether there was a sign since the last call that the store has lost a version of
+        this peer's document."""
+        is_outdated, self._is_outdated = self._is_outdated, False
+        return is_outdated
 
     def receive(
         self, writer: PeerName, value: RingDocument | Unreadable, version: DocumentVersion
@@ -73,7 +74,17 @@ class Replicas:
             self._faults[writer] = fault
         elif isinstance(value, RingDocument):
             self.documents[writer] = value
+            self._is_outdated |= self._names_unknown_grant(value)
         return True
+
+    def _names_unknown_grant(self, document: RingDocument) -> bool:
+        """Returns whether another peer has listed a grant of this life that this peer does not
+        know. Then the disk has gone back to an earlier time."""
+        own = self.own
+        return own is not None and any(
+            (each.donor, each.epoch) == (self._me, own.epoch) and each.number > own.granted
+            for each in document.received
+        )
 
     def discard(self, writer: PeerName) -> None:
         """Forgets the document of a peer."""

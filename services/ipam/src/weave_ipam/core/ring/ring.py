@@ -101,7 +101,7 @@ class Ring:
         """Takes a new or newer document.
 
         A document of this peer counts only if the store has lost it. It may be an old version, so
-        it is not stored, and the caller must not allocate from it (`Replicas.take_restored`).
+        it is not stored, and the caller must not allocate from it (`Replicas.take_outdated`).
         """
         if writer != self._peers.me:
             self._is_stale |= self.replicas.receive(writer, value, version)

@@ -83,8 +83,9 @@ class Removals:
         """Returns a text with the peers that delay the claims. Empty if there are none."""
         missing = {peer for claimant in self._claimants for peer in claimant.missing()}
         names = ", ".join(map(self._peers.label, sorted(missing)))
-        text = f"{names} to acknowledge the claim (if a peer is dead, remove it, too)"
-        return text if missing else ""
+        is_away = missing - self._peers.reachable
+        advice = "if a peer is dead, remove it, too" if is_away else "see `weave status` there"
+        return f"{names} to acknowledge the claim ({advice})" if missing else ""
 
     def read(self, peer: PeerName, fence: Fence | None) -> None:
         """Coordination has returned the fence of a peer. None: the peer has none."""
@@ -102,9 +103,8 @@ class Removals:
             self._fencing[peer] = wanted = Fence(peer, epoch, self._peers.me)
             self._effects.append(WriteFence(wanted, written))
         elif self._is_claimed_by_other(fence):
-            name, claimant = self._peers.label(peer), self._peers.label(fence.claimant)
-            text = f"peer {name} was removed by {claimant}, which claims its space"
-            self._answer(peer, Conflict(text))
+            name, by = self._peers.label(peer), self._peers.label(fence.claimant)
+            self._answer(peer, Conflict(f"peer {name} was removed by {by}, which claims its space"))
         else:
             self._claim(fence)
 
