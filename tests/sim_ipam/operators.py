@@ -12,6 +12,7 @@ from tests.sim_ipam.invariants import Fate
 from tests.sim_ipam.peer import Disk
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, peer_name
+from weave_ipam.core.options import Observer
 
 
 class Operators:
@@ -98,12 +99,19 @@ class Operators:
         number = self._stage.any_staying()
         if number is None or len(self._stage.staying()) < 2:
             return
+        if self._stage.is_swarm and isinstance(self._stage.late, Observer) and self._lacks_ring():
+            return  # Observers cannot create a ring after the last voter has left.
         self._stage.note("leave", f"{number}")
         peer = self._world.peers[number]
         self._books.fates[number].left = True
         for key in list(peer.containers):
             self._callers.stop(number, key)
         self._world.leave(number)
+
+    def _lacks_ring(self) -> bool:
+        """Whether a running node has no ring of a family."""
+        families = [universe.family for universe in self._world.universes]
+        return any(self._world.view(n, f) is None for n in self._stage.staying() for f in families)
 
     def copy_disk(self) -> None:
         """Starts a copy of a machine, where the others can notice that it is one. Its disk may be

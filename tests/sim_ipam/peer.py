@@ -97,6 +97,7 @@ class Peer:
         self._life = 0
         self._requests = 0
         self._sees_peers = True
+        self._boot_generation = 0
         self._alarm = Alarm(scheduler, self.tick)
         self.replica: Replica = mesh.add(options.name, self, disk.replica if disk else None)
         self._fences: CoordinationClient
@@ -126,7 +127,11 @@ class Peer:
         """Starts the service with the contents of its store."""
         self._life += 1
         rng = random.Random(self._rng.getrandbits(64))
-        options = replace(self.options, has_rebooted=has_rebooted)
+        if has_rebooted:
+            self._boot_generation = self.state.generation
+        options = replace(
+            self.options, has_rebooted=has_rebooted, boot_generation=self._boot_generation
+        )
         self.allocator = Allocator(options, self.state, rng, self.now)
         self._later(self._speed.start_s, self._feed)
         self._sees_peers = self._speed.peers_s == 0
@@ -146,7 +151,7 @@ class Peer:
     def lose_state(self) -> None:
         """Empties the store of the service. Gossip keeps its state."""
         assert self.allocator is None
-        self.state = State()
+        self.state, self._boot_generation = State(), 0
 
     def _watch_peers(self) -> None:
         self._sees_peers = True

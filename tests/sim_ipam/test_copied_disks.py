@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 import pytest
@@ -10,6 +11,7 @@ from tests.sim_ipam.clusters import comes_to_rest, dead, fill, sixteen, twins, w
 from tests.sim_ipam.mesh import COLLISION_S
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import COPY, World, address_of, peer_name
+from weave_ipam.core.results import PeerInfo
 from weave_model.errors import NotReady
 from weave_model.ring import FIRST
 
@@ -216,3 +218,18 @@ def test_node_that_goes_back_to_a_snapshot_ends_its_life() -> None:
     assert address_of(call) == "10.0.0.6"
     assert world.coordination.returns[peer_name(1)] > FIRST
     comes_to_rest(world, 1, 2)
+
+
+def test_leaving_peer_has_no_deadline_in_the_past_during_a_collision() -> None:
+    """The shell would call the core again and again."""
+    world = sixteen(1, 2)
+    peer = world.peers[1]
+    assert peer.allocator is not None
+    world.peers[2].crash()
+    world.leave(1)
+    dead(world, 2)
+
+    peer.peers_changed([PeerInfo(peer_name(1), collision="twin"), PeerInfo(peer_name(2))])
+    peer.allocator.tick(peer.now + 60.0)
+
+    assert (peer.allocator.next_deadline() or math.inf) > peer.now + 60.0

@@ -8,6 +8,7 @@ from weave_ipam.identity import (
     BOOT,
     Boot,
     boot_of,
+    keep_boot,
     remember_name,
     remembered_name,
 )
@@ -57,3 +58,11 @@ def test_a_damaged_name_is_not_a_name(tmp_path: Path) -> None:
     (tmp_path / "peer").write_text("rubbish")
 
     assert remembered_name(tmp_path) is None
+
+
+def test_kept_boot_is_never_later_than_the_store(tmp_path: Path) -> None:
+    """Otherwise the audit would take new allocations for those of an earlier boot."""
+    keep_boot(tmp_path, Boot("boot-a", 2049))
+
+    assert keep_boot(tmp_path, Boot("boot-a", 4097)) == Boot("boot-a", 2049)
+    assert keep_boot(tmp_path, Boot("boot-a", 1)) == Boot("boot-a", 1)

@@ -8,14 +8,16 @@ from services.ipam.tests import strategies as own
 from weave_ipam.codec.store import entries_of, for_ranges, state_of
 from weave_ipam.core import records
 from weave_ipam.core.documents import AcceptorState
+from weave_ipam.core.effects import Effect, Persist
 from weave_ipam.core.records import Allocation, Record, State
+from weave_ipam.core.ring.lives import Lives
 from weave_ipam.errors import StateDamaged
 from weave_ipam.testing.cluster import pod_key
 from weave_ipam.testing.stored_state import with_records
 from weave_model.attachment import Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_model.ring import Genesis, RingDocument
+from weave_model.ring import Ended, Epoch, Genesis, RingDocument
 
 RECORDS = st.one_of(
     st.builds(records.NameRecord, own.peer_names),
@@ -140,3 +142,17 @@ def test_document_of_an_unused_family_is_kept() -> None:
     _, aside = for_ranges(entries_for(RIGHT), {Family.IPV6: Prefix.parse("fd00::/64")})
 
     assert list(aside.values()) == list(entries_for(RIGHT).values())
+
+
+def test_ended_lives_keep_their_order_in_a_store_that_sorts_its_keys() -> None:
+    """Peers write the fences of the newest removals again."""
+    peers = [PeerName(bytes([2, 0, 0, 0, 0, number])) for number in (7, 2, 9, 1)]
+    effects: list[Effect] = []
+    lives = Lives({}, effects)
+    for peer in peers:
+        lives.learn([Ended(peer, Epoch(1))])
+    written = entries_of(r for e in effects if isinstance(e, Persist) for r in e.records)
+
+    state = state_of({key: value for key, value in sorted(written.items()) if value}, "store")
+
+    assert list(state.ended) == peers

@@ -160,17 +160,19 @@ class Node:
         universes = {family.family: family.universe for family in families}
         entries, aside = for_ranges(entries, universes)
         state = state_of(entries, self.store_name)
+        is_shared, folder = bool(self._config.store_url), self._config.state_dir
         boot = identity.boot_of(entries, state.generation, current_boot_id())
-        has_rebooted = boot.to_entry() != entries.get(identity.BOOT)
+        if is_shared:
+            boot = identity.keep_boot(folder, boot)
         options = Options(
             name=name,
             families=families,
             init=await self._init_mode(known, state),
             nickname=known.nickname if known else "",
             quarantine_s=self._config.quarantine.total_seconds(),
-            has_rebooted=has_rebooted,
-            # A copy of this machine would have stored its own boot id.
-            may_lack_allocations=has_rebooted and bool(self._config.store_url),
+            has_rebooted=boot.generation >= state.generation,
+            boot_generation=boot.generation,
+            may_lack_allocations=is_shared,
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())

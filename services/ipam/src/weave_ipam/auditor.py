@@ -45,8 +45,11 @@ class Auditor:
                 waits(f"waiting for the router to say which addresses are in use ({error})")
                 await asyncio.sleep(backoff.next_s())
             else:
-                in_use = [InUse(a.key, a.addresses, a.workload) for a in attachments]
-                owner.post(functools.partial(owner.allocator.adopt, in_use))
+                # The record of a dead pod may be from a snapshot. Its address may have moved since.
+                alive = [each for each in attachments if each.sandbox_exists]
+                in_use = [InUse(each.key, each.addresses, each.workload) for each in alive]
+                adopt, has_dead_pods = owner.allocator.adopt, len(alive) < len(attachments)
+                owner.post(functools.partial(adopt, in_use, has_dead_pods=has_dead_pods))
                 await owner.until_done()
         await asyncio.sleep(FIRST_AUDIT_S)
         while True:

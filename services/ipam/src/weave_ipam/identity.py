@@ -1,7 +1,8 @@
 """The name of this peer, and the current boot of the machine.
 
 With SQLite the name is in the store. With Redis the name is needed to open the store. So it is also
-in a small file, for starts without gossip.
+in a small file, for starts without gossip. So is the boot, because a copy of this machine would
+write its own boot to Redis.
 """
 
 from __future__ import annotations
@@ -84,3 +85,17 @@ def remember_name(directory: Path, name: PeerName) -> None:
         replace_file(directory / "peer", f"{name}\n".encode())
     except OSError as error:
         log.warning("the next start needs gossip, because the name cannot be stored: %s", error)
+
+
+def keep_boot(directory: Path, boot: Boot) -> Boot:
+    """Returns the current boot as an earlier start has stored it on this node. Otherwise stores and
+    returns `boot`. If the disk fails, this only logs a warning."""
+    with contextlib.suppress(OSError):
+        kept = boot_of({BOOT: (directory / BOOT).read_bytes()}, boot.generation, boot.id)
+        # If Redis has lost the state, generations begin again.
+        boot = Boot(boot.id, min(kept.generation, boot.generation))
+    try:
+        replace_file(directory / BOOT, boot.to_entry())
+    except OSError as error:
+        log.warning("the boot id cannot be stored on this node: %s", error)
+    return boot

@@ -51,7 +51,7 @@ def test_start_ignores_a_quarantined_address_of_another_range() -> None:
 def test_newer_holder_keeps_an_address_that_is_stored_twice() -> None:
     (address,) = hosts("10.0.3.7")
     newer = Allocation(OTHER_POD, (address,), Workload(), 2, NOW)
-    ledger = Ledger({POD: held("10.0.3.7"), OTHER_POD: newer}, 3)
+    ledger = Ledger({POD: held("10.0.3.7"), OTHER_POD: newer}, 3, 0)
     assert len(ledger) == 2
 
     ledger.remove(POD)

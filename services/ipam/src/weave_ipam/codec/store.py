@@ -25,6 +25,7 @@ STATE_FORMAT = Format(version=1, oldest_reader=1)
 NAME = "name"
 GENERATION = "generation"
 ENDED = "ended"
+ENDED_ORDER = "ended-order"
 
 
 def entries_of(batch: Iterable[Record]) -> dict[str, bytes | None]:
@@ -104,8 +105,17 @@ def _entry_of(record: Record) -> tuple[str, bytes | None]:
             return f"genesis/{universe}", encode_ring(RingDocument(universe, genesis))
         case records.CounterRecord(generation):
             return GENERATION, str(generation).encode()
-        case records.EndedRecord(peer, epoch):
-            return f"{ENDED}/{bytes(peer).hex()}", str(epoch).encode() if epoch else None
+        case records.EndedRecord() | records.EndedOrderRecord():
+            return _ended_entry_of(record)
+
+
+def _ended_entry_of(
+    record: records.EndedRecord | records.EndedOrderRecord,
+) -> tuple[str, bytes | None]:
+    if isinstance(record, records.EndedOrderRecord):
+        return ENDED_ORDER, " ".join(bytes(peer).hex() for peer in record.peers).encode()
+    value = str(record.epoch).encode() if record.epoch else None
+    return f"{ENDED}/{bytes(record.peer).hex()}", value
 
 
 class _Draft:
@@ -120,6 +130,7 @@ class _Draft:
         self._geneses: dict[Prefix, Genesis] = {}
         self._generation = 1
         self._ended: dict[PeerName, Epoch] = {}
+        self._ended_order: list[PeerName] = []
 
     def read(self, key: str, value: bytes) -> None:
         """Adds one entry. Raises ValueError."""
@@ -131,6 +142,8 @@ class _Draft:
                 self._generation = int(value)
             case "ended":
                 self._ended[PeerName(bytes.fromhex(rest))] = Epoch(int(value))
+            case "ended-order":
+                self._ended_order = [PeerName(bytes.fromhex(n)) for n in value.decode().split()]
             case "allocation":
                 allocation = _decode_allocation(value)
                 if allocation_key(allocation.key) != key:
@@ -153,6 +166,7 @@ class _Draft:
 
     def state(self) -> State:
         """The state from all entries."""
+        places = {peer: place for place, peer in enumerate(self._ended_order)}
         return State(
             name=self._name,
             documents=self._documents,
@@ -160,7 +174,7 @@ class _Draft:
             quarantine=self._quarantine,
             acceptors=self._acceptors,
             generation=self._generation,
-            ended=self._ended,
+            ended=dict(sorted(self._ended.items(), key=lambda each: places.get(each[0], -1))),
             geneses=self._geneses,
         )
 

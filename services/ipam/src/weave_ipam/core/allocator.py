@@ -112,11 +112,11 @@ class Allocator:
         """Releases the addresses of an attachment if its allocation has this generation. 0 stands
         for any generation."""
         self._progress.advance(now)
-        if self._progress.needs_adoption and not generation:
-            self._ended.add(key)
         until = self._clock.now + self._quarantine_s
         until_wall = now + self._quarantine_s
         released = self._allocations.release(key, generation, until, until_wall)
+        if self._progress.needs_adoption and (released or not generation):
+            self._ended.add(key)
         self._effects.append(Answer(request, Released(released)))
 
     def prime(self, request: RequestId, now: float) -> None:
@@ -184,14 +184,17 @@ class Allocator:
         state lacks."""
         return self._progress.needs_adoption
 
-    def adopt(self, in_use: Iterable[InUse], now: float) -> None:
+    def adopt(self, in_use: Iterable[InUse], now: float, *, has_dead_pods: bool = False) -> None:
         """Records the addresses that the router found in the kernel. It never releases an address.
-        Idempotent."""
+        Idempotent.
+
+        `has_dead_pods` says that the router knows pods that have ended. So this node ran before.
+        """
         self._progress.advance(now)
         self._allocations.adopt((found for found in in_use if found.key not in self._ended), now)
         self._ended.clear()
         if self._progress.needs_adoption:
-            self._progress.adopted(has_addresses=len(self._allocations.ledger) > 0)
+            self._progress.adopted(has_addresses=has_dead_pods or len(self._allocations.ledger) > 0)
         self._progress.touch()
 
     # Time and effects

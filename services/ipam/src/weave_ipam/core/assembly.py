@@ -64,7 +64,8 @@ def assemble(
             family_options, ring, peers, rng, effects, quarantine_s=options.quarantine_s
         )
     all_pools = tuple(pools.values())
-    allocations = Allocations(Ledger(fit.allocations, fit.generation), pools, effects)
+    ledger = Ledger(fit.allocations, fit.generation, options.boot_generation)
+    allocations = Allocations(ledger, pools, effects)
     queue = RequestQueue(allocations, pools, effects, quarantine_s=options.quarantine_s)
     allocations.load(fit.quarantine, now, options.quarantine_s)
     takeovers = Takeovers(peers, lives, pools, rng, effects)

@@ -80,10 +80,11 @@ class Leaving:
             return "Coordination to record that this peer has left"
         return "a reachable peer that takes over the addresses"
 
-    def step(self, now: float) -> bool:
+    def step(self, now: float, *, may_grant: bool) -> bool:
         """Grants all blocks to other peers, and answers the requests when the receivers have listed
         them. Returns whether anything has changed."""
-        if not self.is_leaving:
+        if not self.is_leaving or not may_grant:
+            self.deadline = None
             return False
         moved = False
         for pool in self._pools:

@@ -83,9 +83,11 @@ class Options:
     nickname: str = ""
     # How long a released address stays quarantined, in seconds.
     quarantine_s: float = DEFAULT_QUARANTINE_S
-    # Whether the machine has booted since this service ran last.
+    # Whether the machine has booted since this service allocated its last address.
     has_rebooted: bool = False
-    # Whether another machine with this name may have deleted allocations from a shared store.
+    # Allocations with a lower generation are older than the boot of the machine.
+    boot_generation: int = 0
+    # Whether the store may lack allocations: another machine with this name can write to it, too.
     may_lack_allocations: bool = False
 
     def __post_init__(self) -> None:

@@ -192,7 +192,7 @@ class Progress:
             self._take_over(now, may_claim=may_gain)
         # This peer grants its blocks only after it knows that its life is not over. Otherwise
         # another peer may own them now.
-        if may_write and self._epoch is not None and parts.leaving.step(now):
+        if parts.leaving.step(now, may_grant=may_write and self._epoch is not None):
             self.touch()
         self._serve()
         may_donate = self.obstacle() is None

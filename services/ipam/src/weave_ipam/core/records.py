@@ -122,8 +122,16 @@ class EndedRecord:
     epoch: Epoch
 
 
+@dataclass(frozen=True, slots=True)
+class EndedOrderRecord:
+    """The peers whose lives ended last, the newest one at the end. A store keeps no order."""
+
+    peers: tuple[PeerName, ...]
+
+
 Record = (
     NameRecord
+    | EndedOrderRecord
     | DocumentRecord
     | DocumentGone
     | AllocationRecord
@@ -149,7 +157,7 @@ class State:
     quarantine: Mapping[Prefix, float] = field(default_factory=dict)
     acceptors: Mapping[Family, AcceptorState] = field(default_factory=dict)
     generation: int = 1
-    # All lives of a peer before this epoch are over.
+    # All lives of a peer before this epoch are over. The newest entry is the last one.
     ended: Mapping[PeerName, Epoch] = field(default_factory=dict)
     # The first ring of each range, as Coordination had it.
     geneses: Mapping[Prefix, Genesis] = field(default_factory=dict)

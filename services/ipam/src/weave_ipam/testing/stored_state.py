@@ -12,6 +12,7 @@ from weave_ipam.core.records import (
     CounterRecord,
     DocumentGone,
     DocumentRecord,
+    EndedOrderRecord,
     EndedRecord,
     GenesisRecord,
     NameRecord,
@@ -39,6 +40,8 @@ def with_records(state: State, records: Iterable[Record]) -> State:
                 documents.pop(record.family, None)
             case EndedRecord():
                 _end_lives(ended, record)
+            case EndedOrderRecord():
+                pass  # `ended` has this order already.
             case AllocationRecord():
                 allocations[record.allocation.key] = record.allocation
             case AllocationGone():

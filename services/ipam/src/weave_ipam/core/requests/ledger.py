@@ -12,7 +12,7 @@ from weave_ipam.core.records import (
     CounterRecord,
     Record,
 )
-from weave_model.attachment import AttachmentKey, Workload
+from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, Workload
 from weave_model.prefix import Prefix
 
 # One write reserves this many generations. After a restart the unused ones are skipped.
@@ -22,7 +22,10 @@ RESERVED_GENERATIONS = 1024
 class Ledger:
     """The allocations of this peer. Each change returns the records that the caller must store."""
 
-    def __init__(self, allocations: Mapping[AttachmentKey, Allocation], generation: int) -> None:
+    def __init__(
+        self, allocations: Mapping[AttachmentKey, Allocation], generation: int, boot_generation: int
+    ) -> None:
+        self._boot_generation = boot_generation
         self._allocations = dict(allocations)
         # Only a damaged store can have two allocations of one address. Then the newer one keeps it.
         self._holders = {
@@ -45,6 +48,12 @@ class Ledger:
     def all(self) -> tuple[Allocation, ...]:
         """Returns all allocations, sorted by attachment."""
         return tuple(self._allocations[key] for key in sorted(self._allocations))
+
+    def is_old(self, allocation: Allocation) -> bool:
+        """Returns whether the allocation of a container is from an earlier boot. The audit releases
+        it, unless `add` gives it a new generation."""
+        is_node = allocation.key.container_id == NODE_CONTAINER_ID
+        return allocation.generation < self._boot_generation and not is_node
 
     def holder(self, address: Prefix) -> AttachmentKey | None:
         """Returns the attachment on this node that has the address. None: there is none."""

@@ -206,7 +206,7 @@ class RequestQueue:
             for pool in self._pools.values()
             if held_already(wanted, pool.options, kept) is None
         ]
-        if missing:
+        if missing or (allocation is not None and self.ledger.is_old(allocation)):
             self._check_open()
             check_unheld(self.ledger, wanted.key, wanted.requested.values())
             if self._conditions.obstacle is not None:
@@ -257,7 +257,7 @@ class RequestQueue:
         check_unheld(self.ledger, wanted.key, wanted.addresses)
         new = [a for a in wanted.addresses if self.ledger.holder(a) is None]
         allocation = self.ledger.get(wanted.key)
-        if new or allocation is None:
+        if new or allocation is None or self.ledger.is_old(allocation):
             self._check_open()
             if self._conditions.obstacle is not None:
                 waiting.reasons.append(self._conditions.obstacle)

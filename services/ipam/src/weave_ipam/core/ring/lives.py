@@ -11,7 +11,7 @@ from weave_ipam.core.effects import (
     Persist,
     WriteFence,
 )
-from weave_ipam.core.records import EndedRecord
+from weave_ipam.core.records import EndedOrderRecord, EndedRecord
 from weave_model.peer import PeerName
 from weave_model.ring import FIRST, Ended, Epoch, RingDocument
 
@@ -19,6 +19,8 @@ from weave_model.ring import FIRST, Ended, Epoch, RingDocument
 MAX_ENDED = 4096
 # Peers check that Coordination still has the fences of this many removed peers.
 MAX_LAST = 64
+# The order of this many ended lives is stored. Some of these peers are back, so it is more.
+MAX_ORDERED = 4 * MAX_LAST
 
 
 class Lives:
@@ -90,5 +92,8 @@ class Lives:
             del self.ended[oldest]
             self._begun.discard(oldest)
             self._effects.append(Persist((EndedRecord(oldest, FIRST),)))
+        if news:
+            order = EndedOrderRecord(tuple(self.ended)[-MAX_ORDERED:])
+            self._effects.append(Persist((order,)))
         self.changes += len(news)
         return bool(news)

@@ -1,0 +1,97 @@
+"""ipam after a boot of its machine, or of a copy of that machine."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+
+import pytest
+
+from weave.ipam.v1 import ipam_pb2
+from weave_ipam import assembly
+from weave_ipam.testing.cluster import TIMEOUT_S, IpamNode, cluster, pod_key, seeded
+from weave_runtime.messages import write_key
+from weave_runtime.testing import RedisServer
+
+Boot = Callable[[str], None]
+
+
+@pytest.fixture
+def boot(monkeypatch: pytest.MonkeyPatch) -> Boot:
+    """Sets the boot id for the next start of ipam."""
+
+    def set_id(boot_id: str) -> None:
+        monkeypatch.setattr(assembly, "current_boot_id", lambda: boot_id)
+
+    set_id("first")
+    return set_id
+
+
+async def allocate_for_macvlan(node: IpamNode, name: str) -> None:
+    """The router does not know the interfaces of other plugins."""
+    request = ipam_pb2.AllocateRequest(key=write_key(pod_key(name, "macvlan")))
+    await node.stub.Allocate(request, timeout=TIMEOUT_S, wait_for_ready=True)
+
+
+async def after_audit(node: IpamNode) -> list[str]:
+    await node.until_ready()
+    await node.stub.Check(ipam_pb2.CheckRequest(repair=True), timeout=TIMEOUT_S)
+    return sorted(await node.allocations())
+
+
+async def test_container_that_starts_again_keeps_its_address_in_the_audit(boot: Boot) -> None:
+    async with cluster(1, init=seeded(1)) as made:
+        (node,) = made.nodes
+        for name in ("again", "gone"):
+            await allocate_for_macvlan(node, name)
+
+        boot("second")
+        await node.restart()
+        await allocate_for_macvlan(node, "again")
+
+        assert await after_audit(node) == ["again"]
+
+
+async def test_boot_of_a_copy_is_no_boot_of_the_original(
+    boot: Boot, redis_server: RedisServer
+) -> None:
+    async with cluster(1, init=seeded(1), store_url=redis_server.url) as made:
+        (node,) = made.nodes
+        await allocate_for_macvlan(node, "running")
+        await node.stop()
+        redis_server.ask("hset", f"weave:ipam:{node.name}:state", "boot", "copy 5000")
+
+        await node.start()
+
+        assert await after_audit(node) == ["running"]
+
+
+@pytest.mark.usefixtures("boot")
+async def test_pod_keeps_an_address_that_a_copy_deleted_from_redis(
+    redis_server: RedisServer,
+) -> None:
+    async with cluster(1, init=seeded(1), store_url=redis_server.url) as made:
+        (node,) = made.nodes
+        address = await node.address("pod")
+        node.attach({"pod": address})
+        await node.release("pod")
+
+        await node.restart()
+        await node.until_ready()
+
+        assert await node.lookup("pod") == [address]
+
+
+async def test_dead_pod_gets_no_address_after_a_loss_of_state(boot: Boot) -> None:
+    """The records of the router may come from a snapshot. Another node may own the address now."""
+    async with cluster(1, init=seeded(1)) as made:
+        (node,) = made.nodes
+        node.attach({"dead": await node.address("dead")}, sandbox_exists=False)
+        await node.stop()
+        shutil.rmtree(node.config.state_dir)
+
+        boot("second")
+        await node.start()
+        await node.until_ready()
+
+        assert await node.allocations() == {}
