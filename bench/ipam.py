@@ -26,7 +26,7 @@ from weave_ipam.testing.process import IpamProcess
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_model.ring import Genesis
+from weave_model.ring import FIRST, Genesis
 from weave_runtime.testing import RedisServer
 
 CALLERS = 64
@@ -50,6 +50,7 @@ def core_rate(count: int, batch: int) -> float:
         core.gossip.documents_synced(topic, 0.0)
     core.adopt([], 0.0)
     core.coordination.fence_read(me, None, 0.0)
+    core.coordination.return_registered(FIRST, 0.0)
     core.take_effects()
     keys = [AttachmentKey("weave", ContainerId(f"bench-{n}"), "eth0") for n in range(count)]
     begun = time.process_time()

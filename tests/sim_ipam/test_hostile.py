@@ -138,6 +138,7 @@ def started(init: Seeded | Consensus) -> Allocator:
         allocator.gossip.documents_synced(topic, 0.0)
     allocator.adopt([], 0.0)
     allocator.coordination.fence_read(ME, None, 0.0)
+    allocator.coordination.return_registered(Epoch(0), 0.0)
     allocator.gossip.peers_changed([PeerInfo(peer) for peer in PEERS], 0.0)
     allocator.take_effects()
     return allocator

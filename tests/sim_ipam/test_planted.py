@@ -82,7 +82,7 @@ def allocation_is_not_durable(patch: pytest.MonkeyPatch) -> None:
 
 def containers_keep_lost_addresses(patch: pytest.MonkeyPatch) -> None:
     """A container that starts again gets its old address, although another peer owns it now."""
-    patch.setattr(RequestQueue, "_check_kept", lambda self, allocation, waiting: None)
+    patch.setattr(RequestQueue, "_check_kept", lambda self, addresses, waiting: None)
 
 
 def lost_state_ends_no_life(patch: pytest.MonkeyPatch) -> None:

@@ -81,3 +81,18 @@ def test_containers_on_a_copied_disk_do_not_start_with_addresses_of_the_original
     world.run(10.0)
 
     assert twins(world) == set()
+
+
+def test_claim_of_an_old_address_is_refused_if_another_pod_has_it_now() -> None:
+    """cni-shim claims the addresses of another IPAM plugin again when their container starts."""
+    world = sixteen(1, 2)
+    world.claim(2, "web", "10.0.0.10")
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.allocate(1, "other", address="10.0.0.10")
+    world.start_node(2)
+
+    call = world.claim(2, "web", "10.0.0.10")
+    world.run(10.0)
+
+    assert isinstance(call.outcome, Conflict)

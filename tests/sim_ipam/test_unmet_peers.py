@@ -15,7 +15,10 @@ from tests.sim_ipam.clusters import (
     twins,
     why,
 )
+from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.world import World, peer_name
+from weave_ipam.core.peers import Peers
+from weave_ipam.core.results import PeerInfo
 
 pytestmark = pytest.mark.sim
 
@@ -161,3 +164,23 @@ def test_node_that_died_before_any_contact_can_be_removed() -> None:
     assert f"{peer_name(3)} to acknowledge the claim" in reason
     assert removal.is_answered
     assert world.owners(1) == {"10.0.0.0/28": 1}
+
+
+def test_new_peer_gets_no_block_before_it_is_registered(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reads of Coordination may work while writes fail. A claim would not wait for this peer."""
+    world = sixteen(1, 2)
+    monkeypatch.setattr(CoordinationClient, "_register_return", lambda self, effect: None)
+
+    world.add(3, seeds(1, 2))
+    call = world.allocate(3, "pod")
+    world.run(10.0)
+
+    assert "Coordination to register" in why(world, 3, call)
+
+
+def test_peer_registers_the_nickname_that_gossip_reports_later() -> None:
+    peers = Peers(peer_name(1), "")
+
+    peers.replace([PeerInfo(peer_name(1), "node-1")])
+
+    assert peers.nickname(peer_name(1)) == "node-1"

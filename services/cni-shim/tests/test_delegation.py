@@ -10,7 +10,7 @@ from weave_cni_shim.testing.fixtures import node
 from weave_cni_shim.testing.node import Node
 from weave_cni_shim.testing.other_plugin import KEY, RESULT, Plugin, body, plugin, run
 from weave_model.attachment import Route
-from weave_model.errors import NotReady
+from weave_model.errors import Conflict, NotReady
 from weave_model.prefix import Prefix
 
 __all__ = ["node", "plugin"]
@@ -136,6 +136,16 @@ async def test_s18_plugin_gets_no_second_add(node: Node, plugin: Plugin) -> None
 
     assert plugin.calls == ["ADD"]
     assert node.router.ports[KEY].is_open
+
+
+@pytest.mark.usefixtures("plugin")
+async def test_restarted_container_gets_no_address_that_ipam_refuses(node: Node) -> None:
+    """The node may have been removed, so that another pod has the address now."""
+    await run(node, "ADD")
+    node.router.ports.clear()
+    node.stage.errors["ipam.claim:before"] = Conflict("another peer owns the address")
+
+    assert "another peer owns the address" in body(await run(node, "ADD"))["msg"]
 
 
 async def test_add_uses_the_addresses_of_an_interrupted_add(node: Node, plugin: Plugin) -> None:

@@ -141,6 +141,21 @@ async def test_lost_answer_releases_only_a_new_address(node: Node, adds: int) ->
     assert node.is_empty
 
 
+async def test_lost_answer_does_not_release_the_address_of_a_running_second_add(node: Node) -> None:
+    environ = {"WEAVE_ARGV0": "weave-ipam"}
+    await run(node, "ADD", environ)
+    arrived = node.stage.hold("ipam.lookup:before")
+    second = asyncio.create_task(run(node, "ADD", environ))
+    await arrived.wait()
+
+    undo = asyncio.create_task(node.verbs.undo_undelivered(request("ADD", environ, {})))
+    await asyncio.sleep(0)
+    node.stage.release("ipam.lookup:before")
+    await asyncio.gather(second, undo)
+
+    assert KEY in node.ipam.held
+
+
 async def test_lend_stores_a_release_that_must_wait(node: Node) -> None:
     node.stage.errors["ipam.allocate:after"] = NotReady("ipam does not answer")
     node.stage.errors["ipam.release:before"] = NotReady("ipam does not answer")

@@ -15,7 +15,7 @@ import pytest
 from weave_ipam.codec.store import STATE_FORMAT, state_of
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.documents import TOPIC_PAXOS, TOPIC_RING
-from weave_ipam.core.effects import Effect, ReadFence
+from weave_ipam.core.effects import Effect, ReadFence, RegisterReturn
 from weave_ipam.core.options import FamilyOptions, Options, Seeded
 from weave_ipam.core.results import Allocated, PeerInfo, Result
 from weave_ipam.driver import Owner
@@ -49,6 +49,9 @@ class Alone:
         if isinstance(effect, ReadFence):
             core = self._owner.allocator
             self._owner.post(lambda now: core.coordination.fence_read(effect.peer, None, now))
+        elif isinstance(effect, RegisterReturn):
+            inputs = self._owner.allocator.coordination
+            self._owner.post(lambda now: inputs.return_registered(effect.epoch, now))
 
 
 class SlowBackend(MemoryBackend):

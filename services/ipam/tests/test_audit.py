@@ -142,3 +142,10 @@ def test_findings_are_sorted_by_attachment() -> None:
     found = findings([], [attachment("b"), attachment("a", OTHER)])
 
     assert [finding.key.container_id for finding in found] == ["a", "b"]
+
+
+def test_dead_sandbox_of_an_earlier_boot_does_not_free_a_renewed_allocation() -> None:
+    """The container starts again, and the router has not got its new sandbox yet."""
+    dead = Attachment(pod_key("a"), (ADDRESS,), Workload(), False, BOOTED_AT - 1)
+
+    assert all(found.remedy is Remedy.NONE for found in findings([allocation()], [dead]))

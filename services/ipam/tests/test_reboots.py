@@ -52,6 +52,18 @@ async def test_container_that_starts_again_keeps_its_address_in_the_audit(boot: 
         assert await after_audit(node) == ["again"]
 
 
+async def test_allocation_of_an_earlier_boot_counts_as_existing(boot: Boot) -> None:
+    """So cni-shim removes the router's record of the old sandbox."""
+    async with cluster(1, init=seeded(1)) as made:
+        (node,) = made.nodes
+        await node.allocate("pod")
+
+        boot("second")
+        await node.restart()
+
+        assert (await node.allocate("pod")).existed
+
+
 async def test_boot_of_a_copy_is_no_boot_of_the_original(
     boot: Boot, redis_server: RedisServer
 ) -> None:

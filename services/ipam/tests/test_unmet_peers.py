@@ -68,3 +68,15 @@ async def test_no_unmet_peer_has_departed_while_gossip_is_down_or_knows_no_peer(
     assert await unmet.departed() == []
     cluster.is_away, cluster.peers = False, {}
     assert await unmet.departed() == []
+
+
+async def test_peer_without_a_nickname_has_not_departed() -> None:
+    """No Node has an empty name, so gossip would call this one deleted."""
+    cluster = Cluster()
+    gossip = cast("GossipClient", cluster)
+    unmet = UnmetPeers(gossip, lambda: {UNMET: ""}, lambda: cluster.peers, lambda: cluster.now)
+
+    await unmet.departed()
+    cluster.now += DELETED_FOR_S
+
+    assert await unmet.departed() == []

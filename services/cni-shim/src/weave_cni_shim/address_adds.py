@@ -38,8 +38,9 @@ class AddressAdds:
         self._repeated: set[AttachmentKey] = set()
 
     def is_repeated(self, key: AttachmentKey) -> bool:
-        """Whether more than one ADD got the current address of the attachment."""
-        return key in self._repeated
+        """Whether more than one ADD got the current address of the attachment, or a running
+        call may get it."""
+        return key in self._repeated or self._turns.is_busy(key)
 
     async def allocate(
         self,

@@ -139,7 +139,10 @@ class PluginAddresses:
         held = await self._ipam.lookup(key)
         if held.addresses:
             # A second ADD would fail: the plugin gave these addresses before and still holds them.
-            return Allocated(held.addresses, held.generation, existed=True)
+            # The claim fails if this node was removed in the meantime, and another pod has them.
+            hosts = [address.host for address in held.addresses]
+            generation = await self._ipam.claim(key, workload, hosts, timeout_s)
+            return Allocated(held.addresses, generation, existed=True)
         await self._delegations.note(key, self._plugin.removal)
         given = parse_delegated(self._name, await self._plugin.run(Command.ADD))
         generation = await self._ipam.claim(key, workload, given.addresses, timeout_s)

@@ -94,7 +94,8 @@ class Verbs:
         """Undoes a successful ADD whose client left before the answer."""
         if request.environ.get("CNI_COMMAND") != Command.ADD:
             return
-        if not self._lifecycle.is_repeated(parse_call(request).key):
+        call = parse_call(request)
+        if not (call.is_ipam and self._lifecycle.is_repeated(call.key)):
             await self.answer(removal_of(request))
 
     async def carry_out(self, call: Call) -> None:

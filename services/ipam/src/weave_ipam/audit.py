@@ -87,6 +87,8 @@ def _judge(
 ) -> Finding | None:
     if allocation.key.container_id == NODE_CONTAINER_ID:
         return None
+    if attachment is not None and 0 < attachment.generation < booted_at <= allocation.generation:
+        return None  # The container starts again, and the router still has its old sandbox.
     if attachment is not None and not attachment.sandbox_exists:
         return _leak(allocation, "its sandbox is gone", Remedy.RELEASE)
     if attachment is not None:

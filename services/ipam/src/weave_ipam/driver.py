@@ -130,7 +130,7 @@ class Owner:
         submission = _Submission(submit, key, allocates=True, until_boot=until_boot)
         outcome, generation_before = await self._call(submission, timeout_s)
         assert isinstance(outcome, Allocated)
-        return outcome, outcome.generation == generation_before
+        return outcome, generation_before > 0
 
     async def _call(self, submission: _Submission, timeout_s: float) -> tuple[Result, int]:
         self._check_store()

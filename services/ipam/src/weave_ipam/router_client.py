@@ -24,6 +24,8 @@ class Attachment:
     addresses: tuple[Prefix, ...]
     workload: Workload
     sandbox_exists: bool
+    # That of the allocation when the attachment was made. 0: unknown.
+    generation: int = 0
 
 
 class RouterClient:
@@ -51,4 +53,5 @@ def _attachment(item: router_pb2.ListAttachmentsResponse.Item) -> Attachment:
         read_all(read_host, message.addresses, "addresses"),
         read_workload(message.workload),
         item.sandbox_exists,
+        message.generation,
     )

@@ -42,7 +42,9 @@ class UnmetPeers:
         """Returns the unmet peers whose nodes were deleted some time ago."""
         known = self._peers()
         # Before gossip has answered, all peers are unmet.
-        unmet = {p: name for p, name in self._registered().items() if known and p not in known}
+        # A peer without a nickname does not say which Node it runs on.
+        named = {peer: name for peer, name in self._registered().items() if name}
+        unmet = {peer: name for peer, name in named.items() if known and peer not in known}
         deleted: Collection[str] = ()
         if unmet:
             try:

@@ -11,10 +11,10 @@ from weave_ipam.core.options import FamilyOptions, Options, Seeded
 from weave_ipam.core.records import State
 from weave_ipam.core.results import Allocated, InUse
 from weave_ipam.testing.stored_state import with_records
-from weave_model.attachment import AttachmentKey, ContainerId, Workload
+from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_model.ring import Genesis
+from weave_model.ring import FIRST, Genesis
 
 ME = PeerName(bytes([2, 0, 0, 0, 0, 1]))
 RANGE = Prefix.parse("10.0.3.0/26")
@@ -35,6 +35,7 @@ def started(
     allocator.adopt([], now)
     if ReadFence(ME) in effects:
         allocator.coordination.fence_read(ME, None, now)
+        allocator.coordination.return_registered(FIRST, now)
     return allocator, effects + allocator.take_effects()
 
 
@@ -79,3 +80,16 @@ def test_adoption_leaves_out_a_pod_that_was_released_before() -> None:
     allocator.adopt([InUse(POD, (Prefix.parse("10.0.3.7"),), Workload())], 1000.0)
 
     assert allocator.lookup(POD) is None
+
+
+def test_adoption_does_not_give_the_node_its_former_address_again() -> None:
+    """The router shows the old address until it has set the new one."""
+    allocator, _ = started()
+    key = AttachmentKey("weave", NODE_CONTAINER_ID, "weave")
+    allocator.allocate(RequestId(1), key, Workload(), (), (), 1000.0)
+    before = allocator.lookup(key)
+
+    allocator.adopt([InUse(key, (Prefix.parse("10.0.0.77/32"),), Workload())], 1000.0)
+
+    assert before is not None
+    assert allocator.lookup(key) == before

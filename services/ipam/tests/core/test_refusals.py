@@ -20,7 +20,7 @@ from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.errors import Conflict, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_model.ring import Genesis
+from weave_model.ring import FIRST, Genesis
 
 NOW = 1000.0
 OTHER = PeerName(bytes([2, 0, 0, 0, 0, 2]))
@@ -156,6 +156,7 @@ def test_peer_without_addresses_refuses_a_request() -> None:
     for topic in ("ring", "ipam-paxos"):
         allocator.gossip.documents_synced(topic, NOW)
     allocator.coordination.fence_read(ME, None, NOW)
+    allocator.coordination.return_registered(FIRST, NOW)
     allocator.adopt([], NOW)
     allocator.gossip.peers_changed([PeerInfo(ME), PeerInfo(OTHER)], NOW)
 

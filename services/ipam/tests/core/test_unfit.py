@@ -28,7 +28,7 @@ from weave_model.attachment import Workload
 from weave_model.errors import Conflict, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_model.ring import Block, Epoch, Genesis, RingDocument
+from weave_model.ring import FIRST, Block, Epoch, Genesis, RingDocument
 
 THIRD = PeerName(bytes([2, 0, 0, 0, 0, 3]))
 PART = Prefix.parse("10.0.3.0/28")
@@ -135,6 +135,7 @@ def test_removal_waits_until_the_addresses_in_use_are_known() -> None:
     for topic in TOPICS_NEEDED:
         allocator.gossip.documents_synced(topic, NOW)
     allocator.coordination.fence_read(ME, None, NOW)
+    allocator.coordination.return_registered(FIRST, NOW)
 
     allocator.reclaim(RequestId(1), OTHER, NOW)
 

@@ -76,7 +76,7 @@ class AllocateResponse(_message.Message):
     generation: _builtins.int
     """Grows with each new allocation on this node. It puts ADD and DEL of one key in order."""
     existed: _builtins.bool
-    """The key had these addresses before this call, since the boot of the node."""
+    """The key had addresses before this call. After a boot of the node they get a new generation."""
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One per family, IPv4 first. The prefix length is that of the subnet: "10.32.4.2/24"."""

@@ -32,6 +32,8 @@ class Peers:
         known = {peer.name: peer for peer in peers}
         own = known.pop(self.me, None)
         self.collision = own.collision if own is not None else ""
+        # ipam may have started before gossip told it the nickname.
+        self._nickname = self._nickname or (own.nickname if own is not None else "")
         self._known, self.is_told = known, True
         self.reachable = frozenset(peer.name for peer in self._known.values() if peer.reachable)
         self.has_met_others |= bool(self.reachable)

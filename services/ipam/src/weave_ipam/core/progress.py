@@ -135,6 +135,8 @@ class Progress:
             return "the list of peers: gossip has not answered"
         if self._recovery.is_renewing:
             return "Coordination to register this peer again: it has lost its state"
+        if self._epoch is None and self._parts.takeovers.own_life.epoch is not None:
+            return "Coordination to register this new peer"
         if self._epoch is None:
             return "Coordination, which knows whether this peer was removed"
         if self._recovery.needs_adoption:
@@ -172,11 +174,11 @@ class Progress:
             own = [pool.ring.own for pool in self._pools]
             written = max([FIRST] + [each.epoch for each in own if each is not None])
             parts.takeovers.own_life.step(now, written)
-            self._epoch = parts.takeovers.own_life.epoch
+            self._epoch = self._usable_epoch()
         # Each of two machines with one name knows only its own pods and its own grants.
         must_wait = bool(self._missing) or self._listening.doubts_name
         if self._recovery.step(may_renew=not (must_wait or self._listening.is_running)):
-            self._epoch = parts.takeovers.own_life.epoch
+            self._epoch = self._usable_epoch()
             self.touch()
         may_write = not (must_wait or self._recovery.is_running)
         self._decide_leaving()
@@ -189,7 +191,7 @@ class Progress:
             if not self._missing and (pool.ring.view is None or pool.ring.initial.must_check(now)):
                 self._create_ring(pool, now)
         if is_due:
-            self._take_over(now, may_claim=may_gain)
+            self._take_over(now, may_claim=may_gain and self._epoch is not None)
         # This peer grants its blocks only after it knows that its life is not over. Otherwise
         # another peer may own them now.
         if parts.leaving.step(now, may_grant=may_write and self._epoch is not None):
@@ -203,6 +205,12 @@ class Progress:
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
         self._answer_primes()
+
+    def _usable_epoch(self) -> Epoch | None:
+        """A new peer registers before it owns space. Otherwise a claim might not wait for it."""
+        life = self._parts.takeovers.own_life
+        is_known = life.is_registered or any(pool.ring.own is not None for pool in self._pools)
+        return life.epoch if is_known else None
 
     def _decide_leaving(self) -> None:
         """A peer begins to leave only when it knows that the blocks are its own."""

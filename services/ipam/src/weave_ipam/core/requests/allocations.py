@@ -9,7 +9,7 @@ from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.records import Allocation, QuarantineGone, QuarantineRecord, Record
 from weave_ipam.core.requests.ledger import Ledger
 from weave_ipam.core.results import InUse
-from weave_model.attachment import AttachmentKey, Workload
+from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, Workload
 from weave_model.prefix import Family, Prefix
 
 
@@ -61,6 +61,9 @@ class Allocations:
     def adopt(self, in_use: Iterable[InUse], now: float) -> None:
         """Records the addresses that the router found in the kernel."""
         for found in in_use:
+            # The kernel may still show an address that the node has just replaced.
+            if found.key.container_id == NODE_CONTAINER_ID and self.ledger.get(found.key):
+                continue
             new = [a for a in found.addresses if self.ledger.holder(a) != found.key]
             for address in new:
                 holder = self.ledger.holder(address)

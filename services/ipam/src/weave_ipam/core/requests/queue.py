@@ -193,7 +193,7 @@ class RequestQueue:
     ) -> Result | DomainError | None:
         allocation = self.ledger.get(wanted.key)
         if allocation is not None and wanted.key.container_id != NODE_CONTAINER_ID:
-            self._check_kept(allocation, waiting)
+            self._check_kept(allocation.addresses, waiting)
         lost = self._lost(allocation, waiting)
         if waiting.reasons:
             return None
@@ -228,7 +228,7 @@ class RequestQueue:
         assert allocation is not None
         return allocated(wanted, self._pools.values(), allocation)
 
-    def _check_kept(self, allocation: Allocation, waiting: Waiting) -> None:
+    def _check_kept(self, addresses: tuple[Prefix, ...], waiting: Waiting) -> None:
         """Checks whether this peer still owns the addresses of an attachment.
 
         A restarted container asks again. In the meantime the node may have been removed, and
@@ -238,7 +238,7 @@ class RequestQueue:
         if self._conditions.obstacle is not None:
             waiting.reasons.append(self._conditions.obstacle)
             return
-        for address in allocation.addresses:
+        for address in addresses:
             pool = self._allocations.pool_of(address)
             if pool is not None:
                 check_kept(pool, address, waiting)
@@ -257,6 +257,11 @@ class RequestQueue:
         check_unheld(self.ledger, wanted.key, wanted.addresses)
         new = [a for a in wanted.addresses if self.ledger.holder(a) is None]
         allocation = self.ledger.get(wanted.key)
+        kept = tuple(a for a in wanted.addresses if a not in new)
+        if kept and wanted.key.container_id != NODE_CONTAINER_ID:
+            self._check_kept(kept, waiting)
+        if waiting.reasons:
+            return None
         if new or allocation is None or self.ledger.is_old(allocation):
             self._check_open()
             if self._conditions.obstacle is not None:

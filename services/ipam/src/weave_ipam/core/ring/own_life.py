@@ -60,6 +60,11 @@ class OwnLife:
         return self._epoch if self._is_read and not self._is_over else None
 
     @property
+    def is_registered(self) -> bool:
+        """Whether Coordination has confirmed a registration of this process."""
+        return self._registered is not None
+
+    @property
     def is_announced(self) -> bool:
         """Whether this peer has left, and Coordination knows it."""
         return self.has_left and self._last_fence is None
