@@ -49,7 +49,7 @@ def test_leaving_peer_learns_that_its_receiver_died(remedy: str) -> None:
     world.run(5.0)
 
     left = world.leave(3)
-    world.run(0.1)
+    world.run(0.01)
     world.kill_node(1)
     world.run(20.0)
 
@@ -116,8 +116,9 @@ def test_peers_that_leave_together_hand_all_addresses_to_the_others() -> None:
     left = [world.leave(number) for number in (1, 2)]
     world.run(10.0)
 
-    assert world.owners(3) == {"10.0.0.0/28": 3}
     assert all(isinstance(call.outcome, Left) for call in left)
+    # Rarely, a grant is on its way to a peer that has just left. Then peer 3 claims that block.
+    assert world.settle(lambda: world.owners(3) == {"10.0.0.0/28": 3})
 
 
 def test_last_peers_that_leave_together_do_not_exchange_addresses() -> None:

@@ -17,8 +17,6 @@ from tests.sim_ipam.clusters import (
 )
 from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.peers import Peers
-from weave_ipam.core.results import PeerInfo
 
 pytestmark = pytest.mark.sim
 
@@ -178,9 +176,15 @@ def test_new_peer_gets_no_block_before_it_is_registered(monkeypatch: pytest.Monk
     assert "Coordination to register" in why(world, 3, call)
 
 
-def test_peer_registers_the_nickname_that_gossip_reports_later() -> None:
-    peers = Peers(peer_name(1), "")
+def test_old_document_does_not_replace_the_registration(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The document may be from an earlier installation."""
+    world = sixteen(1, 2)
+    dead(world, 2)
+    del world.coordination.returns[peer_name(2)]
+    monkeypatch.setattr(CoordinationClient, "_register_return", lambda self, effect: None)
 
-    peers.replace([PeerInfo(peer_name(1), "node-1")])
+    world.start_node(2)
+    call = world.allocate(2, "pod")
+    world.run(10.0)
 
-    assert peers.nickname(peer_name(1)) == "node-1"
+    assert "Coordination to register" in why(world, 2, call)

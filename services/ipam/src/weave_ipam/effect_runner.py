@@ -40,6 +40,7 @@ from weave_model.errors import Conflict, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, RingView
+from weave_runtime.logs import once_per
 from weave_runtime.watch import Table
 
 # The number of actions at the same time. The core asks again for all others.
@@ -52,6 +53,7 @@ MAX_SWAPS = 8
 SWAP_AGAIN_S = 0.1
 
 log = logging.getLogger(__name__)
+log.addFilter(once_per(60))
 
 
 def genesis_key(family: Family) -> str:
@@ -203,6 +205,7 @@ class EffectRunner:
 
     async def _register(self, effect: RegisterReturn) -> None:
         if self._is_last_life():
+            self._fence_failed(self._name, NotReady("weave-net was uninstalled from this node"))
             return
         own = Registration(self._name, effect.epoch, effect.nickname)
         try:
@@ -211,6 +214,7 @@ class EffectRunner:
                 lambda value: fence_book.register(value, (*effect.others, own)), attempts=2
             )
         except (DomainError, ValueError) as error:
+            log.warning("this peer could not register in Coordination yet: %s", error)
             self._fence_failed(self._name, error)
         else:
             self._owner.post(lambda now: self._inputs.return_registered(effect.epoch, now))

@@ -22,7 +22,8 @@ KEYS = 32
 FENCES_PER_KEY = 128
 # The key with the registered life of each peer.
 RETURNS = "ipam/returns"
-# Coordination's limit for a value is a little higher. A thousand peers with long names fit.
+# Coordination's limit for a value is a little higher. It holds 1,000 peers with
+# names of 42 characters, or 770 with names of 63.
 MAX_RETURNS_BYTES = 60 << 10
 
 

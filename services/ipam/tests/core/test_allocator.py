@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.documents import TOPICS_NEEDED
-from weave_ipam.core.effects import Answer, Effect, Persist, ReadFence, RequestId
+from weave_ipam.core.documents import TOPIC_SPACE, TOPICS_NEEDED, SpaceAdvice
+from weave_ipam.core.effects import (
+    Answer,
+    Effect,
+    Persist,
+    Publish,
+    ReadFence,
+    RegisterReturn,
+    RequestId,
+)
 from weave_ipam.core.options import FamilyOptions, Options, Seeded
 from weave_ipam.core.records import State
-from weave_ipam.core.results import Allocated, InUse
+from weave_ipam.core.results import Allocated, InUse, PeerInfo
 from weave_ipam.testing.stored_state import with_records
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName
@@ -93,3 +102,22 @@ def test_adoption_does_not_give_the_node_its_former_address_again() -> None:
 
     assert before is not None
     assert allocator.lookup(key) == before
+
+
+def test_peer_registers_the_nickname_that_gossip_reports_later() -> None:
+    """Without it, the deletion of its Node would not remove a peer that no other one has met."""
+    allocator, _ = started(options=replace(ALONE, nickname=""))
+
+    allocator.gossip.peers_changed([PeerInfo(ME, "node-1")], 1000.0)
+
+    assert RegisterReturn(FIRST, "node-1", ()) in allocator.take_effects()
+
+
+def test_seed_publishes_its_free_addresses_as_soon_as_it_has_them() -> None:
+    """Otherwise the other peers would report a full range for some seconds."""
+    _, effects = started()
+
+    counts = [e.value for e in effects if isinstance(e, Publish) and e.topic == TOPIC_SPACE]
+
+    assert isinstance(counts[-1], SpaceAdvice)
+    assert counts[-1].free > 0

@@ -113,7 +113,8 @@ class IpamServicer:
         """Records addresses that an attachment already uses. If necessary, ipam first gets their blocks
         from the owners. Idempotent. Errors: FAILED_PRECONDITION (another attachment has an address, or
         another peer uses it; the text names it), UNAVAILABLE, INVALID_ARGUMENT. After a cancellation
-        the recorded addresses stay, because they are in use.
+        the recorded addresses stay, because they are in use. A repeated Claim checks that this peer
+        still owns the addresses, so it can wait or fail, too.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

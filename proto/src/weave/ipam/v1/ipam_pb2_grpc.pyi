@@ -49,7 +49,8 @@ class IpamStub:
     """Records addresses that an attachment already uses. If necessary, ipam first gets their blocks
     from the owners. Idempotent. Errors: FAILED_PRECONDITION (another attachment has an address, or
     another peer uses it; the text names it), UNAVAILABLE, INVALID_ARGUMENT. After a cancellation
-    the recorded addresses stay, because they are in use.
+    the recorded addresses stay, because they are in use. A repeated Claim checks that this peer
+    still owns the addresses, so it can wait or fail, too.
     """
     Release: _grpc.UnaryUnaryMultiCallable[_ipam_pb2.ReleaseRequest, _ipam_pb2.ReleaseResponse]
     """Releases all addresses of an attachment. They rest in quarantine before they are allocated
@@ -105,7 +106,8 @@ class IpamAsyncStub(IpamStub):
     """Records addresses that an attachment already uses. If necessary, ipam first gets their blocks
     from the owners. Idempotent. Errors: FAILED_PRECONDITION (another attachment has an address, or
     another peer uses it; the text names it), UNAVAILABLE, INVALID_ARGUMENT. After a cancellation
-    the recorded addresses stay, because they are in use.
+    the recorded addresses stay, because they are in use. A repeated Claim checks that this peer
+    still owns the addresses, so it can wait or fail, too.
     """
     Release: _aio.UnaryUnaryMultiCallable[_ipam_pb2.ReleaseRequest, _ipam_pb2.ReleaseResponse]  # type: ignore[assignment]
     """Releases all addresses of an attachment. They rest in quarantine before they are allocated
@@ -170,7 +172,8 @@ class IpamServicer(metaclass=_abc_1.ABCMeta):
         """Records addresses that an attachment already uses. If necessary, ipam first gets their blocks
         from the owners. Idempotent. Errors: FAILED_PRECONDITION (another attachment has an address, or
         another peer uses it; the text names it), UNAVAILABLE, INVALID_ARGUMENT. After a cancellation
-        the recorded addresses stay, because they are in use.
+        the recorded addresses stay, because they are in use. A repeated Claim checks that this peer
+        still owns the addresses, so it can wait or fail, too.
         """
 
     @_abc_1.abstractmethod

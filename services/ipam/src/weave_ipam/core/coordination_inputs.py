@@ -87,7 +87,10 @@ class CoordinationInputs:
     def peers_registered(self, registrations: Iterable[Registration], now: float) -> None:
         """Coordination has these registrations now. The shell calls it after each change."""
         self._progress.advance(now)
+        was_registered = self._own_life.is_registered
         self._peers.register(registrations)
+        if self._own_life.is_registered != was_registered:
+            self._progress.touch()
 
     def genesis_agreed(self, family: Family, genesis: Genesis, now: float) -> None:
         """Answers `ProposeGenesis` with the first ring in Coordination. The shell may also call it

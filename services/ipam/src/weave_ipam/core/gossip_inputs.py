@@ -69,8 +69,10 @@ class GossipInputs:
         """`peers` are all peers that gossip knows now. The list may have this peer, too."""
         self._progress.advance(now)
         pools, known = self._parts.pools.values(), self._parts.peers
-        before = known.collision
+        before, nickname = known.collision, known.nickname(known.me)
         known.replace(peers)
+        if known.nickname(known.me) != nickname:
+            self._parts.takeovers.own_life.register()
         for pool in pools:
             pool.ring.touch()
         self._progress.touch()

@@ -136,7 +136,7 @@ class Progress:
         if self._recovery.is_renewing:
             return "Coordination to register this peer again: it has lost its state"
         if self._epoch is None and self._parts.takeovers.own_life.epoch is not None:
-            return "Coordination to register this new peer"
+            return "Coordination to register this peer (see the log of ipam)"
         if self._epoch is None:
             return "Coordination, which knows whether this peer was removed"
         if self._recovery.needs_adoption:
@@ -207,10 +207,9 @@ class Progress:
         self._answer_primes()
 
     def _usable_epoch(self) -> Epoch | None:
-        """A new peer registers before it owns space. Otherwise a claim might not wait for it."""
+        """A peer registers before it owns space. Otherwise a claim might not wait for it."""
         life = self._parts.takeovers.own_life
-        is_known = life.is_registered or any(pool.ring.own is not None for pool in self._pools)
-        return life.epoch if is_known else None
+        return life.epoch if life.is_registered else None
 
     def _decide_leaving(self) -> None:
         """A peer begins to leave only when it knows that the blocks are its own."""

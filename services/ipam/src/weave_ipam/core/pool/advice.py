@@ -76,5 +76,7 @@ class Advice:
         is_due = now >= self._next_at or begins_to_leave or not free
         self._waits = advice != self._published and not is_due
         if advice != self._published and is_due:
-            self._published, self._next_at = advice, now + INTERVAL_S
+            # The first count is 0 if this peer has not listed its blocks yet.
+            pause = INTERVAL_S if free or self._published is not None else 0.0
+            self._published, self._next_at = advice, now + pause
             self._effects.append(Publish(TOPIC_SPACE, family_key(subnet.family), advice))

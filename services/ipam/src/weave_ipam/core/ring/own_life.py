@@ -61,8 +61,8 @@ class OwnLife:
 
     @property
     def is_registered(self) -> bool:
-        """Whether Coordination has confirmed a registration of this process."""
-        return self._registered is not None
+        """Whether Coordination has a registration of this peer. An earlier one needs no write."""
+        return self._registered is not None or self._peers.me in self._peers.registered
 
     @property
     def is_announced(self) -> bool:
