@@ -193,7 +193,7 @@ class Node(Machine):
         return service_view.command(read_only_sysctls=is_read_only, account=account)
 
     def _service_variables(self, environment: Mapping[str, str] | None) -> dict[str, str]:
-        extra = {**self.service_environment, **(environment or {})}
+        extra = {**services.byte_code(), **self.service_environment, **(environment or {})}
         return services.base_environment(self.layout.lab, extra)
 
     def _end(self, name: str, number: signal.Signals) -> None:
