@@ -116,6 +116,12 @@ def bridged(other: Plugin) -> Iterator[Way]:
             other.call("DEL", name, result)
 
 
+def report(rows: list[Row]) -> int:
+    """Prints the table. Returns 1 if a goal is missed, and otherwise 0."""
+    sys.stdout.write(markdown(rows) + "\n")
+    return 0 if all(row.is_met for row in rows) else 1
+
+
 def main() -> int:
     """The exit status is 1 if a goal is missed, and 2 if nothing could be measured."""
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
@@ -133,8 +139,13 @@ def main() -> int:
     parser.add_argument(
         "--attach", action="store_true", help="only ADD, DEL and STATUS: under a minute"
     )
+    parser.add_argument(
+        "--idle", action="store_true", help="only memory and CPU time of an idle node with npc"
+    )
     arguments = parser.parse_args()
     try:
+        if arguments.idle:
+            return report(admitted_pods.idle_rows())
         tell("bringing up a lab")
         with tempfile.TemporaryDirectory(prefix="weave-bench.") as folder:
             work_dir, samples, rounds = Path(folder), arguments.samples, arguments.rounds
@@ -145,8 +156,7 @@ def main() -> int:
                 if arguments.fast_path:
                     with reference(work_dir, handmade.MTU) as other:
                         rows = throughput_rows(lab, other, rounds, fast_only=True)
-                    sys.stdout.write(markdown(rows) + "\n")
-                    return 0 if all(row.is_met for row in rows) else 1
+                    return report(rows)
                 rows = measure(lab, samples, rounds, work_dir, attach_only=arguments.attach)
             # The first lab is gone now. Its processes would share memory with the next ones.
             tell("ADD and DEL with npc")
@@ -164,8 +174,7 @@ def main() -> int:
         "rows": [asdict(row) | {"met": row.is_met} for row in rows],
     }
     arguments.json.write_text(json.dumps(figures, indent=2) + "\n")
-    sys.stdout.write(markdown(rows) + "\n")
-    return 0 if all(row.is_met for row in rows) else 1
+    return report(rows)
 
 
 if __name__ == "__main__":
