@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from weave_runtime.late_imports import RARE
+
 SERVICES = ["gossip", "ipam", "router", "npc", "cni_shim", "remote"]
 
 
@@ -27,7 +29,7 @@ def test_service_loads_no_messages_in_pure_python(service: str) -> None:
     """They need 1 MB in each service, and protobuf has compiled ones."""
     code = f"""if True:
         import sys
-        import weave_{service}.__main__
+        import weave_{service}.wiring
         from google.protobuf.struct_pb2 import Value
         assert Value.FromString(Value(number_value=7).SerializeToString()).number_value == 7
         print("google.protobuf.text_format" in sys.modules)
@@ -38,3 +40,14 @@ def test_service_loads_no_messages_in_pure_python(service: str) -> None:
     )
 
     assert result.stdout == "False\n"
+
+
+@pytest.mark.parametrize("service", [each for each in SERVICES if each != "remote"])
+def test_service_loads_no_rare_module_at_its_start(service: str) -> None:
+    command = [sys.executable, "-X", "importtime", "-m", f"weave_{service}", "--help"]
+
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    loaded = {line.rpartition("|")[2].strip() for line in result.stderr.splitlines()}
+    assert f"weave_{service}.wiring" in loaded
+    assert not loaded & {*RARE, "typing_extensions", "cryptography"}

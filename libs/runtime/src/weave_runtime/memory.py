@@ -1,9 +1,20 @@
-"""What a service does with its memory once it has read many objects that stay."""
+"""Gives memory that a service no longer needs back to the system (docs/adr/0026)."""
 
 from __future__ import annotations
 
 import ctypes
 import gc
+
+from weave_runtime.pulse import pulse
+
+TRIM_PERIOD_S = 30.0
+# malloc.h of the GNU C library.
+_M_ARENA_MAX = -8
+
+
+def share_one_heap() -> None:
+    """Threads that start after this call get no heap of their own."""
+    _call("mallopt", _M_ARENA_MAX, 1)
 
 
 def settle() -> None:
@@ -13,7 +24,20 @@ def settle() -> None:
     """
     gc.collect()
     gc.freeze()
-    # Only the GNU C library has it.
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if trim is not None:
-        trim(0)
+    _call("malloc_trim", 0)
+
+
+async def keep_trimmed(period_s: float = TRIM_PERIOD_S) -> None:
+    """Gives free memory back in each period, until it is cancelled.
+
+    The C library keeps free pages that lie between used ones, for example after a large ruleset.
+    """
+    while True:
+        await pulse(period_s)
+        _call("malloc_trim", 0)
+
+
+def _call(name: str, *arguments: int) -> None:
+    # Only the GNU C library has these functions.
+    if function := getattr(ctypes.pythonapi, name, None):
+        function(*arguments)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from weave_model.errors import DomainError
-from weave_runtime import exports, logs, removal
+from weave_runtime import exports, logs, memory, removal
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.config import describe
 from weave_runtime.options import CommonOptions
@@ -108,6 +108,7 @@ def run(
     raise_file_limit()
     forbid_core_dumps()
     faulthandler.enable()
+    memory.share_one_heap()
     # The garbage collector need not look at the modules. Each time it would stop the service for
     # 10 to 100 ms.
     gc.freeze()
@@ -174,6 +175,7 @@ async def _supervise(
     loop.set_exception_handler(_log_lost_error)
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, _on_signal, supervisor, number, grace_s)
+    supervisor.start("memory", memory.keep_trimmed())
     body = asyncio.create_task(main(config, supervisor))
     stop = asyncio.create_task(supervisor.asked_to_stop())
     try:

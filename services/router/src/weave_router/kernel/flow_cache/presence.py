@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ctypes
-import platform
+import os
 import socket
 import struct
 
@@ -28,7 +28,7 @@ def has_programs() -> bool:
 
 
 def _count(index: int, direction: int) -> int:
-    number = _BPF.get(platform.machine())
+    number = _BPF.get(os.uname().machine)
     if number is None:
         # Only libbpf can tell.
         return 1
