@@ -245,13 +245,13 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
+	if (!(skb->mark & ACCEPTED))
+		return TC_ACT_UNSPEC;
+	skb->mark &= ~ACCEPTED;
 	struct note *note = only(&weave_note);
 	struct config *config = only(&weave_config);
 	struct key key = {};
 	__u32 origin = skb->ingress_ifindex;
-	if (!(skb->mark & ACCEPTED))
-		return TC_ACT_UNSPEC;
-	skb->mark &= ~ACCEPTED;
 	if (!config || !note || !config->is_on || !is_whole(parse(data, end, skb->len, &key)))
 		return TC_ACT_UNSPEC;
 	struct flow flow = {

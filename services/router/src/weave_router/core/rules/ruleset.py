@@ -234,13 +234,14 @@ def _accepted() -> list[str]:
     # linux/netfilter/nf_conntrack_common.h: assured, but no changed source, sequence or helper.
     status = "ct status & (assured | snat | 0x40 | 0x2000) == assured"
     mark = f"meta mark set meta mark or {ACCEPTED:#010x}"
-    return [f"iifgroup {_OURS} oifgroup {_OURS} ct state established {status} {mark}"]
+    # The cheap tests come first. They end the rule for packets that the programs cannot store.
+    return [f"{status} ct state established iifgroup {_OURS} oifgroup {_OURS} {mark}"]
 
 
 def _patient() -> list[str]:
     """Gives new connections that may take the fast path the times of `PATIENCE`."""
-    new = f"iifgroup {_OURS} oifgroup {_OURS} ct state new meta l4proto tcp"
-    return [f'{new} meta nfproto ipv{f} ct timeout set "patient{f}"' for f in Family]
+    ours = f"meta l4proto tcp iifgroup {_OURS} oifgroup {_OURS}"
+    return [f'ct state new meta nfproto ipv{f} {ours} ct timeout set "patient{f}"' for f in Family]
 
 
 def _bare(prefix: Prefix) -> str:
