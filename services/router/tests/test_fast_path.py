@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from services.router.tests.encryption import KEY, tell_endpoint
-from services.router.tests.router_world import World, attach
+from services.router.tests.router_world import WANTED, World, attach
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.errors import Conflict
 from weave_model.prefix import Family, Prefix
@@ -99,6 +99,15 @@ async def test_the_port_of_a_new_pod_is_known_as_new(
         (record,) = router.node.attachments
         new = {record.link} if is_new else set()
         await eventually(lambda: told(world).pods == {record.link} and told(world).new_pods == new)
+
+
+async def test_status_names_a_pod_with_another_mtu(world: World) -> None:
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await attach(router, replace(WANTED, mtu=1300))
+
+        (record,) = router.node.attachments
+        reasons = {record.link: "its MTU is 1300, and that of the node is 1450"}
+        await eventually(lambda: router.node.fast_path.found.left_alone == reasons)
 
 
 async def test_it_can_be_paused(world: World) -> None:

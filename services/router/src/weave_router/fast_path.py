@@ -116,7 +116,7 @@ class FastPathKeeper:
             if not node.fast_path.is_possible:
                 await self._clear()
             return Found(str(error))
-        return found
+        return flow_cache.with_other_mtus(found, mtus, inputs.options.mtu)
 
     def _new_among(self, links: Iterable[str]) -> frozenset[str]:
         """The ports that other CNI plugins may still configure. After a restart of the router all

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -92,6 +92,16 @@ def wanted(inputs: Inputs, mtus: Mapping[str, int]) -> FlowCache | str:
         # The normal path sends an ICMP error for a packet that is too large for its pod.
         frozenset(link for link, mtu in mtus.items() if mtu == options.mtu),
     )
+
+
+def with_other_mtus(found: Found, mtus: Mapping[str, int], node_mtu: int) -> Found:
+    """Adds the ports that `wanted` leaves out, with the reason."""
+    reasons = {
+        link: f"its MTU is {mtu}, and that of the node is {node_mtu}"
+        for link, mtu in mtus.items()
+        if mtu != node_mtu
+    }
+    return replace(found, left_alone={**reasons, **found.left_alone})
 
 
 def _peers(inputs: Inputs) -> dict[Prefix, int]:
