@@ -139,6 +139,21 @@ def test_why_notices_that_only_small_packets_arrive(pods: FakeNode, weave: Weave
     assert done.status == 1
 
 
+@pytest.mark.parametrize(("largest", "is_lost"), [(1300, False), (1299, True)])
+def test_why_sends_packets_as_large_as_the_pod_does(
+    pods: FakeNode, weave: Weave, largest: int, *, is_lost: bool
+) -> None:
+    pods.answers["router", "ListAttachments"].items[1].attachment.mtu = 1300
+    pods.answers["router", "TraceConnection"] = lambda request: Response(
+        reply=SILENT if request.size > largest else ACCEPTED
+    )
+
+    done = weave("why", "shop/web", REMOTE, "80")
+
+    assert ("packets of 1300 bytes get lost" in done.out) is is_lost
+    assert done.status == int(is_lost)
+
+
 def test_full_table_is_a_fault_although_one_connection_works(pods: FakeNode, weave: Weave) -> None:
     found = view("vxlan-6784")
     found.tracked_connections, found.tracking_limit = 262144, 262144

@@ -186,6 +186,17 @@ async def test_router_exits_when_its_range_overlaps_a_route_of_the_host(
     assert "Network 10.32.0.0/12 overlaps with existing route 10.40.0.0/16 on host" in router.log
 
 
+async def test_router_lists_the_mtu_that_it_chose(
+    node: Netns, pod: Netns, root: Path, facts: Facts
+) -> None:
+    async with running(node, root, facts) as (_, stub):
+        prepared = await attach(stub, attachment(pod))
+
+        listed = await stub.ListAttachments(pb.ListAttachmentsRequest())
+
+        assert listed.items[1].attachment.mtu == prepared.mtu > 0
+
+
 async def test_router_releases_a_removed_sandbox(node: Netns, root: Path, facts: Facts) -> None:
     async with running(node, root, facts) as (_, stub):
         with netns("short-lived") as pod:

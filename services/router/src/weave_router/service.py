@@ -266,8 +266,9 @@ def _item(record: Record, standing: Standing) -> pb.ListAttachmentsResponse.Item
         Phase.ACTIVE: pb.ATTACHMENT_STATE_ACTIVE,
     }[record.phase]
     attachment = codec.write_attachment(record.attachment)
-    # The address in the kernel, even if the caller of Prepare left the choice to the router.
+    # The values in the kernel, even if the caller of Prepare left the choice to the router.
     attachment.mac = record.hardware_address.hex(":")
+    attachment.mtu = record.mtu
     return pb.ListAttachmentsResponse.Item(
         attachment=attachment,
         state=pb.ATTACHMENT_STATE_BROKEN if standing is not Standing.WHOLE else state,
