@@ -68,6 +68,7 @@ def measure(lab: Lab, samples: int, rounds: int, work_dir: Path, *, attach_only:
         tell(f"{attach.CROWD} pods")
         rows += attach.crowded(ours, ours_elsewhere, samples)
         rows += throughput_rows(lab, other, rounds)
+    rows += fast_path.delays(rounds, tell)
     tell(f"{routes.ROUTES} routes")
     rows += routes.rows()
     # Use the other node, because this one still has the addresses of
@@ -133,8 +134,9 @@ def main() -> int:
     parser.add_argument(
         "--path", action="store_true", help="only what the parts of a packet's path cost"
     )
+    parser.add_argument("--fast-path", action="store_true", help="only the speed of the fast path")
     parser.add_argument(
-        "--fast-path", action="store_true", help="only the fast path of known connections"
+        "--delays", action="store_true", help="only how late the fast path follows changes"
     )
     parser.add_argument(
         "--attach", action="store_true", help="only ADD, DEL and STATUS: under a minute"
@@ -144,6 +146,8 @@ def main() -> int:
     )
     arguments = parser.parse_args()
     try:
+        if arguments.delays:
+            return report(fast_path.delays(arguments.rounds, tell))
         if arguments.idle:
             return report(admitted_pods.idle_rows())
         tell("bringing up a lab")

@@ -53,7 +53,7 @@ def rows(
         _add_nat(n2, "prerouting", f"meta l4proto {{ tcp, udp }} {translation}")
         service = replace(between, service=SERVICE)
         found += _compare("through a Service", service, by_hand, (1.25, 0.8), rounds, tell)
-    return found + _changes(rounds, tell)
+    return found
 
 
 def on_node(node: Node, name: str) -> Way:
@@ -95,7 +95,7 @@ def _on_one_node(
     ]
 
 
-def _changes(rounds: int, tell: Callable[[str], None]) -> list[Row]:
+def delays(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """How much later than the normal path the fast path follows each kind of change, at most."""
     found = []
     with changes.cluster(LAB) as cluster:
