@@ -11,6 +11,7 @@ import pytest
 
 from tests.k8s import figures
 from tests.k8s.agents import install, kill_processes, weave
+from tests.k8s.clear_packets import counting
 from tests.k8s.cluster import Cluster, run, wait
 from tests.k8s.residue import clean_helm_uninstall
 from tests.k8s.workload import (
@@ -29,39 +30,22 @@ from weave_router.kernel.host.wireguard import WireguardDevices
 
 pytestmark = pytest.mark.usefixtures("clean_cluster")
 
-PODS = "10.32.0.0/12"
-# The bridge between the nodes forwards all packets that they send to each other.
-COUNTERS = f"""table bridge weave-e2e {{
-  counter unencrypted {{ }}
-  counter encrypted {{ }}
-  chain between {{
-    type filter hook forward priority -10;
-    udp dport {{ 6785, 6786 }} counter name encrypted accept
-    udp dport 6784 counter name unencrypted accept
-    ip saddr {PODS} counter name unencrypted accept
-    ip daddr {PODS} counter name unencrypted
-  }}
-}}"""
 INTERVAL_S, PATIENCE_S = 0.05, 30
 
 
 @pytest.fixture
-def _counted() -> Iterator[None]:
-    run("nft", COUNTERS)
-    yield
-    run("nft", "delete", "table", "bridge", "weave-e2e")
+def passed() -> Iterator[Callable[[str], int]]:
+    with counting(run) as counted:
+        yield counted
 
 
-def _passed(kind: str) -> int:
-    """The number of packets between the nodes: `unencrypted` or `encrypted`."""
-    listed = run("nft", "list", "counter", "bridge", "weave-e2e", kind)
-    return int(listed.split("packets ")[1].split()[0])
-
-
-@pytest.mark.usefixtures("_counted")
-def test_no_unencrypted_packet_of_a_pod_leaves_a_node(cluster: Cluster) -> None:
+def test_no_unencrypted_packet_of_a_pod_leaves_a_node(
+    cluster: Cluster, passed: Callable[[str], int]
+) -> None:
     is_sleeve = not WireguardDevices.is_possible()
     install(cluster, {"encryption": "on"})
+    # Without the routes of weave-net, a node sent packets for pods of earlier tests to its gateway.
+    before = passed("to_gateway")
     deploy(cluster, "private", 3)
     pods = running(cluster, "private")
 
@@ -79,8 +63,9 @@ def test_no_unencrypted_packet_of_a_pod_leaves_a_node(cluster: Cluster) -> None:
     # Each process may have had one packet.
     assert lost <= killed
 
-    assert _passed("encrypted") > 0
-    assert _passed("unencrypted") == 0
+    assert passed("encrypted") > 0
+    assert passed("unencrypted") == 0
+    assert passed("to_gateway") == before
     remove(cluster, "private")
     clean_helm_uninstall(cluster)
 
