@@ -27,8 +27,7 @@ IS_NO_TRIAL = f"{_FIRST_BYTES} != 0x{TRIAL_MARK.hex()}"
 IS_VXLAN = f"{_FIRST_BYTES} 0x08000000"
 # nft changes no port of UDP after a test that names other protocols, too.
 _WHOLE = WHOLE | {Family.IPV6: f"ip6 nexthdr {UDP}"}
-# Each datagram wakes the router. In a simulation, its trials and those of its peers needed up to
-# 470 a second.
+# Each datagram wakes the router, so a peer must not be able to flood it.
 _TRIAL_LIMIT = "limit rate 1000/second burst 200 packets"
 
 
