@@ -25,6 +25,7 @@ struct incoming {
 	union address from;
 	int ecn;	/* of the current datagrams */
 	uint32_t moved; /* the peer that has another address now, or NONE */
+	int authentic;	/* bytes in this turn */
 	uint8_t batch[LONGEST_READ];
 };
 
@@ -114,6 +115,7 @@ static void receive(struct device *device, struct incoming *incoming, uint8_t *m
 	if (plain < 0)
 		return;
 	window_add(session, number);
+	incoming->authentic += length;
 	if (!session->is_heard) {
 		const struct event event = {.kind = EVENT_FIRST, .value = index};
 		session->is_heard = device_tell(device, &event, "", 0);
@@ -196,12 +198,14 @@ void incoming_free(struct incoming *incoming)
 	free(incoming);
 }
 
-int incoming_turn(struct device *device, struct incoming *incoming)
+struct received incoming_turn(struct device *device, struct incoming *incoming)
 {
 	int bytes = 0;
+	bool is_drained = false;
+	incoming->authentic = 0;
 	for (int reads = 0; reads < TURN_READS && bytes < TURN_BYTES; reads++) {
 		int each, length = get_batch(device->udp, incoming, &each);
-		if (length < 0 && errno == EAGAIN)
+		if ((is_drained = length < 0 && errno == EAGAIN))
 			break;
 		/* Other errors belong to datagrams that were sent. */
 		if (length <= 0)
@@ -218,5 +222,5 @@ int incoming_turn(struct device *device, struct incoming *incoming)
 	}
 	/* The kernel works longer on two frames than on one, so packets that are here go together. */
 	deliver(device, &incoming->merge);
-	return bytes;
+	return (struct received){incoming->authentic, is_drained};
 }

@@ -56,6 +56,25 @@ static void wait_for(struct pollfd sources[SOURCES], struct pace *pace)
 	pace_slept(pace, device_now() - began);
 }
 
+/* Packets of pods end the rest. */
+static void rest(struct pollfd sources[SOURCES], struct pace *pace)
+{
+	pace_wasted(pace);
+	ppoll(&sources[TUN], 1, &(struct timespec){.tv_nsec = PACE_REST}, NULL);
+}
+
+/* Returns the bytes of authentic messages. */
+static int receive(struct device *device, struct incoming *incoming, struct pollfd sources[SOURCES], struct pace *pace)
+{
+	if (!sources[UDP].revents)
+		return 0;
+	struct received received = incoming_turn(device, incoming);
+	/* A rest with a full socket would let the junk displace the packets of peers. */
+	if (!received.bytes && received.is_drained)
+		rest(sources, pace);
+	return received.bytes;
+}
+
 void device_carry_packets(struct device *device)
 {
 	struct sender sender = {.device = device, .outgoing = outgoing_new(), .ended = eventfd(0, EFD_CLOEXEC)};
@@ -66,7 +85,7 @@ void device_carry_packets(struct device *device)
 		abort();
 	for (;;) {
 		wait_for(sources, &pace);
-		int received = sources[UDP].revents ? incoming_turn(device, incoming) : 0;
+		int received = receive(device, incoming, sources, &pace);
 		/* While the second thread has the TUN device, this one waits for its end instead. */
 		if (sources[TUN].fd == sender.ended) {
 			eventfd_t count;

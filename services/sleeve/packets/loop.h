@@ -15,5 +15,10 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing);
 struct incoming *incoming_new(void);
 void incoming_free(struct incoming *incoming);
 
-/* Delivers the datagrams that wait in the socket, and keeps none. Returns their bytes. */
-int incoming_turn(struct device *device, struct incoming *incoming);
+struct received {
+	int bytes;	 /* of authentic messages */
+	bool is_drained; /* no more datagrams wait */
+};
+
+/* Delivers the datagrams that wait in the socket, and keeps none. */
+struct received incoming_turn(struct device *device, struct incoming *incoming);

@@ -28,3 +28,9 @@ void pace_slept(struct pace *pace, int64_t time)
 	else if (pace->credit > 0)
 		pace->credit = 0;
 }
+
+void pace_wasted(struct pace *pace)
+{
+	if (pace->credit > 0)
+		pace->credit = 0;
+}

@@ -8,6 +8,10 @@
 
 enum { PACE_LOOK = 100000 };
 
+/* Any host can send junk. After a turn with nothing else, the loop leaves the socket alone for this time. So a flood wakes
+ * it at most 2,000 times a second. A packet of a peer that comes in this time waits. */
+enum { PACE_REST = 500000 };
+
 struct pace {
 	int credit; /* zero at first */
 };
@@ -19,3 +23,6 @@ void pace_looked(struct pace *pace, int64_t time, bool has_found);
 
 /* The loop has slept for this time, until a packet came. */
 void pace_slept(struct pace *pace, int64_t time);
+
+/* The loop has read datagrams, and none was authentic. */
+void pace_wasted(struct pace *pace);

@@ -47,3 +47,15 @@ def test_loop_looks_seldom_when_it_finds_nothing() -> None:
 
 def test_loop_looks_seldom_when_other_programs_need_the_processor() -> None:
     assert sum(looks([50] * 1000, is_busy=True)) <= 4
+
+
+def test_loop_stops_to_look_after_junk() -> None:
+    library = ctypes.CDLL(str(LIBRARY))
+    library.pace_is_quick.restype = ctypes.c_bool
+    pace = ctypes.byref(ctypes.c_int())
+    while not library.pace_is_quick(pace):
+        library.pace_slept(pace, ctypes.c_int64(50_000))
+
+    library.pace_wasted(pace)
+
+    assert not library.pace_is_quick(pace)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import resource
 import signal
+import socket
 import struct
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -202,6 +205,33 @@ def test_crash_leaves_no_keys_behind(ends: tuple[Sleeve, Sleeve]) -> None:
 
     assert process is not None
     assert resource.prlimit(process.pid, resource.RLIMIT_CORE)[0] == 1
+
+
+def test_flood_of_junk_leaves_the_processor_to_others(ends: tuple[Sleeve, Sleeve]) -> None:
+    """The datagrams follow each other as closely as those for which the loop does not sleep."""
+    a, b = ends
+    packet = udp(A, B, b"true")
+    a.send(packet)
+    assert b.receive()[1] == packet
+    assert b.process is not None
+    began_s, used_before_s = time.monotonic(), _processor_use(b.process.pid)
+
+    with socket.socket(type=socket.SOCK_DGRAM) as attacker:
+        for _ in range(10_000):
+            attacker.sendto(b"\4\0\0\0" + bytes(60), ("127.0.0.1", b.port))
+            pause_until = time.monotonic() + 50e-6
+            while time.monotonic() < pause_until:
+                pass
+
+    used_s = _processor_use(b.process.pid) - used_before_s
+    # Other programs make the flood longer, and so the share smaller.
+    assert used_s < 0.3 * (time.monotonic() - began_s)
+
+
+def _processor_use(pid: int) -> float:
+    """The seconds that the threads of a process have run."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def test_foreign_source_is_dropped(ends: tuple[Sleeve, Sleeve]) -> None:
