@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from tests.kernel.namespaces import Netns
+from tests.kernel.packets import udp_socket
 from tests.lab.blocked_ports import blocked, wait_for_port
+from tests.lab.encrypted_lab import PATIENCE_S
+from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec
 from weave_lab.traffic import flowing, transfer
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
@@ -12,6 +16,7 @@ from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 pytestmark = pytest.mark.lab
 
 _INTERVAL_S, _LATE_S = 0.01, 10.0
+_TAKEN = "cannot find a way around blocked ports"
 
 
 def test_packets_take_the_spare_port_and_come_back_without_a_loss() -> None:
@@ -42,3 +47,22 @@ def test_packets_take_the_spare_port_and_come_back_without_a_loss() -> None:
         assert "port 6783" not in n1.exec(["bridge", "fdb", "show"]).stdout
         assert "using UDP 6783" in n2.log("router")
         assert "Drift" not in n2.exec(["weave", "status"]).stdout
+
+
+def test_router_takes_the_spare_port_when_another_program_has_left_it() -> None:
+    with Lab.up(LabSpec(name="t-taken", nodes=2)) as lab:
+        n1, n2 = lab.nodes()
+        n1.add_pod("a")
+        n2.add_pod("a")
+        n1.kill("router")
+        # The kernel closes the socket when the last thread has ended.
+        wait_until(lambda: not n1.exec(["ss", "-Hlun", f"sport = {SPARE_PORT}"]).stdout)
+        with udp_socket(Netns(n1.layout.netns), SPARE_PORT):
+            n1.start("router")
+            wait_until(lambda: _TAKEN in n1.exec(["weave", "status"]).stdout, PATIENCE_S)
+
+        wait_until(lambda: f"solved: {_TAKEN}" in n1.log("router"), PATIENCE_S)
+
+        assert _TAKEN not in n1.exec(["weave", "status"]).stdout
+        with blocked(lab, n1, n2):
+            wait_for_port(n1, n2, SPARE_PORT)

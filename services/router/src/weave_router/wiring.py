@@ -22,7 +22,6 @@ from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.planner.inputs import Endpoint
-from weave_router.core.rules.closed_ports import SPARE_PORT
 from weave_router.crowding import Crowding
 from weave_router.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
 from weave_router.encryption.tcp_path_keeper import TcpPathKeeper
@@ -33,7 +32,7 @@ from weave_router.kernel.probes.echo import EchoSocket
 from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
 from weave_router.paths.path_finder import Echoes, PathFinder
-from weave_router.paths.port_finder import PortFinder
+from weave_router.paths.port_finder import PortFinder, bound
 from weave_router.problems import Problem
 from weave_router.questions import answer_questions
 from weave_router.records import Records
@@ -177,7 +176,7 @@ def _find_paths(
 
     finder = PathFinder(node, echoes, on_chosen, on_states=on_states)
     router.when_facts_change(finder.refresh)
-    _find_ports(supervisor, router, finder)
+    supervisor.start("ports", _find_ports(router, finder))
 
     def on_endpoints(found: Mapping[PeerName, Endpoint]) -> None:
         node.learn_endpoints(found)
@@ -202,20 +201,18 @@ def _find_paths(
     supervisor.start("watch paths", reaches)
 
 
-def _find_ports(supervisor: Supervisor, router: Router, paths: PathFinder) -> None:
-    try:
-        wire = TrialSocket(has_ipv6=router.node.host.has_ipv6)
-    except OSError as error:
-        text = f"cannot find a way around blocked ports: UDP {SPARE_PORT}: {error}"
-        router.node.problems.tell("ports", [Problem("ports-not-tried", text)])
-        return
+async def _find_ports(router: Router, paths: PathFinder) -> None:
+    node = router.node
+    wire = await bound(lambda: TrialSocket(has_ipv6=node.host.has_ipv6), node.problems)
 
     def on_chosen() -> None:
         router.reconciler.request()
         router.fast_path.refresh()
         router.encryptor.refresh()
 
-    finder = PortFinder(router.node, wire, on_chosen, router.encryptor.expect_move)
+    finder = PortFinder(node, wire, on_chosen, router.encryptor.expect_move)
     paths.when_judged(finder.refresh)
     router.encryptor.when_places_change(finder.refresh)
-    supervisor.start("ports", finder.run())
+    # Paths may have been judged while another program had the port.
+    finder.refresh()
+    await finder.run()

@@ -25,12 +25,15 @@ from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT, wiregu
 from weave_router.node.node import Node
 from weave_router.paths.path_finder import log_changes
 from weave_router.paths.path_status import udp_port
+from weave_router.problems import Problem, Problems
 from weave_runtime.waits import is_set_within
 
 # Rounds that are due within this time are sent together.
 _QUANTUM_S = 0.1
 # How often the end of a return of WireGuard is looked for.
 _RETURNING_S = 0.5
+# How often the router tries to bind the spare port.
+_BIND_S = 2.0
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +48,23 @@ class Wire(Protocol):
     def received(self) -> Iterable[Datagram]: ...
 
     def close(self) -> None: ...
+
+
+async def bound(bind: Callable[[], Wire], problems: Problems) -> Wire:
+    """Calls `bind` until it raises no OSError. The error is a problem of the node so long."""
+    while True:
+        try:
+            wire = bind()
+        except OSError as error:
+            text = (
+                f"cannot find a way around blocked ports: UDP {SPARE_PORT}: {error}; end the "
+                f"program that has this port, the router tries again every {_BIND_S:g} s"
+            )
+            problems.tell("ports", [Problem("ports-not-tried", text)])
+            await asyncio.sleep(_BIND_S)
+        else:
+            problems.tell("ports", [])
+            return wire
 
 
 class PortFinder:
