@@ -20,6 +20,7 @@ from tests.debian_kernel.pings import pinging, reaches
 from tests.debian_kernel.tcp_paths import leave_tcp, take_tcp, tcp_path
 from tests.debian_kernel.underlay import ALL_UDP, count, counted, firewall
 from tests.kernel.cluster import Cluster, cluster
+from weave_model.prefix import format_address
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
 
@@ -63,7 +64,8 @@ def test_packets_are_encrypted_in_both_families(nodes: Cluster) -> None:
     largest = str(mtu(a) - IPV4_AND_ICMP_BYTES)
     assert reaches(pod, target.ip, "-s", largest, "-M", "do")
     assert reaches(pod, target.ip6)
-    assert reaches(pod, b.overlay)
+    for address in b.inputs.overlay or ():
+        assert reaches(pod, format_address(address.family, address.address))
     assert count(nodes.switch, "clear") == before
     assert count(nodes.switch, "encrypted") >= 6
 

@@ -71,6 +71,21 @@ def test_process_that_encrypts_gets_packets_without_vxlan() -> None:
     assert tunnel_route(UPPER, hop="10.99.0.3") in routes(relayed)
 
 
+@pytest.mark.parametrize("is_ipv6_tunnel", [False, True])
+def test_ipv6_overlay_address_has_a_route_into_wireguard_only_as_a_tunnel_end(
+    is_ipv6_tunnel: bool,
+) -> None:
+    ends = Prefix.parse("10.40.0.1"), Prefix.parse("fd00:32:8000::1")
+    own = (*BASE.options.underlay, Prefix.parse("fd99::1"))
+    other = (Prefix.parse("10.99.0.2"), *[Prefix.parse("fd99::2")] * is_ipv6_tunnel)
+    options = replace(BASE.options, wireguards=("weave-wg",), underlay=own)
+    inputs = replace(BASE, options=options, peers=(Peer(OTHER, other),), encrypted={OTHER: ends})
+
+    inside = {route.destination for route in routes(inputs) if route.link == "weave-wg"}
+
+    assert inside == set(ends if is_ipv6_tunnel else ends[:1])
+
+
 def test_plan_rejects_transit_to_a_relayed_peer() -> None:
     relayed = replace(BASE, paths={OTHER: Path(PathKind.RELAY, via=THIRD)})
 

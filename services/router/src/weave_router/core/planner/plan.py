@@ -46,7 +46,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
         neighbours += probe_ends.neighbours(inputs.probe_ends)
         fdb = tunnels.led_to_spare_port(fdb, inputs.spare.difference(inputs.encrypted))
         fdb = list(wireguard.led_inside(fdb, inputs.encrypted))
-        block_routes += [*wireguard.block_routes(inputs, hops), *wireguard.routes(inputs)]
+        block_routes += [*wireguard.block_routes(inputs, hops), *wireguard.routes(inputs, fdb)]
     else:
         block_routes = routes.found_block_routes(inputs, found)
         neighbours = [n for n in found.neighbours if n.link in naming.VXLAN.values()]

@@ -135,11 +135,17 @@ def _rank(secret: MeshSecret | None) -> tuple[bool, str]:
     return secret is not None, secret.id if secret is not None else ""
 
 
-def routes(inputs: Inputs) -> Iterator[Route]:
-    """Routes into WireGuard. They are more specific than those of the blocks."""
+def routes(inputs: Inputs, entries: Iterable[FdbEntry]) -> Iterator[Route]:
+    """Routes into WireGuard. They are more specific than those of the blocks.
+
+    An IPv6 route takes much memory. So an IPv6 address gets none if the peer's forwarding entries
+    name only its IPv4 address. Packets to it take the route of its block, as those to pods do.
+    """
+    ends = {entry.remote for entry in entries}
     for peer, addresses in inputs.encrypted.items():
         for address in addresses:
-            yield Route(address, link=_device(inputs, peer), source=_source(inputs, address))
+            if address.family is Family.IPV4 or address in ends or ends.isdisjoint(addresses):
+                yield Route(address, link=_device(inputs, peer), source=_source(inputs, address))
 
 
 def block_routes(inputs: Inputs, hops: Hops) -> Iterator[Route]:
