@@ -7,15 +7,16 @@ the curve.
 The time of an emulated processor says nothing about a real one. So the clock of the virtual machine
 counts instructions here, one for each nanosecond. The same operation on the curve runs there and on
 the real processor. The ratio of both times turns the instructions into an estimate of real time.
+WireGuard in user space needs no virtual machine, so its time is measured (sleeve_peers.py).
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import socket
 import statistics
-import struct
 import subprocess
 import sys
 import time
@@ -24,6 +25,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from bench import sleeve_peers
 from bench.figures import Row, markdown
 from bench.plugin import BenchError
 from services.sleeve.tests.library import CIPHERS
@@ -40,7 +42,7 @@ from weave_router.core.planner.wireguard import Found, Tunnel
 from weave_router.core.rules.closed_ports import wireguard_port
 from weave_router.core.shared_keys import MeshSecret, pair_key
 from weave_sleeve.core.device import Device, PeerOptions
-from weave_sleeve.core.effects import Open, Send
+from weave_sleeve.core.effects import Send
 
 _MACHINE = Path(__file__).parents[1] / "scripts/run-on-debian-kernel"
 _PEERS = 1000
@@ -54,24 +56,23 @@ _SESSIONS = 2
 _SECRET = MeshSecret("bench", b"many peers")
 # Memory that the kernel cannot give back, in /proc/meminfo.
 _KERNEL_MEMORY = ("SUnreclaim:", "Percpu:", "VmallocUsed:")
-# Type, index of the session, and number of the packet.
-_DATA_HEADER = struct.Struct("<IIQ")
-_DATA = 4
 _ANSWER_S = 30
 
 
 def main() -> int:
-    """Starts the virtual machine, which prints the table. Returns 1 if a goal is missed."""
+    """Prints a table for the kernel, and one for sleeve. Returns 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="bench.many_peers", description=__doc__)
     parser.add_argument("-b", action="store_true", help="Linux 6.12")
     parser.add_argument("--real-curve-s", type=float, help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.real_curve_s is None:
         inside = f"{sys.executable} -m bench.many_peers --real-curve-s {_curve_s()}"
-        return subprocess.call([_MACHINE, "-bi" if options.b else "-i", inside])
-    rows = _rows(*_measure(), speed=_curve_s() / options.real_curve_s)
+        status = subprocess.call([_MACHINE, "-bi" if options.b else "-i", inside])
+        rows = sleeve_peers.rows(_PEERS, _REKEY_S, _CPU_GOAL_PERCENT)
+    else:
+        status, rows = 0, _rows(*_measure(), speed=_curve_s() / options.real_curve_s)
     print(markdown(rows))
-    return int(not all(row.is_met for row in rows))
+    return status or int(not all(row.is_met for row in rows))
 
 
 def _measure() -> tuple[float, float, float]:
@@ -94,7 +95,10 @@ def _measure() -> tuple[float, float, float]:
         key = _arrange(node, tunnels, now).key
         seconds = [_shake_hands(udp, private_keys, key) for _ in range(_SESSIONS)]
         answered = len(_arrange(node, tunnels, now).answered)
+        unread = _kernel_mib()
+        count = _read_all(udp)
         encrypted = _kernel_mib()
+    print(f"Not counted: {count} datagrams in the peers' socket, {unread - encrypted:.2f} MiB.")
     if answered != _PEERS:
         raise BenchError(f"only {answered} of {_PEERS} peers have a session")
     return unencrypted - alone, encrypted - alone, max(seconds)
@@ -114,10 +118,10 @@ def _rows(clear_mib: float, encrypted_mib: float, handshakes_s: float, speed: fl
     """`speed`: the instructions of the real processor in a nanosecond."""
     return [
         Row(
-            f"kernel memory that encryption adds for {_PEERS} peers with {_SESSIONS} sessions each",
-            f"{encrypted_mib:.1f} MiB in all",
-            f"{clear_mib:.1f} MiB in mode `off`",
-            encrypted_mib - clear_mib,
+            f"kernel memory in all for {_PEERS} peers with {_SESSIONS} sessions each",
+            f"{encrypted_mib:.2f} MiB, {encrypted_mib - clear_mib:.2f} of it for encryption",
+            f"{clear_mib:.2f} MiB in mode `off`",
+            encrypted_mib,
             _MEMORY_GOAL_MIB,
             unit=" MiB",
         ),
@@ -184,16 +188,25 @@ def _shake_hands(udp: socket.socket, private_keys: Sequence[bytes], node_key: by
     seconds = time.perf_counter() - began
 
     first_packets = [
-        _DATA_HEADER.pack(_DATA, e.session.remote_index, 0) + CIPHERS.seal(e.keys.sending, b"", b"")
+        sleeve_peers.first_packet(device.received(response, b"", 0))
         for device, response in zip(devices, responses, strict=True)
-        for e in device.received(response, b"", 0)
-        if isinstance(e, Open)
     ]
     began = time.perf_counter()
     for packet in first_packets:
         udp.send(packet)
         os.sched_yield()
     return seconds + time.perf_counter() - began
+
+
+def _read_all(udp: socket.socket) -> int:
+    """Empties the socket of the peers, and returns the number of datagrams. The node sends
+    keep-alive packets there. In a cluster they would take memory on other machines."""
+    udp.setblocking(False)
+    count = 0
+    with contextlib.suppress(BlockingIOError):
+        while udp.recv(256):
+            count += 1
+    return count
 
 
 def _kernel_mib() -> float:
