@@ -11,7 +11,7 @@ import math
 import statistics
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
@@ -37,6 +37,9 @@ _LOSS, _ROUND_TRIP_S, _LOSSY_GOAL = 0.01, 0.01, 0.8
 # The default takes too long if others use the processors, too.
 _BURST = 64 << 20
 _LOSSY_BURST = 16 << 20
+# A burst through wireguard-go takes about two seconds, but sometimes it hardly moves.
+_GO_PATIENCE_S, _GO_ATTEMPTS = 10, 2
+_GO = "VXLAN inside wireguard-go"
 
 
 def main() -> int:
@@ -89,10 +92,26 @@ def _against_wireguard_go(nodes: Cluster, rounds: int) -> list[Row]:
     (program,) = replace(PROGRAM, packages={"wireguard": "golang.zx2c4.com/wireguard"}).find_all(
         ["wireguard"]
     )
-    with handmade.vxlan(size) as by_hand:
-        handmade.encrypt(size, program)
-        reference = replace(by_hand, name="VXLAN inside wireguard-go")
-        return throughput.compare("TCP", ours, reference, rounds, print, 1)
+
+    def attempt() -> list[Row]:
+        with handmade.vxlan(size) as by_hand:
+            handmade.encrypt(size, program)
+            reference = replace(by_hand, name=_GO, patience_s=_GO_PATIENCE_S)
+            return throughput.compare("TCP", ours, reference, rounds, print, 1)
+
+    return despite_stalls(attempt)
+
+
+def despite_stalls(attempt: Callable[[], list[Row]]) -> list[Row]:
+    """Begins again if wireguard-go stalls. Without a figure at the end, the goal is missed."""
+    for _ in range(_GO_ATTEMPTS):
+        try:
+            return attempt()
+        except throughput.Stalled as error:
+            if error.way != _GO:
+                raise
+            print(f"  {error}")
+    return [Row(f"TCP against {_GO}", "not measured", "stalled", math.nan, 1, is_at_least=True)]
 
 
 def _by_tcp(nodes: Cluster, rounds: int) -> list[Row]:

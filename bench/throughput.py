@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import os
 import socket
 import statistics
@@ -54,6 +55,16 @@ class Way:
     # Only `compare_turns` also takes "udp".
     protocol: str = "tcp"
     congestion_control: str = CONGESTION_CONTROL
+    # The longest time for a whole burst.
+    patience_s: float = math.inf
+
+
+class Stalled(BenchError):
+    """A burst did not arrive in time."""
+
+    def __init__(self, way: str) -> None:
+        super().__init__(f"a burst through {way} did not arrive in time")
+        self.way = way
 
 
 def compare(
@@ -155,6 +166,7 @@ class _Ends:
     client: socket.socket
     server: socket.socket
     name: str
+    patience_s: float = math.inf
 
 
 def _rate(ends: _Ends, drain: subprocess.Popen[str], burst: int) -> float:
@@ -165,13 +177,26 @@ def _rate(ends: _Ends, drain: subprocess.Popen[str], burst: int) -> float:
         drain.stdin.write(f"{ends.server.fileno()}\n")
         drain.stdin.flush()
         for _ in range(burst // len(CHUNK)):
+            _limit(ends, began)
             ends.client.sendall(CHUNK)
+        _limit(ends, began)
         answer = ends.client.recv(1)
+    except TimeoutError as error:
+        raise Stalled(ends.name) from error
     except OSError as error:
         raise BenchError(f"a burst through {ends.name} did not arrive: {error}") from error
     if not answer:
         raise BenchError("the receiver of the bursts has ended")
     return burst * 8 / (time.perf_counter() - began) / 1e9
+
+
+def _limit(ends: _Ends, began: float) -> None:
+    """A connection that carries a little now and then would never reach the timeout of a call."""
+    if math.isfinite(ends.patience_s):
+        left_s = began + ends.patience_s - time.perf_counter()
+        if left_s <= 0:
+            raise TimeoutError
+        ends.client.settimeout(left_s)
 
 
 def _turn(ends: _Ends, echo: subprocess.Popen[str]) -> float:
@@ -200,7 +225,7 @@ def _connected(way: Way) -> Iterator[_Ends]:
             client.settimeout(TIMEOUT_S)
             with _accepted(listening, client) as server:
                 server.setblocking(True)
-                yield _Ends(client, server, way.name)
+                yield _Ends(client, server, way.name, way.patience_s)
 
 
 def _accepted(listening: socket.socket, client: socket.socket) -> socket.socket:
