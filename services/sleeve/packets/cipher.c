@@ -4,127 +4,142 @@
 
 #include <endian.h>
 #include <openssl/crypto.h>
+#include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
 
-struct header {
-	uint32_t type, index;
-	uint64_t number;
+enum { KEY = 32, NONCE = 12 };
+
+struct cipher {
+	EVP_CIPHER_CTX *chacha, *aes;
+	struct {
+		uint32_t type; /* MESSAGE_NONE: there is no key */
+		uint8_t of_session[KEY], key[KEY];
+		bool is_in_libcrypto;
+		struct wide_rounds rounds;
+	} last;
 };
 
-static void nonce_of(uint64_t number, uint8_t nonce[12])
+static EVP_CIPHER_CTX *context_of(const EVP_CIPHER *algorithm)
 {
-	uint64_t little = htole64(number);
-	memset(nonce, 0, 4);
-	memcpy(nonce + 4, &little, 8);
+	EVP_CIPHER_CTX *context = EVP_CIPHER_CTX_new();
+	if (!context || !EVP_CipherInit_ex(context, algorithm, NULL, NULL, NULL, 1))
+		abort();
+	return context;
 }
 
-EVP_CIPHER_CTX *cipher_new(void)
+struct cipher *cipher_new(void)
 {
-	EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
-	if (!cipher || !EVP_CipherInit_ex(cipher, EVP_chacha20_poly1305(), NULL, NULL, NULL, 1))
+	struct cipher *cipher = aligned_alloc(_Alignof(struct cipher), sizeof *cipher);
+	if (!cipher)
 		abort();
+	*cipher = (struct cipher){.chacha = context_of(EVP_chacha20_poly1305()), .aes = context_of(EVP_aes_256_gcm())};
 	return cipher;
 }
 
-EVP_CIPHER_CTX *cipher_of_units(void)
+void cipher_forget(struct cipher *cipher)
 {
-	EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
-	if (!cipher || !EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), NULL, NULL, NULL, 1))
-		abort();
-	return cipher;
+	if (cipher->last.type != MESSAGE_NONE)
+		OPENSSL_cleanse(&cipher->last, sizeof cipher->last);
 }
 
-static void encrypt(EVP_CIPHER_CTX *cipher, enum algorithm algorithm, const uint8_t *key, const uint8_t *nonce, uint8_t *text,
-		    int length, uint8_t *tag)
+void cipher_free(struct cipher *cipher)
 {
-	int written = 0;
-	if (wide_crypt(algorithm, true, key, nonce, text, length, tag))
-		return;
-	EVP_EncryptInit_ex(cipher, NULL, NULL, key, nonce);
-	EVP_EncryptUpdate(cipher, text, &written, text, length);
-	EVP_EncryptFinal_ex(cipher, text + written, &written);
-	EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, MESSAGE_TAG, tag);
+	cipher_forget(cipher);
+	EVP_CIPHER_CTX_free(cipher->chacha);
+	EVP_CIPHER_CTX_free(cipher->aes);
+	free(cipher);
 }
 
-/* False if the tag behind the text does not fit. */
-static bool decrypt(EVP_CIPHER_CTX *cipher, enum algorithm algorithm, const uint8_t *key, const uint8_t *nonce, uint8_t *text,
-		    int length)
+/* The tag is behind the text. False if it does not fit. A `key` of NULL is the last one of this context. */
+static bool by_libcrypto(EVP_CIPHER_CTX *context, bool encrypts, const uint8_t *key, const uint8_t *nonce, uint8_t *text, int length)
 {
-	uint8_t tag[MESSAGE_TAG];
 	int written = 0, rest = 0;
-	if (wide_crypt(algorithm, false, key, nonce, text, length, tag))
-		return !CRYPTO_memcmp(tag, text + length, MESSAGE_TAG);
-	return EVP_DecryptInit_ex(cipher, NULL, NULL, key, nonce) && EVP_DecryptUpdate(cipher, text, &written, text, length) &&
-	       EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_SET_TAG, MESSAGE_TAG, text + length) &&
-	       EVP_DecryptFinal_ex(cipher, text + written, &rest) > 0;
+	return EVP_CipherInit_ex(context, NULL, NULL, key, nonce, encrypts) && EVP_CipherUpdate(context, text, &written, text, length) &&
+	       (encrypts || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, MESSAGE_TAG, text + length)) &&
+	       EVP_CipherFinal_ex(context, text + written, &rest) > 0 &&
+	       (!encrypts || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, MESSAGE_TAG, text + length));
 }
 
-/* A block of the stream of ChaCha20. No packet uses it, because their nonces begin with zeros. */
-static void key_of_units(EVP_CIPHER_CTX *cipher, const uint8_t *key, uint8_t derived[32])
+static bool by_chacha(struct cipher *cipher, bool encrypts, const uint8_t *key, const uint8_t *nonce, uint8_t *text, int length)
 {
-	static const uint8_t nonce[12] = {1};
 	uint8_t tag[MESSAGE_TAG];
-	memset(derived, 0, 32);
-	encrypt(cipher, CHACHA20_POLY1305, key, nonce, derived, 32, tag);
+	if (wide_chacha(encrypts, key, nonce, text, length, encrypts ? text + length : tag))
+		return encrypts || !CRYPTO_memcmp(tag, text + length, MESSAGE_TAG);
+	return by_libcrypto(cipher->chacha, encrypts, key, nonce, text, length);
 }
 
-static int seal(EVP_CIPHER_CTX *cipher, const uint8_t *key, struct header header, uint8_t *message, int length)
+static bool by_aes(struct cipher *cipher, bool encrypts, const uint8_t *nonce, uint8_t *text, int length)
 {
-	uint8_t nonce[12], *text = message + MESSAGE_HEADER;
-	enum algorithm algorithm = header.type == MESSAGE_UNIT ? AES_256_GCM : CHACHA20_POLY1305;
-	nonce_of(header.number, nonce);
-	header = (struct header){htole32(header.type), htole32(header.index), htole64(header.number)};
-	memcpy(message, &header, MESSAGE_HEADER);
-	encrypt(cipher, algorithm, key, nonce, text, length, text + length);
+	uint8_t tag[MESSAGE_TAG];
+	if (wide_aes(encrypts, cipher->last.key, &cipher->last.rounds, nonce, text, length, encrypts ? text + length : tag))
+		return encrypts || !CRYPTO_memcmp(tag, text + length, MESSAGE_TAG);
+	const uint8_t *key = cipher->last.is_in_libcrypto ? NULL : cipher->last.key;
+	cipher->last.is_in_libcrypto = true;
+	return by_libcrypto(cipher->aes, encrypts, key, nonce, text, length);
+}
+
+/* In constant time, as CRYPTO_memcmp, which takes one byte after the other. */
+static bool is_same_key(const uint8_t *a, const uint8_t *b)
+{
+	uint8_t difference = 0;
+	for (int at = 0; at < KEY; at++)
+		difference |= a[at] ^ b[at];
+	return !difference;
+}
+
+/* The key for AES is a block of the stream of ChaCha20. No packet uses it, because their nonces begin with zeros. The tag
+ * does not cover the type of a message, so each type has a key of its own. */
+static void derive(struct cipher *cipher, uint32_t type, const uint8_t *key)
+{
+	if (cipher->last.type == type && is_same_key(cipher->last.of_session, key))
+		return;
+	const uint8_t nonce[NONCE] = {(uint8_t)(type - MESSAGE_DATA)};
+	uint8_t block[KEY + MESSAGE_TAG] = {0};
+	if (!by_chacha(cipher, true, key, nonce, block, KEY))
+		abort();
+	cipher_forget(cipher);
+	cipher->last.type = type;
+	memcpy(cipher->last.of_session, key, KEY);
+	memcpy(cipher->last.key, block, KEY);
+	explicit_bzero(block, sizeof block);
+}
+
+static bool transform(struct cipher *cipher, bool encrypts, const uint8_t *key, struct message_header header, uint8_t *text, int length)
+{
+	uint8_t nonce[NONCE] = {0};
+	uint64_t little = htole64(header.number);
+	memcpy(nonce + NONCE - sizeof little, &little, sizeof little);
+	if (header.type == MESSAGE_DATA)
+		return by_chacha(cipher, encrypts, key, nonce, text, length);
+	derive(cipher, header.type, key);
+	return by_aes(cipher, encrypts, nonce, text, length);
+}
+
+int cipher_seal(struct cipher *cipher, const uint8_t *key, struct message_header header, uint8_t *message, int length)
+{
+	const struct message_header little = {htole32(header.type), htole32(header.index), htole64(header.number)};
+	memcpy(message, &little, MESSAGE_HEADER);
+	/* The text would leave in the clear. */
+	if (!transform(cipher, true, key, header, message + MESSAGE_HEADER, length))
+		abort();
 	return MESSAGE_HEADER + length + MESSAGE_TAG;
 }
 
-int cipher_seal(EVP_CIPHER_CTX *cipher, const uint8_t *key, uint32_t index, uint64_t number, uint8_t *message, int length)
+int cipher_open(struct cipher *cipher, const uint8_t *key, uint8_t *message, int length)
 {
-	return seal(cipher, key, (struct header){MESSAGE_DATA, index, number}, message, length);
-}
-
-int cipher_seal_unit(EVP_CIPHER_CTX *cipher, EVP_CIPHER_CTX *units, const uint8_t *key, uint32_t index, uint64_t number,
-		     uint8_t *message, int length)
-{
-	uint8_t derived[32];
-	key_of_units(cipher, key, derived);
-	return seal(units, derived, (struct header){MESSAGE_UNIT, index, number}, message, length);
-}
-
-static int open_message(EVP_CIPHER_CTX *cipher, enum algorithm algorithm, const uint8_t *key, uint8_t *message, int length)
-{
-	struct header header;
-	uint8_t nonce[12], *text = message + MESSAGE_HEADER;
+	struct message_header header = message_parse(message, length);
 	length -= MESSAGE_HEADER + MESSAGE_TAG;
-	if (length < 0)
-		return -1;
-	memcpy(&header, message, MESSAGE_HEADER);
-	nonce_of(le64toh(header.number), nonce);
-	return decrypt(cipher, algorithm, key, nonce, text, length) ? length : -1;
+	return header.type != MESSAGE_NONE && transform(cipher, false, key, header, message + MESSAGE_HEADER, length) ? length : -1;
 }
 
-int cipher_open(EVP_CIPHER_CTX *cipher, const uint8_t *key, uint8_t *message, int length)
+struct message_header message_parse(const uint8_t *message, int length)
 {
-	return open_message(cipher, CHACHA20_POLY1305, key, message, length);
-}
-
-int cipher_open_unit(EVP_CIPHER_CTX *cipher, EVP_CIPHER_CTX *units, const uint8_t *key, uint8_t *message, int length)
-{
-	uint8_t derived[32];
-	key_of_units(cipher, key, derived);
-	return open_message(units, AES_256_GCM, derived, message, length);
-}
-
-int message_parse(const uint8_t *message, int length, uint32_t *index, uint64_t *number)
-{
-	struct header header;
+	struct message_header little;
 	if (length < MESSAGE_HEADER + MESSAGE_TAG)
-		return 0;
-	memcpy(&header, message, MESSAGE_HEADER);
-	*index = le32toh(header.index);
-	*number = le64toh(header.number);
-	uint32_t type = le32toh(header.type);
-	return type == MESSAGE_DATA || type == MESSAGE_UNIT ? (int)type : 0;
+		return (struct message_header){0};
+	memcpy(&little, message, MESSAGE_HEADER);
+	uint32_t type = le32toh(little.type);
+	bool is_known = type == MESSAGE_DATA || type == MESSAGE_UNIT || type == MESSAGE_AES;
+	return (struct message_header){is_known ? type : MESSAGE_NONE, le32toh(little.index), le64toh(little.number)};
 }

@@ -2,6 +2,7 @@
 
 #include "cipher.h"
 
+#include <openssl/crypto.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -213,20 +214,20 @@ void device_traffic(const struct device *device, struct traffic *traffic, uint32
 void device_keep_alive(struct device *device, uint32_t peer)
 {
 	uint8_t message[MESSAGE_HEADER + MESSAGE_TAG];
-	EVP_CIPHER_CTX *cipher = cipher_new();
+	struct cipher *cipher = cipher_new();
 	pthread_rwlock_rdlock(&device->lock);
 	int64_t now = device_now();
 	struct session *session = table_sending(device->table, peer, now);
 	if (session) {
 		const union address *to = &device->table->peers[peer].address;
 		uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-		cipher_seal(cipher, session->sending, session->remote, number, message, 0);
+		cipher_seal(cipher, session->sending, (struct message_header){MESSAGE_DATA, session->remote, number}, message, 0);
 		sendto(device->udp, message, sizeof message, MSG_DONTWAIT, &to->any,
 		       to->any.sa_family == AF_INET6 ? sizeof to->v6 : sizeof to->v4);
 		traffic_sent(&device->table->peers[peer].traffic, 1, 0, now);
 	}
 	pthread_rwlock_unlock(&device->lock);
-	EVP_CIPHER_CTX_free(cipher);
+	cipher_free(cipher);
 }
 
 /* Sends a message of a handshake to any address. A full socket drops it: to wait would stop the timers of all peers. */

@@ -31,11 +31,17 @@ static uint32_t draw(uint32_t below)
 }
 
 /* The linker leads cipher.c here. So each library opens what the other one has sealed, if the processor allows both. */
-__typeof__(wide_crypt) __real_wide_crypt;
-bool __wrap_wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
-		       int length, uint8_t *tag)
+__typeof__(wide_chacha) __real_wide_chacha;
+bool __wrap_wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag)
 {
-	return draw(2) && __real_wide_crypt(algorithm, encrypts, key, nonce, text, length, tag);
+	return draw(2) && __real_wide_chacha(encrypts, key, nonce, text, length, tag);
+}
+
+__typeof__(wide_aes) __real_wide_aes;
+bool __wrap_wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text,
+		     int length, uint8_t *tag)
+{
+	return draw(2) && __real_wide_aes(encrypts, key, rounds, nonce, text, length, tag);
 }
 
 static void draw_bytes(uint8_t *bytes, int length)
@@ -140,18 +146,18 @@ static void fuzz_merge(uint8_t *packet, struct merge *merge)
 static const uint8_t vxlan[ENVELOPE] = {[0] = 0x45, [9] = 17, [12] = 10, [22] = VXLAN_PORT >> 8, [23] = VXLAN_PORT & 0xff, [28] = 8};
 
 /* Datagrams from the network: noise, forged ones, and true ones with any content, also that of units. */
-static void fuzz_receive(struct device *device, struct incoming *incoming, EVP_CIPHER_CTX *cipher)
+static void fuzz_receive(struct device *device, struct incoming *incoming, struct cipher *cipher)
 {
 	struct session *session = &device->table->sessions[5];
 	uint8_t *message = incoming->batch, *text = message + MESSAGE_HEADER;
 	int length = (int)draw(draw(2) ? 60 : draw(16) ? 1500 : 60000);
 	int64_t *last_received = &device->table->peers[0].traffic.last_received;
-	*last_received = 0;
+	*last_received = incoming->authentic = 0;
 	int64_t now = device_now();
 	if (!draw(4)) {
 		draw_bytes(message, length);
 		receive(device, incoming, message, length, now);
-		check(!*last_received);
+		check(!*last_received && !incoming->authentic);
 		return;
 	}
 	/* Addresses that no peer owns belong to this node. */
@@ -165,14 +171,22 @@ static void fuzz_receive(struct device *device, struct incoming *incoming, EVP_C
 	else
 		draw_bytes(text, length);
 	damage(text, length);
-	uint64_t number = session->sent++;
-	int sealed = draw(2) ? cipher_seal(cipher, session->receiving, session->index, number, message, length)
-			     : cipher_seal_unit(cipher, incoming->units, session->receiving, session->index, number, message, length);
+	/* A cipher must notice that the key is another one. */
+	if (!draw(8))
+		session->receiving[draw(KEY)]++;
+	if (!draw(8))
+		cipher_forget(cipher);
+	const struct message_header header = {MESSAGE_DATA + draw(3), session->index, session->sent++};
+	int sealed = cipher_seal(cipher, session->receiving, header, message, length);
 	bool is_forged = draw(2);
-	if (is_forged)
+	if (is_forged && draw(8))
 		message[draw((uint32_t)sealed)] ^= (uint8_t)(1 + draw(255));
+	else if (is_forged)
+		/* Another known type. */
+		message[0] = (uint8_t)(MESSAGE_DATA + (header.type - MESSAGE_DATA + 1 + draw(2)) % 3);
 	receive(device, incoming, message, sealed, now);
 	check(is_forged == !*last_received);
+	check(incoming->authentic == (is_forged ? 0 : sealed));
 	if (!draw(8))
 		deliver(device, &incoming->merge);
 }
@@ -193,7 +207,7 @@ static void fuzz_send(struct device *device, struct outgoing *outgoing)
 		damage(frame, BEFORE + length);
 	memcpy(device->table->peers[0].envelope, vxlan, draw(2) ? ENVELOPE : 0);
 	device->table->ranges[0].first[15] = 0;
-	session->takes_units = !draw(4);
+	session->offer = (draw(4) ? 0 : OFFER_UNITS) | (draw(2) ? 0 : OFFER_AES);
 	send_frame(device, outgoing, BEFORE + length);
 	if (draw(8))
 		return;
@@ -241,7 +255,7 @@ int main(int count, char **arguments)
 	struct table *table = calloc(1, sizeof *table);
 	struct device device = {.table = table, .tun = open("/dev/null", O_WRONLY), .udp = -1, .events = -1};
 	struct incoming *incoming = incoming_new();
-	EVP_CIPHER_CTX *cipher = cipher_new();
+	struct cipher *cipher = cipher_new();
 	struct outgoing *outgoing = outgoing_new();
 	table->mtu = 1420;
 	/* 0.0.0.0 is the destination of `vxlan`. */
@@ -271,7 +285,7 @@ int main(int count, char **arguments)
 		fuzz_receive(&device, incoming, cipher);
 	}
 	printf("%ld inputs\n", inputs);
-	EVP_CIPHER_CTX_free(cipher);
+	cipher_free(cipher);
 	outgoing_free(outgoing);
 	incoming_free(incoming);
 	free(table);

@@ -3,6 +3,7 @@
 #include "handshake.h"
 #include "loop.h"
 #include "merge.h"
+#include "offer.h"
 #include "unit.h"
 
 #include <errno.h>
@@ -19,7 +20,7 @@
 enum { LONGEST_READ = 65536 };
 
 struct incoming {
-	EVP_CIPHER_CTX *cipher, *units;
+	struct cipher *cipher;
 	EVP_MAC_CTX *reader;
 	struct merge merge;
 	union address from;
@@ -98,26 +99,23 @@ static bool is_for_python(struct device *device, struct incoming *incoming, cons
 static void receive(struct device *device, struct incoming *incoming, uint8_t *message, int length, int64_t now)
 {
 	struct table *table = device->table;
-	uint32_t index;
-	uint64_t number;
-	int type = message_parse(message, length, &index, &number);
-	if (!type) {
+	const struct message_header header = message_parse(message, length);
+	if (header.type == MESSAGE_NONE) {
 		const struct event event = {.kind = EVENT_HANDSHAKE, .address = incoming->from};
 		if (is_for_python(device, incoming, message, length))
 			device_tell(device, &event, message, (size_t)length);
 		return;
 	}
-	struct session *session = table_session(table, index, now);
-	if (!session || !window_is_new(session, number))
+	struct session *session = table_session(table, header.index, now);
+	if (!session || !window_is_new(session, header.number))
 		return;
-	int plain = type == MESSAGE_UNIT ? cipher_open_unit(incoming->cipher, incoming->units, session->receiving, message, length)
-					 : cipher_open(incoming->cipher, session->receiving, message, length);
+	int plain = cipher_open(incoming->cipher, session->receiving, message, length);
 	if (plain < 0)
 		return;
-	window_add(session, number);
+	window_add(session, header.number);
 	incoming->authentic += length;
 	if (!session->is_heard) {
-		const struct event event = {.kind = EVENT_FIRST, .value = index};
+		const struct event event = {.kind = EVENT_FIRST, .value = header.index};
 		session->is_heard = device_tell(device, &event, "", 0);
 	}
 	struct peer *peer = &table->peers[session->peer];
@@ -131,12 +129,11 @@ static void receive(struct device *device, struct incoming *incoming, uint8_t *m
 	/* A peer may send only from its own addresses. */
 	if (!is_data || table_owner(table, ip.source, ip.is_v6) != session->peer)
 		return;
-	if (type == MESSAGE_UNIT) {
+	if (header.type == MESSAGE_UNIT) {
 		deliver_unit(device, &incoming->merge, packet, &ip, unit_size(packet, plain));
 		return;
 	}
-	if (plain > ip.length)
-		session->takes_units = unit_is_offered(packet, ip.length, plain);
+	offer_read(packet, ip.length, plain, &session->offer);
 	struct ip inner;
 	bool is_marked = incoming->ecn == ECN_CONGESTED;
 	/* Only packets of TCP are merged. The VXLAN device gets the others, such as probes, and those for other nodes. */
@@ -185,15 +182,13 @@ struct incoming *incoming_new(void)
 	if (!incoming)
 		abort();
 	incoming->cipher = cipher_new();
-	incoming->units = cipher_of_units();
 	incoming->reader = handshake_reader();
 	return incoming;
 }
 
 void incoming_free(struct incoming *incoming)
 {
-	EVP_CIPHER_CTX_free(incoming->cipher);
-	EVP_CIPHER_CTX_free(incoming->units);
+	cipher_free(incoming->cipher);
 	EVP_MAC_CTX_free(incoming->reader);
 	free(incoming);
 }
@@ -222,5 +217,6 @@ struct received incoming_turn(struct device *device, struct incoming *incoming)
 	}
 	/* The kernel works longer on two frames than on one, so packets that are here go together. */
 	deliver(device, &incoming->merge);
+	cipher_forget(incoming->cipher);
 	return (struct received){incoming->authentic, is_drained};
 }

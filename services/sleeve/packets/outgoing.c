@@ -2,6 +2,7 @@
  * costs a sixth of single calls. All of them but the last have the same length. */
 #include "cipher.h"
 #include "loop.h"
+#include "offer.h"
 #include "split.h"
 #include "unit.h"
 
@@ -24,7 +25,7 @@ enum {
 };
 
 struct outgoing {
-	EVP_CIPHER_CTX *cipher, *units;
+	struct cipher *cipher;
 	uint32_t peer;
 	union address to;
 	int used, count;
@@ -88,6 +89,13 @@ static int padded(int length, int mtu)
 	return full <= mtu ? full : length < mtu ? mtu : length;
 }
 
+static int seal(struct outgoing *o, struct session *session, enum message_type type, uint8_t *message, int length)
+{
+	/* The number is in the table before its first use. So a next process never repeats it. */
+	uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
+	return cipher_seal(o->cipher, session->sending, (struct message_header){type, session->remote, number}, message, length);
+}
+
 /* Encrypts the next packet behind those that wait to be sent. False at the end. */
 static bool send_next(struct device *device, struct outgoing *o, struct split *split, struct session *session,
 		      const uint8_t *envelope)
@@ -114,11 +122,9 @@ static bool send_next(struct device *device, struct outgoing *o, struct split *s
 		o->to = device->table->peers[session->peer].address;
 	}
 	memset(message + MESSAGE_HEADER + plain, 0, (size_t)(full - plain));
-	if (unit_is_useful(&o->to))
-		unit_offer(message + MESSAGE_HEADER, plain, full);
-	/* The number is in the table before its first use. So a next process never repeats it. */
-	uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-	o->used += cipher_seal(o->cipher, session->sending, session->remote, number, message, full);
+	uint8_t offer = offer_for(&o->to);
+	offer_write(message + MESSAGE_HEADER, plain, full, offer);
+	o->used += seal(o, session, offer & session->offer & OFFER_AES ? MESSAGE_AES : MESSAGE_DATA, message, full);
 	o->is_full = length < o->each;
 	o->count++;
 	return true;
@@ -129,7 +135,7 @@ static bool send_unit(struct device *device, struct outgoing *o, const struct sp
 		      const uint8_t *envelope)
 {
 	const union address *to = &device->table->peers[session->peer].address;
-	if (!envelope || !session->takes_units || split_longest(split) == split->length || !unit_is_useful(to))
+	if (!envelope || !(offer_for(to) & session->offer & OFFER_UNITS) || split_longest(split) == split->length)
 		return false;
 	if (split->size < LEAST_PAYLOAD)
 		return false;
@@ -138,8 +144,7 @@ static bool send_unit(struct device *device, struct outgoing *o, const struct sp
 	if (!text)
 		return false;
 	flush(device, o);
-	uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-	int length = cipher_seal_unit(o->cipher, o->units, session->sending, session->remote, number, message, text);
+	int length = seal(o, session, MESSAGE_UNIT, message, text);
 	put(device->udp, to, message, (size_t)length, (uint16_t)length, o->ecn);
 	return true;
 }
@@ -204,15 +209,13 @@ struct outgoing *outgoing_new(void)
 	if (!outgoing)
 		abort();
 	outgoing->cipher = cipher_new();
-	outgoing->units = cipher_of_units();
 	outgoing->frame = outgoing->around + UNIT_BEFORE;
 	return outgoing;
 }
 
 void outgoing_free(struct outgoing *outgoing)
 {
-	EVP_CIPHER_CTX_free(outgoing->cipher);
-	EVP_CIPHER_CTX_free(outgoing->units);
+	cipher_free(outgoing->cipher);
 	free(outgoing);
 }
 
@@ -246,5 +249,6 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing)
 	}
 	/* Datagrams leave together only if their packets were already there together. */
 	flush(device, outgoing);
+	cipher_forget(outgoing->cipher);
 	return bytes;
 }

@@ -2,9 +2,8 @@
  * datagrams of this length. It begins on the loopback device (docs/adr/0020). There a unit costs less than its packets: it is
  * encrypted and copied at once, and needs no checksums.
  *
- * The text of a message: the headers of VXLAN, the packet, zeros, and two bytes with the payload of each packet. WireGuard
- * of the kernel cannot read it. So a process says in the last byte of the padding of small packets that it can. WireGuard
- * ignores padding. */
+ * The text of a message: the headers of VXLAN, the packet, zeros, and two bytes with the payload of each packet. Only a
+ * peer that has offered to read units gets them (offer.h). */
 #pragma once
 
 #include "cipher.h"
@@ -15,13 +14,6 @@ enum { UNIT_BEFORE = MESSAGE_HEADER + ENVELOPE, UNIT_AFTER = 17 + MESSAGE_TAG, L
 
 /* Payload of each packet. Otherwise one message could become 65,000 packets at the receiver. */
 enum { LEAST_PAYLOAD = 256 };
-
-/* Whether this processor is fast enough, and packets to this address take a path over TCP. */
-bool unit_is_useful(const union address *address);
-
-/* The last byte of the padding. `length` counts the packet, and `padded` the padding, too. */
-void unit_offer(uint8_t *text, int length, int padded);
-bool unit_is_offered(const uint8_t *text, int length, int padded);
 
 /* Writes the text around the packet, which has room for UNIT_BEFORE bytes before it and UNIT_AFTER behind it. Returns the
  * length of the text, or 0 if the message would be too long. */

@@ -55,30 +55,41 @@ __attribute__((constructor)) static void find_functions(void)
 	dl_iterate_phdr(release_code, (void *)functions.begin);
 }
 
-bool wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
-		int length, uint8_t *tag)
+bool wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag)
 {
 	if (!functions.begin)
 		return false;
-	if (algorithm == CHACHA20_POLY1305) {
-		struct chacha20_poly1305_context_data context;
-		functions.begin(key, &context, nonce, text, 0);
-		(encrypts ? functions.encrypt : functions.decrypt)(key, &context, text, text, (uint64_t)length);
-		functions.end(&context, tag, TAG);
-		return true;
-	}
-	_Alignas(64) struct gcm_key_data keys;
+	struct chacha20_poly1305_context_data context;
+	functions.begin(key, &context, nonce, text, 0);
+	(encrypts ? functions.encrypt : functions.decrypt)(key, &context, text, text, (uint64_t)length);
+	functions.end(&context, tag, TAG);
+	return true;
+}
+
+bool wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text, int length,
+	      uint8_t *tag)
+{
+	_Static_assert(sizeof(struct gcm_key_data) <= sizeof rounds->keys, "the keys of the rounds have room");
+	if (!functions.begin)
+		return false;
+	struct gcm_key_data *keys = (void *)rounds->keys;
 	struct gcm_context_data context;
-	functions.expand(key, &keys);
-	(encrypts ? functions.encrypt_gcm : functions.decrypt_gcm)(&keys, &context, text, text, (uint64_t)length, nonce, text, 0, tag, TAG);
-	explicit_bzero(&keys, sizeof keys);
+	if (!rounds->are_made)
+		functions.expand(key, keys);
+	rounds->are_made = true;
+	(encrypts ? functions.encrypt_gcm : functions.decrypt_gcm)(keys, &context, text, text, (uint64_t)length, nonce, text, 0, tag, TAG);
 	explicit_bzero(&context, sizeof context);
 	return true;
 }
 #else
 #pragma GCC diagnostic ignored "-Wunused-parameter"
-bool wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
-		int length, uint8_t *tag)
+bool wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag)
+{
+	return false;
+}
+
+bool wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text, int length,
+	      uint8_t *tag)
 {
 	return false;
 }

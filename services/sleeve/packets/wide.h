@@ -5,9 +5,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum algorithm { CHACHA20_POLY1305, AES_256_GCM };
+/* What AES makes of one key. Zeros: nothing yet. */
+struct wide_rounds {
+	_Alignas(64) uint8_t keys[2048];
+	bool are_made;
+};
 
-/* Encrypts or decrypts the text in its place, and computes the tag of 16 bytes. Any thread may call it.
+/* Both encrypt or decrypt the text in its place, and compute the tag of 16 bytes. Any thread may call them.
  * False: this processor lacks the instructions, and nothing has changed. */
-bool wide_crypt(enum algorithm algorithm, bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text,
-		int length, uint8_t *tag);
+bool wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag);
+bool wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text, int length,
+	      uint8_t *tag);

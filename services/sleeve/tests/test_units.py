@@ -1,4 +1,5 @@
-"""A path over TCP carries up to 64 KiB of a connection in one message, if both processes can."""
+"""A path over TCP carries up to 64 KiB of a connection in one message, if both processes can.
+Other packets between them take AES on any path."""
 
 from __future__ import annotations
 
@@ -25,7 +26,8 @@ CONTENT = b"".join(number.to_bytes(4, "big") for number in range(PACKETS * PAYLO
 WHOLE = Tcp(POD_A, POD_B, 1000, CONTENT).packet()
 # The kernel leaves the division and the checksum to the reader of the TUN device.
 OFFLOAD = struct.pack("=BBHHHH", 1, 1, HEADERS, PAYLOAD, 20, 16)
-DATA, UNIT = b"\4\0\0\0", b"\5\0\0\0"
+DATA, UNIT, AES = b"\4\0\0\0", b"\5\0\0\0", b"\6\0\0\0"
+OFFER_UNITS, OFFER_AES = 1, 2
 
 
 class Between:
@@ -109,7 +111,23 @@ def test_connection_leaves_in_units_after_the_peer_has_said_that_it_reads_them(e
     assert between.messages[-1].startswith(UNIT)
 
 
-def test_connection_with_small_packets_leaves_in_normal_messages(ends: Ends) -> None:
+def test_packets_take_aes_after_the_peer_has_said_that_it_reads_it(ends: Ends) -> None:
+    """The next process continues with it."""
+    a, b, between = ends
+    packet = udp(POD_A, POD_B, b"secret")
+    assert between.messages[-1].startswith(DATA)
+
+    answer(b, a)
+    a.kill()
+    a.start([replace(b.as_peer(), port=between.ends[0].getsockname()[1])])
+    a.send(packet)
+
+    assert b.receive()[1].endswith(packet)
+    assert between.messages[-1].startswith(AES)
+    assert b"secret" not in between.messages[-1]
+
+
+def test_connection_with_small_packets_leaves_in_one_message_each(ends: Ends) -> None:
     """The receiver could get thousands of packets from one unit."""
     a, b, between = ends
     answer(b, a)
@@ -122,7 +140,7 @@ def test_connection_with_small_packets_leaves_in_normal_messages(ends: Ends) -> 
         found += b.receive()[1][HEADERS:]
 
     assert found == CONTENT[: 10 * small]
-    assert all(message.startswith(DATA) for message in between.messages[-10:])
+    assert all(message.startswith(AES) for message in between.messages[-10:])
 
 
 def test_unit_for_another_node_becomes_packets_in_vxlan(ends: Ends) -> None:
@@ -147,4 +165,6 @@ def test_units_take_only_paths_over_tcp(
     """These begin on the loopback device. On the way, a unit would be many fragments."""
     address = socket_address(family, host, 6785).ljust(28, b"\0")
 
-    assert bool(ctypes.CDLL(str(LIBRARY)).unit_is_useful(address) & 1) is expected
+    offer = ctypes.CDLL(str(LIBRARY)).offer_for(address) & 0xFF
+
+    assert offer == OFFER_AES | OFFER_UNITS * expected
