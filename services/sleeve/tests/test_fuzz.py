@@ -14,9 +14,9 @@ from weave_sleeve.core.cookies import Gate, first_code
 from weave_sleeve.core.effects import Effect, Open, Send
 from weave_sleeve.core.messages import MAC_BYTES
 
-# A million inputs take a minute on a quiet machine.
-pytestmark = pytest.mark.timeout(600)
 INPUTS = int(os.environ.get("SLEEVE_FUZZ", "1000000"))
+# A million inputs take a minute on a quiet machine.
+pytestmark = pytest.mark.timeout(600 * max(1, INPUTS // 1_000_000))
 
 
 @pytest.mark.slow
