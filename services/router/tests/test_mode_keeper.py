@@ -77,6 +77,22 @@ async def test_router_goes_off_when_no_node_refuses_unencrypted_packets(world: W
         await eventually(lambda: ends(world) == {UNDERLAY})
 
 
+async def test_late_document_of_an_earlier_choice_brings_no_unencrypted_packets_back(
+    world: World,
+) -> None:
+    world.kernel.wireguard.answering.add(KEY)
+    async with world.router() as router:
+        tell(router, Mode.PERMISSIVE, sends_clear=False)
+        router.encryptor.modes.choose(Mode.PERMISSIVE)
+        await eventually(lambda: ends(world) == {INNER})
+
+        tell(router, Mode.OFF, choice=Choice(1, Mode.OFF))
+        router.encryptor.refresh()
+        await router.reconciler.settled()
+
+        assert ends(world) == {INNER}
+
+
 async def test_restarted_router_keeps_the_mode_until_its_option_changes(world: World) -> None:
     world.kernel.wireguard.answering.add(KEY)
     async with world.router() as router:

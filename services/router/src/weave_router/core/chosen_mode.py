@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from weave_router.core.encryption import Mode
+from weave_router.core.encryption import Mode, Offer
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -45,6 +45,17 @@ def latest(choices: Iterable[Choice | None]) -> Choice | None:
 def choose(mode: Mode, now_ms: int, before: Choice | None) -> Choice:
     """A new choice that counts more than the one before, also if that node's clock is ahead."""
     return Choice(max(now_ms, before.at_ms + 1) if before is not None else now_ms, mode)
+
+
+def is_outdated(offer: Offer, known_there: Choice | None, choice: Choice | None) -> bool:
+    """Does a peer say `off` only because it does not know the latest choice yet?
+
+    Such a document must not bring unencrypted packets back. The peer has a key, so it accepts
+    encrypted ones.
+    """
+    if choice is None or choice.mode is Mode.OFF or offer.mode is not Mode.OFF:
+        return False
+    return bool(offer.key) and (known_there is None or known_there < choice)
 
 
 def next_mode(mode: Mode, chosen: Mode, others: Collection[Said], *, sends_clear: bool) -> Mode:

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from weave_model.peer import PeerName
 from weave_router.core import naming
+from weave_router.core.chosen_mode import is_outdated
 from weave_router.core.encryption import Mode, Stage, stage
 from weave_router.core.paths.liveness import State
 from weave_router.core.planner import tunnels, wireguard
@@ -267,6 +268,8 @@ class Encryptor:
             return Stage.TRUSTED
         was_encrypted = naming.tunnel_mac(peer) in self._adopted
         endpoint = self._node.mesh.endpoints.get(peer)
+        if endpoint and is_outdated(endpoint.offer, endpoint.choice, self._facts.choice):
+            endpoint = None
         return stage(
             self._facts.mode,
             endpoint.offer if endpoint is not None else None,
