@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -46,3 +47,20 @@ def test_loaded_module_stays() -> None:
     defer(NAME)
 
     assert sys.modules[NAME] is real
+
+
+def test_service_without_free_file_descriptors_can_format_a_traceback() -> None:
+    code = """if True:
+        from weave_runtime.late_imports import defer_rare_modules
+
+        defer_rare_modules()
+        import resource, traceback
+
+        resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
+        try:
+            open("/dev/null")
+        except OSError:
+            print(traceback.format_exc())
+    """
+
+    assert "Too many open files" in subprocess.check_output([sys.executable, "-c", code], text=True)

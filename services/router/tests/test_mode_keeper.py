@@ -86,7 +86,9 @@ async def test_late_document_of_an_earlier_choice_brings_no_unencrypted_packets_
         router.encryptor.modes.choose(Mode.PERMISSIVE)
         await eventually(lambda: ends(world) == {INNER})
 
-        tell(router, Mode.OFF, choice=Choice(1, Mode.OFF))
+        # A node that goes off keeps its device, and so its key.
+        late = Endpoint((INNER,), 1390, offer=Offer(Mode.OFF, KEY), choice=Choice(1, Mode.OFF))
+        router.node.learn_endpoints({PEER: late})
         router.encryptor.refresh()
         await router.reconciler.settled()
 

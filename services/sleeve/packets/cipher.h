@@ -13,7 +13,8 @@ enum { MESSAGE_HEADER = 16, MESSAGE_TAG = 16 };
 struct cipher *cipher_new(void);
 void cipher_free(struct cipher *cipher);
 
-/* A cipher keeps its last key for AES, because to make it takes longer than to encrypt a packet. This erases its copies. */
+/* A cipher keeps its last key for AES, because to make it takes longer than to encrypt a packet. This erases that copy.
+ * libcrypto's contexts keep their last key until they get the next one. */
 void cipher_forget(struct cipher *cipher);
 
 struct message_header {

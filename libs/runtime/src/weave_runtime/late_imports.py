@@ -8,8 +8,9 @@ import threading
 import typing
 from types import ModuleType
 
-# Libraries import these for functions that a service calls rarely or never.
-RARE = ("calendar", "locale", "pkgutil", "platform", "shutil", "textwrap", "tokenize", "uuid")
+# Libraries import these for functions that a service calls rarely or never. Not `textwrap`: a
+# service without free file descriptors needs it to log a traceback.
+RARE = ("calendar", "locale", "pkgutil", "platform", "shutil", "tokenize", "uuid")
 
 _loading = threading.Lock()
 
