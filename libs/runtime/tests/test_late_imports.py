@@ -20,7 +20,7 @@ def _module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     (tmp_path / f"{NAME}.py").write_text("ANSWER = 42\nKNOWN = 'real'\n")
     monkeypatch.syspath_prepend(tmp_path)
     yield
-    del sys.modules[NAME]
+    sys.modules.pop(NAME, None)
 
 
 def test_import_loads_nothing_when_it_names_a_known_value() -> None:

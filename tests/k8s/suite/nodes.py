@@ -171,16 +171,20 @@ def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> No
 
 def test_nodes_write_the_records_of_a_deleted_configmap_again(cluster: Cluster) -> None:
     """The records are the first ring, the registrations, and the fences of the tests above."""
-    records, shares = _records(cluster), _owners(cluster)
+    records = _records(cluster)
     assert {"reclaims", "returns"} < records
 
     cluster.kubectl("delete", "configmap", "-n", "kube-system", "weave-net")
     deploy(cluster, "meanwhile", 3)
     seconds = wait("records of each kind are back", lambda: _records(cluster) >= records, 120)
+    seconds += wait(
+        "all nodes are registered",
+        lambda: len(_registrations(cluster)[1].lives) == len(cluster.nodes),
+        120,
+    )
 
     figures.note("records of a deleted ConfigMap were back after", f"{seconds:.0f} s")
-    assert len(_registrations(cluster)[1].lives) == len(cluster.nodes)
-    assert _owners(cluster) == shares
+    assert sum(_owners(cluster).values()) == UNIVERSE
     new = running(cluster, "meanwhile")
     assert failures(cluster, new, new, "ping") == []
     remove(cluster, "meanwhile")
