@@ -201,14 +201,15 @@ class Chaos:
         self.world.run(CALM_S)
 
     def _revive_ring(self) -> None:
-        """Starts dead nodes again if only they know the ring. Observers and too few voters cannot
-        create one."""
+        """Starts dead nodes again if no running one knows the ring of a family. Observers and too
+        few voters cannot create one."""
         if not isinstance(self.stage.late, Observer):
             return
         for _ in self.world.peers:
             up = self.books.up()
             has_disks = any(p.state.documents for n, p in self.world.peers.items() if n not in up)
-            if not has_disks or any(self.world.owners(number) for number in up):
+            families = [universe.family for universe in self.world.universes]
+            if not has_disks or all(any(self.world.owners(n, f) for n in up) for f in families):
                 return
             self.faults.revive()
             self.world.run(20.0)
