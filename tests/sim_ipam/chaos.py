@@ -205,11 +205,13 @@ class Chaos:
         few voters cannot create one."""
         if not isinstance(self.stage.late, Observer):
             return
+        # A removal from the other side of a partition may still drop the last ring document.
+        self.world.run(20.0)
         for _ in self.world.peers:
             up = self.books.up()
             has_disks = any(p.state.documents for n, p in self.world.peers.items() if n not in up)
             families = [universe.family for universe in self.world.universes]
-            if not has_disks or all(any(self.world.owners(n, f) for n in up) for f in families):
+            if not has_disks or all(any(self.world.view(n, f) for n in up) for f in families):
                 return
             self.faults.revive()
             self.world.run(20.0)
