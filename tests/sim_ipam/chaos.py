@@ -223,7 +223,8 @@ class Chaos:
         If another peer takes the space, the request is refused and repeated later. A dead peer that
         no other has met is unknown, until a claim waits for it.
         """
-        for number in self.books.up() * 3:
+        # In earlier seeds a peer sees no registrations, so each request may end only one life.
+        for number in self.books.up() * (3 if self.stage.is_newest else 8):
             calls = {victim: self.world.reclaim(number, victim) for victim in dead}
             self.world.run(20.0)
             dead = [v for v in dead if not isinstance(calls[v].outcome, Reclaimed)]

@@ -37,6 +37,7 @@ FOUND = {
     (70012684, 1000): "a peer forgot a removal, and the removed peer's claim delayed a grant",
     (90001706, 1000): "the simulation left only an observer before the IPv6 ring existed",
     (90002265, 1000): "the same after a late removal had dropped the last ring document",
+    (90002474, 1000): "a new peer created a second ring, because no running peer had a document",
     (80024464, 1000): "a copy of a disk without state ended the life of the original",
     (80033389, 1000): "the same while the original lost its files",
     (80026280, 1000): "a removal took an older fence for its own, so a life did not end",

@@ -9,6 +9,8 @@ from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.world import World, peer_name
 from weave_ipam.core.documents import Fence
+from weave_ipam.core.options import Agreed
+from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, Epoch
 
 pytestmark = pytest.mark.sim
@@ -196,3 +198,20 @@ def test_older_fences_come_back_after_a_new_peer_has_written_the_newest_one() ->
     world.run(20.0)
 
     assert world.coordination.has_fence(peer_name(2))
+
+
+def test_peer_without_ring_documents_writes_the_first_ring_again_at_once() -> None:
+    """The only seed is dead, so a new peer can learn of the ring only from Coordination."""
+    world = World("10.0.0.0/28")
+    world.add(1, Agreed())
+    fill(world, 1, 2)
+    dead(world, 1)
+    world.add(2, Agreed())
+    world.prime(2)
+    world.run(1.5)
+
+    world.coordination.lose_records()
+    world.add(3, Agreed())
+    fill(world, 3, 4)
+
+    assert world.coordination.geneses[Family.IPV4].seeds == (peer_name(1),)

@@ -190,6 +190,8 @@ class Progress:
                 parts.takeovers.own_life.check()
             if not self._missing and (pool.ring.view is None or pool.ring.initial.must_check(now)):
                 self._create_ring(pool, now)
+            if not self._missing and not pool.ring.replicas.writers:
+                pool.ring.initial.check_soon(now)
         if is_due:
             self._take_over(now, may_claim=may_gain and self._epoch is not None)
         # This peer grants its blocks only after it knows that its life is not over. Otherwise

@@ -140,6 +140,12 @@ class Initial:
         """Whether Coordination keeps the first ring."""
         return isinstance(self.mode, Agreed)
 
+    def check_soon(self, now: float) -> None:
+        """No ring document exists that could tell a new peer the first ring. So this peer must
+        write a lost record again before that peer proposes another ring."""
+        if self.is_recorded and self._agreed is not None and self._ask_at is not None:
+            self._ask_at = min(self._ask_at, now + LOOK_AGAIN_S)
+
     def must_check(self, now: float) -> bool:
         """Returns whether `step` must run although this peer has a ring. It asks whether
         Coordination has the first ring, too."""
