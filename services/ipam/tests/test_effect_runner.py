@@ -9,7 +9,7 @@ import pytest
 
 from weave_ipam import fence_book
 from weave_ipam.core.documents import Fence, Registration
-from weave_ipam.core.effects import ProposeGenesis, ReadFence, WriteFence
+from weave_ipam.core.effects import ProposeGenesis, ReadFence, ReadReturns, WriteFence
 from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner, genesis_key
 from weave_ipam.gossip_client import GossipClient
@@ -55,6 +55,9 @@ class Inputs:
     def fence_read(self, peer: PeerName, fence: object, now: float) -> None:
         self.has_read.set()
 
+    def returns_read(self, claim: int, lives: object, now: float) -> None:
+        pass
+
     def fence_written(self, fence: Fence, now: float) -> None:
         pass
 
@@ -75,13 +78,14 @@ async def test_lost_records_are_written_again_but_not_after_an_uninstall(
 
     runner.perform(ProposeGenesis(Family.IPV4, genesis))
     runner.perform(WriteFence(Fence(OTHER, Epoch(1), ME), FIRST))
+    runner.perform(ReadReturns(claim=1))
     # Effects begin in order, and this Coordination answers at once. So the first effect ends first.
     runner.perform(ReadFence(ME))
     async with asyncio.timeout(10.0):
         await inputs.has_read.wait()
     await runner.close()
 
-    for key in (genesis_key(Family.IPV4), fence_book.key_of(OTHER)):
+    for key in (genesis_key(Family.IPV4), fence_book.key_of(OTHER), fence_book.RETURNS):
         revision, _ = gossip.shared.get(key)
         assert revision == (0 if is_uninstalled else 1)
     assert inputs.agreed == ([] if is_uninstalled else [genesis])

@@ -182,10 +182,6 @@ class EffectRunner:
 
     async def _write_fence(self, effect: WriteFence) -> None:
         fence = effect.fence
-        if self._is_last_life():
-            # As for the ring below: the next installation must not find records of this one.
-            self._fence_failed(fence.peer, NotReady("weave-net was uninstalled from this node"))
-            return
 
         def fenced(value: bytes) -> bytes | None:
             present = fence_book.find(value, fence.peer)
@@ -204,9 +200,6 @@ class EffectRunner:
             self._owner.post(lambda now: self._inputs.fence_raced(fence.peer, now))
 
     async def _register(self, effect: RegisterReturn) -> None:
-        if self._is_last_life():
-            self._fence_failed(self._name, NotReady("weave-net was uninstalled from this node"))
-            return
         own = Registration(self._name, effect.epoch, effect.nickname)
         try:
             # After a conflict the core asks again, and then it knows more of the others.
@@ -258,6 +251,9 @@ class EffectRunner:
             wanted = change(value)
             if wanted is None:
                 return False
+            if self._is_last_life():
+                # As for the ring below: the next installation must not find records of this one.
+                raise NotReady("weave-net was uninstalled from this node")
             if await self._gossip.compare_and_swap(key, revision, wanted) is not None:
                 return True
             # Many peers may have started together.
