@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.sim_ipam.broken import Broken
 from tests.sim_ipam.chaos import SWARM, Chaos
 
 pytestmark = pytest.mark.sim
@@ -43,6 +44,19 @@ FOUND = {
     (80026280, 1000): "a removal took an older fence for its own, so a life did not end",
     (80027750, 1000): "the simulation restored old records while a removed node started alone",
 }
+# Seeds that still fail, with what their histories show.
+OPEN = {
+    90007060: "an address twice: a voter lost its files and its vote, and elected a second ring",
+    90008746: "an address twice: a fence did not end the newest life of the removed peer",
+    90007356: "a removal waits for minutes while two peers claim space",
+    90008187: "only an observer is left, and it has lost the ring",
+}
+
+
+@pytest.mark.xfail(raises=Broken, reason="open defects, see docs/adr/0018")
+@pytest.mark.parametrize("seed", OPEN)
+def test_seeds_with_open_defects_pass(seed: int) -> None:
+    Chaos(seed, 1000).run()
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
