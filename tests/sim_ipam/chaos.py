@@ -57,6 +57,7 @@ SWARM = 90_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
+LACKS_RING = "waiting for the ring: this peer has lost its state"
 
 
 class Chaos:
@@ -187,6 +188,7 @@ class Chaos:
                 if self.rng.random() < 0.5:
                     self.callers.stop(number, key)
         self._revive_ring()
+        self._seed_ring()
         # While they may take the other machine for alive, they take over nothing.
         self.world.run(COLLISION_S + 20.0)
         for number, fate in self.books.fates.items():
@@ -215,6 +217,19 @@ class Chaos:
                 return
             self.faults.revive()
             self.world.run(20.0)
+
+    def _seed_ring(self) -> None:
+        """Makes a node the only seed if it has lost its state and still finds no ring.
+        docs/operations.md has these steps."""
+        if not isinstance(self.stage.late, Observer):
+            return
+        for number in self.stage.staying():
+            allocator = self.world.peers[number].allocator
+            if allocator is not None and allocator.status().reason.startswith(LACKS_RING):
+                self.stage.note("seed", f"{number}")
+                self.faults.crash(number)
+                self.world.restart_with(number, Seeded(Genesis((peer_name(number),))))
+                return
 
     def _remove(self, dead: list[int]) -> None:
         """Removes all dead peers at once, because one would wait for the other. Any live peer can

@@ -82,4 +82,7 @@ class Replica:
         if stored.order.incarnation <= self.removed.get(document[1], 0):
             return False
         held = self.documents.get(document)
-        return held is None or held.order < stored.order
+        if held is None or held.order != stored.order:
+            return held is None or held.order < stored.order
+        # A writer without files may repeat a version. Then gossip compares digests.
+        return held.value != stored.value and repr(held.value) < repr(stored.value)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.broken import Broken
 from tests.sim_ipam.chaos import SWARM, Chaos
 
 pytestmark = pytest.mark.sim
@@ -43,20 +42,11 @@ FOUND = {
     (80033389, 1000): "the same while the original lost its files",
     (80026280, 1000): "a removal took an older fence for its own, so a life did not end",
     (80027750, 1000): "the simulation restored old records while a removed node started alone",
+    (90007060, 1000): "a voter lost its files and its vote, and elected a second ring",
+    (90008746, 1000): "a fence did not end a later life, which Coordination had lost",
+    (90007356, 1000): "the simulated gossip kept two different documents with one version",
+    (90008187, 1000): "only an observer was left, and it had lost the ring",
 }
-# Seeds that still fail, with what their histories show.
-OPEN = {
-    90007060: "an address twice: a voter lost its files and its vote, and elected a second ring",
-    90008746: "an address twice: a fence did not end the newest life of the removed peer",
-    90007356: "a removal waits for minutes while two peers claim space",
-    90008187: "only an observer is left, and it has lost the ring",
-}
-
-
-@pytest.mark.xfail(raises=Broken, reason="open defects, see docs/adr/0018")
-@pytest.mark.parametrize("seed", OPEN)
-def test_seeds_with_open_defects_pass(seed: int) -> None:
-    Chaos(seed, 1000).run()
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)

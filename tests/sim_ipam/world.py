@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from tests.sim.scheduler import Scheduler
 from tests.sim_ipam.call import Call, Outcome
@@ -187,6 +188,13 @@ class World:
         """Starts the machine again, with its disk."""
         self.mesh.start(self.peers[number].replica)
         self.peers[number].start(has_rebooted=True)
+
+    def restart_with(self, number: int, init: InitMode) -> None:
+        """Restarts the service with another way to the first ring."""
+        peer = self.peers[number]
+        peer.crash()
+        peer.options = replace(peer.options, init=init)
+        peer.start()
 
     def lose_files(self, number: int) -> None:
         """Kills the services of a node, and deletes all their files. Containers keep running."""

@@ -229,8 +229,12 @@ class Progress:
     def _create_ring(self, pool: Pool, now: float) -> None:
         if self._primes or not self._parts.queue.is_idle:
             pool.ring.initial.want()
+        initial, recovery = pool.ring.initial, self._recovery
+        if recovery.needs_adoption and not initial.is_recorded:
+            return  # A voter must know first whether it has lost an earlier vote.
         known = pool.ring.view.genesis if pool.ring.view is not None else None
-        if pool.ring.initial.step(now, self._parts.peers.reachable, known):
+        reachable = self._parts.peers.reachable
+        if initial.step(now, reachable, known, has_lost_state=recovery.is_running):
             pool.ring.touch()
             self.touch()
 

@@ -152,14 +152,19 @@ class Initial:
         return self.is_recorded and (self._ask_at is None or now >= self._ask_at)
 
     def step(
-        self, now: float, reachable: Collection[PeerName], known: Genesis | None = None
+        self,
+        now: float,
+        reachable: Collection[PeerName],
+        known: Genesis | None = None,
+        *,
+        has_lost_state: bool = False,
     ) -> bool:
         """Continues the election, or asks Coordination. Returns whether `hint` may have changed.
 
         The caller must have all documents. `known` is the first ring that they name, or None.
         """
         if self._election is not None:
-            return self._vote(self._election, now, reachable)
+            return self._vote(self._election, now, reachable, has_lost_state=has_lost_state)
         if self.is_recorded and (self.is_wanted or known is not None):
             self._ask(now, reachable, known)
         else:
@@ -169,10 +174,7 @@ class Initial:
     def status(self) -> str:
         """Returns the status of a peer without a ring, in the words of Weave Net."""
         if self._election is not None and (self.is_wanted or self._election.known > 1):
-            return (
-                f"awaiting consensus (quorum: {self._election.quorum},"
-                f" known: {self._election.known})"
-            )
+            return self._election.status()
         return "priming" if self.is_wanted else "idle"
 
     def _ask(self, now: float, reachable: Collection[PeerName], known: Genesis | None) -> None:
@@ -190,22 +192,34 @@ class Initial:
             proposed = Genesis(tuple(sorted({self._me, *reachable})[:MAX_SEEDS]))
         self._effects.append(ProposeGenesis(self._universe.family, proposed))
 
-    def _vote(self, election: Election, now: float, reachable: Collection[PeerName]) -> bool:
-        before = election.state
+    def _vote(
+        self,
+        election: Election,
+        now: float,
+        reachable: Collection[PeerName],
+        *,
+        has_lost_state: bool,
+    ) -> bool:
+        before = election.state, election.abstains
         ballots, self._ballots = self._ballots, {}
         own = ballots.pop(self._me, None)
         if own is not None:
             election.recover(own)
-        for voter, state in ballots.items():
-            election.observe(voter, state, now)
-        if self.is_wanted:
-            election.want(reachable, now)
-            election.propose_if_due(now)
-        election.propose_value(reachable, now)
-        if election.state != before:
+        # A voter without a promise has lost its state, and waits for the documents of all voters.
+        self.is_wanted |= any(state.promised is None for state in ballots.values())
+        votes = election.recount(ballots, reachable, now) if has_lost_state else ballots
+        if not election.abstains:
+            for voter, state in votes.items():
+                election.observe(voter, state, now)
+            if self.is_wanted:
+                election.want(reachable, now)
+                election.propose_if_due(now)
+            election.propose_value(reachable, now)
+        has_changed = (election.state, election.abstains) != before
+        if has_changed:
             self._effects.append(Persist((AcceptorRecord(self._universe.family, election.state),)))
             self._publish()
-        return bool(ballots) or election.state != before
+        return bool(ballots) or has_changed
 
     def _publish(self) -> None:
         assert self._election is not None

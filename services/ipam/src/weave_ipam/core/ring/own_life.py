@@ -99,15 +99,20 @@ class OwnLife:
 
     def read(self, fence: Fence | None) -> None:
         """Coordination has returned the fence of this peer. None: it has none."""
-        self._is_read = True
+        is_first, self._is_read = not self._is_read, True
         self._fenced = fence.epoch if fence is not None else FIRST
         if self._last_fence is not None:
             self._write_last(self._last_fence)
             return
         if fence is not None:
             self._lives.fence_read(fence)
-        if fence is not None and fence.epoch <= self._epoch and not fence.is_back:
-            # Coordination has lost the registration, and then another peer wrote the fence again.
+        is_lost = fence is not None and fence.epoch <= self._epoch and not fence.is_back
+        if is_lost and is_first:
+            # Coordination had lost the registration. So a peer may have removed this one while it
+            # was off, without knowing the number of its life.
+            self._lives.learn([Ended(self._peers.me, Epoch(self._epoch + 1))])
+        elif is_lost:
+            # A claim waits for a peer that registers in time.
             self._register(self._epoch)
         elif self._registered is None:
             self.register()

@@ -9,13 +9,17 @@ not interrupt each other forever.
 The caller must guarantee two things. A voter's state is durable before it is published. After a
 loss of state, the voter takes it back from its own document (`recover`) before it votes. For the
 same reason the votes of departed voters still count.
+
+That document may be lost or old, too. So a voter that has lost its state abstains until it reaches
+all voters. If there was a first ring, one of them still knows it, or none does.
 """
 
 from __future__ import annotations
 
+import math
 import random
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from weave_ipam.core.documents import AcceptorState, Ballot
 from weave_ipam.core.ring.genesis import MAX_SEEDS
@@ -35,6 +39,9 @@ MAX_PATIENCE_S = 30.0
 # A proposal waits this long for more promises than it needs, so that all running peers get a share.
 # The time is well below PATIENCE_S, so other peers do not interrupt it.
 GATHER_S = 0.5
+# A voter that has lost its state must reach all voters for this time. By then it has their newest
+# documents.
+ATTEND_S = 5.0
 
 
 class Election:
@@ -43,6 +50,8 @@ class Election:
 
     def __init__(self, me: PeerName, peers: int, state: AcceptorState, rng: random.Random) -> None:
         self.state = state
+        # Whether this voter must neither vote nor propose.
+        self.abstains = False
         self._me = me
         self._expected = peers
         self._majority = peers // 2 + 1
@@ -51,6 +60,10 @@ class Election:
         self._attempts = 0
         self._propose_at: float | None = None
         self._gather_until: float | None = None
+        # The number of voters that this one waits for, because it has lost its state.
+        self._absent = 0
+        # The end of that wait. Infinite while a voter is absent, or before the first `recount`.
+        self._resume_at = math.inf
 
     @property
     def known(self) -> int:
@@ -65,8 +78,10 @@ class Election:
 
     @property
     def deadline(self) -> float | None:
-        """The time at which `propose_if_due` or `propose_value` must run. None: they need not run
-        before the next input."""
+        """The time at which `recount`, `propose_if_due` or `propose_value` must run. None: they
+        need not run before the next input."""
+        if self.abstains:
+            return None if self._absent else self._resume_at
         moments = [when for when in (self._propose_at, self._gather_until) if when is not None]
         return min(moments, default=None)
 
@@ -88,6 +103,26 @@ class Election:
         ):
             self.state = AcceptorState(before.promised, state.accepted, state.accepted_value)
         return self._promise(state.promised) | (self.state != before)
+
+    def recount(
+        self, votes: Mapping[PeerName, AcceptorState], reachable: Collection[PeerName], now: float
+    ) -> Mapping[PeerName, AcceptorState]:
+        """Takes new votes after a loss of state, and updates `abstains`. Returns all votes. The
+        caller passes them to `observe`, unless this voter abstains."""
+        self._others.update(votes)
+        present = 1 + sum(voter in reachable for voter in self._others)
+        self._absent = max(self._expected, self.known) - present
+        self._resume_at = math.inf if self._absent else min(self._resume_at, now + ATTEND_S)
+        self.abstains = now < self._resume_at
+        return dict(self._others)
+
+    def status(self) -> str:
+        """Returns the status of the election, in the words of Weave Net."""
+        quorum, known = self.quorum, self.known
+        if self.abstains:
+            quorum = max(self._expected, self.known)
+            known = quorum - self._absent
+        return f"awaiting consensus (quorum: {quorum}, known: {known})"
 
     def want(self, peers: Iterable[PeerName], now: float) -> None:
         """Makes this peer a proposer, because it needs a ring. `peers` are the reachable peers."""
