@@ -32,8 +32,11 @@ class Coordination:
     removed: dict[PeerName, Epoch] = field(default_factory=dict)
     # Whether a peer gets the registrations of all peers when it has registered.
     shows_returns: bool = False
+    # Whether the watch works as the real one does. It begins with a snapshot, and reports each
+    # change. Otherwise it only makes a removed peer read its fence.
+    has_full_watch: bool = True
     cut_off: set[PeerName] = field(default_factory=set)
-    # Called when the fence of a peer may have changed.
+    # Called when the records may have changed for a peer.
     watches: dict[PeerName, list[Callable[[], None]]] = field(default_factory=dict)
 
     def cut(self, peer: PeerName) -> None:
@@ -58,6 +61,13 @@ class Coordination:
         self.fences = dict(copy.fences)
         self.returns = dict(copy.returns)
         self.geneses = dict(copy.geneses)
+        self.changed()
+
+    def changed(self) -> None:
+        """Tells all watches about a change."""
+        if self.has_full_watch:
+            for peer in self.watches:
+                self._tell(peer)
 
     def has_fence(self, peer: PeerName) -> bool:
         """Whether the newest fence of a peer is there, or the peer never had one."""
@@ -82,10 +92,13 @@ class Coordination:
         self.removed[fence.peer] = max(fence.epoch, self.removed.get(fence.peer, fence.epoch))
         if self.returns.get(fence.peer, fence.epoch) < fence.epoch:
             del self.returns[fence.peer]
-        self._tell(fence.peer)
+        if self.has_full_watch:
+            self.changed()
+        else:
+            self._tell(fence.peer)
         return True
 
     def _tell(self, peer: PeerName) -> None:
-        if peer not in self.cut_off and peer in self.fences:
+        if peer not in self.cut_off and (self.has_full_watch or peer in self.fences):
             for watch in self.watches.get(peer, ()):
                 watch()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from tests.sim_ipam.coordination import Coordination
+from tests.sim_ipam.coordination import Coordination, Copy
 from weave_ipam.core.coordination_inputs import CoordinationInputs
 from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.effects import (
@@ -16,7 +16,8 @@ from weave_ipam.core.effects import (
     WriteFence,
 )
 from weave_model.peer import PeerName
-from weave_model.ring import Ended, Epoch
+from weave_model.prefix import Family
+from weave_model.ring import Ended, Epoch, Genesis
 
 Call = ReadFence | WriteFence | RegisterReturn | ReadReturns | ProposeGenesis
 Tell = Callable[[Callable[[CoordinationInputs, float], None]], None]
@@ -36,6 +37,8 @@ class CoordinationClient:
         self._coordination = coordination
         self._soon = soon
         self._tell = tell
+        # What the watch has reported last.
+        self._seen = Copy({}, {}, {})
 
     def perform(self, effect: Call) -> None:
         """Performs an effect of the allocator."""
@@ -51,11 +54,37 @@ class CoordinationClient:
             case ProposeGenesis():
                 self._propose(effect)
 
-    def see_own(self) -> None:
-        """The watch reports the node's own fence. It reports nothing while Coordination is
-        unreachable."""
-        if not self._is_away:
+    def begin_watch(self) -> None:
+        """A new process watches Coordination. Its snapshot may come before any other answer."""
+        self._seen = Copy({}, {}, {})
+        if self._coordination.has_full_watch:
+            self._soon(self.see_changes)
+
+    def see_changes(self) -> None:
+        """The watch reports changed records, but no deleted ones. It reports nothing while
+        Coordination is unreachable."""
+        if self._is_away:
+            return
+        if not self._coordination.has_full_watch:
             self._read_fence(self._name)
+            return
+        before, self._seen = self._seen, self._coordination.copy()
+        fences, returns, geneses = self._seen
+        fence = fences.get(self._name)
+        if fence is not None and fence != before.fences.get(self._name):
+            self._tell(lambda inputs, now: inputs.own_fence_seen(fence, now))
+        if returns != before.returns and (returns or fences):
+            self._show_returns()
+        for family in geneses:
+            if geneses[family] != before.geneses.get(family):
+                self._show_genesis(family, geneses[family])
+
+    def _show_returns(self) -> None:
+        found = [Registration(*each) for each in self._coordination.returns.items()]
+        self._tell(lambda inputs, now: inputs.peers_registered(found, now))
+
+    def _show_genesis(self, family: Family, genesis: Genesis) -> None:
+        self._tell(lambda inputs, now: inputs.genesis_agreed(family, genesis, now))
 
     @property
     def _is_away(self) -> bool:
@@ -80,13 +109,15 @@ class CoordinationClient:
     def _register_return(self, effect: RegisterReturn) -> None:
         if not self._has_failed(self._name):
             epoch, returns = effect.epoch, self._coordination.returns
+            before = dict(returns)
             returns[self._name] = max(epoch, returns.get(self._name, epoch))
             for other in effect.others:
                 returns.setdefault(other.peer, other.epoch)
             self._soon(self._registered, epoch)
-            if self._coordination.shows_returns:
-                found = [Registration(*each) for each in returns.items()]
-                self._tell(lambda inputs, now: inputs.peers_registered(found, now))
+            if returns != before:
+                self._coordination.changed()
+            if self._coordination.shows_returns and not self._coordination.has_full_watch:
+                self._show_returns()
 
     def _registered(self, epoch: Epoch) -> None:
         self._tell(lambda inputs, now: inputs.return_registered(epoch, now))
@@ -110,5 +141,7 @@ class CoordinationClient:
             return
         agreed = self._coordination.geneses.get(effect.family, effect.genesis)
         if agreed is not None:
-            self._coordination.geneses[effect.family] = agreed
-            self._tell(lambda inputs, now: inputs.genesis_agreed(effect.family, agreed, now))
+            if effect.family not in self._coordination.geneses:
+                self._coordination.geneses[effect.family] = agreed
+                self._coordination.changed()
+            self._show_genesis(effect.family, agreed)

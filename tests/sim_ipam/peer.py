@@ -106,7 +106,7 @@ class Peer:
     def use(self, coordination: Coordination) -> None:
         """Uses this Coordination from now on, and watches it."""
         self._fences = CoordinationClient(self.name, coordination, self._soon, self._tell)
-        coordination.watches.setdefault(self.name, []).append(self._own_fence_changed)
+        coordination.watches.setdefault(self.name, []).append(self._records_changed)
 
     @property
     def name(self) -> PeerName:
@@ -129,10 +129,13 @@ class Peer:
         rng = random.Random(self._rng.getrandbits(64))
         if has_rebooted:
             self._boot_generation = self.state.generation
+        # As in the real service, a reboot counts until the next allocation.
+        has_rebooted |= self._boot_generation >= self.state.generation
         options = replace(
             self.options, has_rebooted=has_rebooted, boot_generation=self._boot_generation
         )
         self.allocator = Allocator(options, self.state, rng, self.now)
+        self._fences.begin_watch()
         self._later(self._speed.start_s, self._feed)
         self._sees_peers = self._speed.peers_s == 0
         if not self._sees_peers:
@@ -321,6 +324,6 @@ class Peer:
                 generation = outcome.generation
                 self.call(lambda a, r: a.release(r, held.key, generation, self.now))
 
-    def _own_fence_changed(self) -> None:
+    def _records_changed(self) -> None:
         if self.allocator is not None:
-            self._later(self._speed.coordination_s, self._fences.see_own)
+            self._later(self._speed.coordination_s, self._fences.see_changes)

@@ -240,7 +240,9 @@ def test_peer_remembers_addresses_that_another_owner_takes(rivals: list[RingDocu
         allocator.gossip.document_received(
             TOPIC_RING, PEERS[number + 1], "4", rival, world.peers[1].now
         )
-    allocator.take_effects()
+    # A document may show a restored disk. Then the peer first begins another life.
+    world.peers[1].tick()
+    world.run()
 
     (status,) = allocator.status().families
     assert status.active == 10

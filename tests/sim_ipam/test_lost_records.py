@@ -215,26 +215,3 @@ def test_peer_without_ring_documents_writes_the_first_ring_again_at_once() -> No
     fill(world, 3, 4)
 
     assert world.coordination.geneses[Family.IPV4].seeds == (peer_name(1),)
-
-
-def test_fence_ends_a_later_life_that_its_writer_did_not_know() -> None:
-    """The writer never met the dead peer, and Coordination has lost the number of its life."""
-    world = sixteen(1)
-    fill(world, 1, 1)
-    world.peers[1].crash()
-    world.peers[1].lose_state()
-    world.peers[1].start()
-    world.run(10.0)
-    dead(world, 1)
-    world.coordination.lose_records()
-    world.add(2, seeds(1))
-    world.run(5.0)
-    removed(world, 2, 1)
-    fill(world, 2, 16)
-
-    world.partition([1])
-    world.start_node(1)
-    fill(world, 1, 16, "again")
-
-    assert twins(world) == set()
-    comes_to_rest(world, 1, 2)

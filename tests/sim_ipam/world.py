@@ -214,7 +214,7 @@ class World:
         self.kill_node(number)
         peer = self.peers.pop(number)
         del self.mesh.replicas[peer.replica.place]
-        self.coordination.watches[peer.name].remove(peer._own_fence_changed)
+        self.coordination.watches[peer.name].remove(peer._records_changed)
 
     # Queries
 

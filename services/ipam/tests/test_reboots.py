@@ -8,8 +8,11 @@ from collections.abc import Callable
 import pytest
 
 from weave.ipam.v1 import ipam_pb2
-from weave_ipam import assembly
+from weave_ipam import assembly, fence_book
+from weave_ipam.codec.coordination import decode_returns
+from weave_ipam.core.documents import Fence
 from weave_ipam.testing.cluster import TIMEOUT_S, IpamNode, cluster, pod_key, seeded
+from weave_model.ring import Epoch
 from weave_runtime.messages import write_key
 from weave_runtime.testing import RedisServer
 
@@ -107,3 +110,29 @@ async def test_dead_pod_gets_no_address_after_a_loss_of_state(boot: Boot) -> Non
         await node.until_ready()
 
         assert await node.allocations() == {}
+
+
+@pytest.mark.parametrize("boot_id", ["first", "second"])
+async def test_peer_that_came_back_keeps_its_blocks_at_later_starts(
+    boot: Boot, boot_id: str
+) -> None:
+    """The watch reports its old fence first, and does not say that the peer is back."""
+    async with cluster(2, init=seeded(1)) as made:
+        first, second = made.nodes
+        await first.until_ready()
+        await second.stop()
+        key = fence_book.key_of(second.name)
+        revision, value = made.coordinated.get(key)
+        fence = Fence(second.name, Epoch(1), first.name)
+        made.coordinated.compare_and_swap(key, revision, fence_book.put(value, fence))
+        await second.start()
+        address = await second.address("pod")
+        second.attach({"pod": address})
+
+        boot(boot_id)
+        await second.restart()
+        await second.until_ready()
+
+        _, returns = made.coordinated.get(fence_book.RETURNS)
+        assert {each.peer: each.epoch for each in decode_returns(returns)}[second.name] == 1
+        assert await second.address("pod") == address

@@ -163,9 +163,7 @@ class MeshInputs:
     def _post_fence(self, value: bytes) -> None:
         fence = fence_book.find(value, self._name)
         if fence is not None:
-            self._owner.post(
-                lambda now: self._coordination.fence_read(self._name, fence, now), "fence"
-            )
+            self._owner.post(lambda now: self._coordination.own_fence_seen(fence, now), "fence")
 
     def _post_registrations(self, value: bytes) -> None:
         found = decode_returns(value)

@@ -52,7 +52,8 @@ class Allocator:
         is_new = state.name != options.name
         self._progress = Progress(parts, self._clock, self._effects, options=options, is_new=is_new)
         self.gossip = GossipInputs(parts, self._progress, self._effects)
-        self.coordination = CoordinationInputs(parts, self._progress)
+        has_rebooted = options.has_rebooted and not is_new
+        self.coordination = CoordinationInputs(parts, self._progress, has_rebooted=has_rebooted)
         self._quarantine_s = options.quarantine_s
         # Attachments that were released before `adopt`. The answer of the router may be older.
         self._ended: set[AttachmentKey] = set()

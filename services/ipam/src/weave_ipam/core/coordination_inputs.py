@@ -15,7 +15,8 @@ from weave_model.ring import Ended, Epoch, Genesis
 class CoordinationInputs:
     """Each method takes one input with the current time, as `Allocator` explains."""
 
-    def __init__(self, parts: Parts, progress: Progress) -> None:
+    def __init__(self, parts: Parts, progress: Progress, *, has_rebooted: bool) -> None:
+        self._has_rebooted = has_rebooted
         self._peers = parts.peers
         self._pools = parts.pools
         self._lives = parts.lives
@@ -26,12 +27,11 @@ class CoordinationInputs:
         self._progress = progress
 
     def fence_read(self, peer: PeerName, fence: Fence | None, now: float) -> None:
-        """Answers `ReadFence`. `fence` is None if Coordination has no fence of this peer. The shell
-        may also call it without a `ReadFence`."""
+        """Answers `ReadFence`. `fence` is None if Coordination has no fence of this peer."""
         self._progress.advance(now)
         self._progress.run()
         if peer == self._peers.me:
-            self._own_life.read(fence)
+            self._own_life.read(fence, has_rebooted=self._has_rebooted)
         else:
             self._removals.read(peer, fence)
             self._fence_check.read(peer, fence)
@@ -39,6 +39,13 @@ class CoordinationInputs:
                 claimant.fence_read(peer, fence)
             if fence is not None:
                 self._lives.fence_read(fence)
+        self._progress.touch()
+
+    def own_fence_seen(self, fence: Fence, now: float) -> None:
+        """The watch of Coordination reports the fence of this peer, without `is_back`."""
+        self._progress.advance(now)
+        self._progress.run()
+        self._own_life.seen(fence)
         self._progress.touch()
 
     def fence_written(self, fence: Fence, now: float) -> None:

@@ -35,7 +35,7 @@ class Lives:
         self.ended = dict(ended)
         self.fences: dict[PeerName, Fence] = {}
         # The peers in `ended` whose next life has written a document, in any family.
-        self._begun: set[PeerName] = set()
+        self.begun: set[PeerName] = set()
         self._effects = effects
 
     def before(self, peer: PeerName) -> Epoch:
@@ -48,17 +48,17 @@ class Lives:
 
     def has_begun(self, peer: PeerName) -> bool:
         """Returns whether a life of the peer is over, and the next one has written a document."""
-        return peer in self._begun
+        return peer in self.begun
 
     def document_seen(self, writer: PeerName, epoch: Epoch) -> None:
         """Takes the life that wrote a document. All earlier lives of the writer are over."""
         self.learn([Ended(writer, epoch)])
         if epoch == self.ended.get(writer):
-            self._begun.add(writer)
+            self.begun.add(writer)
 
     def last_removed(self, me: PeerName) -> list[PeerName]:
         """Returns the other peers that were removed last and are not back, the newest one first."""
-        removed = (peer for peer in reversed(self.ended) if peer != me and peer not in self._begun)
+        removed = (peer for peer in reversed(self.ended) if peer != me and peer not in self.begun)
         return list(islice(removed, MAX_LAST))
 
     def fence_read(self, fence: Fence) -> bool:
@@ -84,13 +84,13 @@ class Lives:
         news = [each for each in ended if each.epoch > self.before(each.peer)]
         for each in news:
             self.ended.pop(each.peer, None)
-            self._begun.discard(each.peer)
+            self.begun.discard(each.peer)
             self.ended[each.peer] = each.epoch
             self._effects.append(Persist((EndedRecord(each.peer, each.epoch),)))
         while len(self.ended) > MAX_ENDED:
             oldest = next(iter(self.ended))
             del self.ended[oldest]
-            self._begun.discard(oldest)
+            self.begun.discard(oldest)
             self._effects.append(Persist((EndedRecord(oldest, FIRST),)))
         if news:
             order = EndedOrderRecord(tuple(self.ended)[-MAX_ORDERED:])

@@ -97,8 +97,17 @@ class OwnLife:
         else:
             self._effects.append(ReadFence(self._peers.me))
 
-    def read(self, fence: Fence | None) -> None:
-        """Coordination has returned the fence of this peer. None: it has none."""
+    def seen(self, fence: Fence) -> None:
+        """The watch reports the fence of this peer, but not whether its return is registered. So
+        it does not replace the first `read`."""
+        if self._is_read:
+            self.read(fence)
+        else:
+            self._lives.fence_read(fence)
+
+    def read(self, fence: Fence | None, *, has_rebooted: bool = False) -> None:
+        """Coordination has returned the fence of this peer. None: it has none. `has_rebooted` says
+        that the machine was off before this process started."""
         is_first, self._is_read = not self._is_read, True
         self._fenced = fence.epoch if fence is not None else FIRST
         if self._last_fence is not None:
@@ -107,7 +116,7 @@ class OwnLife:
         if fence is not None:
             self._lives.fence_read(fence)
         is_lost = fence is not None and fence.epoch <= self._epoch and not fence.is_back
-        if is_lost and is_first:
+        if is_lost and is_first and has_rebooted:
             # Coordination had lost the registration. So a peer may have removed this one while it
             # was off, without knowing the number of its life.
             self._lives.learn([Ended(self._peers.me, Epoch(self._epoch + 1))])

@@ -102,7 +102,7 @@ class Claimant:
         if self.round is None:
             return sorted(self.ring.replicas.claims_of_others()) if self.ring.unowned() else []
         known = {*self._peers.names, *self.ring.replicas.writers, *self.ring.owners}
-        others = {*self._unmet(known), *(self.round.returns or ())}
+        others = {*self._unmet(known), *(self.round.returns or ()), *self._lives.begun}
         names = {*known, *others} - {self._peers.me}
         return sorted(peer for peer in names if self._is_missing(peer, self.round))
 

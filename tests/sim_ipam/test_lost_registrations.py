@@ -1,0 +1,73 @@
+"""Coordination has lost the registration of a peer that is not in its first life."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, seeds, sixteen, twins
+from tests.sim_ipam.world import peer_name
+
+pytestmark = pytest.mark.sim
+
+
+def test_fence_ends_a_later_life_that_its_writer_did_not_know() -> None:
+    """The writer never met the dead peer, and Coordination has lost the number of its life."""
+    world = sixteen(1)
+    fill(world, 1, 1)
+    world.peers[1].crash()
+    world.peers[1].lose_state()
+    world.peers[1].start()
+    world.run(10.0)
+    dead(world, 1)
+    world.coordination.lose_records()
+    world.add(2, seeds(1))
+    world.run(5.0)
+    removed(world, 2, 1)
+    fill(world, 2, 16)
+
+    world.partition([1])
+    world.start_node(1)
+    fill(world, 1, 16, "again")
+
+    assert twins(world) == set()
+    comes_to_rest(world, 1, 2)
+
+
+@pytest.mark.parametrize("has_registration", [True, False])
+def test_peer_that_came_back_keeps_its_blocks_when_ipam_restarts(*, has_registration: bool) -> None:
+    """Its pods run, so it was not off."""
+    world = sixteen(1, 2)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.start_node(2)
+    fill(world, 2, 2)
+    owners = world.owners(1)
+
+    if not has_registration:
+        del world.coordination.returns[peer_name(2)]
+    world.peers[2].crash()
+    world.peers[2].start()
+    world.run(10.0)
+
+    assert world.owners(1) == owners
+
+
+def test_claim_waits_for_a_returned_peer_that_gossip_and_coordination_have_forgotten() -> None:
+    """A late end of its first removal makes gossip drop the documents of its second life."""
+    world = sixteen(1, 2)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.start_node(2)
+    fill(world, 2, 4)
+    world.partition([2])
+    world.run(2.0)
+
+    world.mesh.remove_peer(world.peers[1].replica, peer_name(2))
+    world.mesh.links_changed()
+    for _ in range(600):
+        world.coordination.returns.pop(peer_name(2), None)
+        world.run(0.1)
+    fill(world, 1, 16)
+
+    assert twins(world) == set()
+    comes_to_rest(world, 1, 2)
