@@ -89,7 +89,7 @@ def _measure() -> tuple[float, float, float]:
         alone = _kernel_mib()
         peers = _add_peers(node)
         unencrypted = _kernel_mib()
-        tunnels = _encrypt(node, peers, [CIPHERS.public_key(key) for key in private_keys])
+        tunnels = _encrypt(node, peers, [CIPHERS.key_pair(key).public for key in private_keys])
         # At a later time the device would begin handshakes itself.
         now = time.time()
         key = _arrange(node, tunnels, now).key
@@ -106,12 +106,9 @@ def _measure() -> tuple[float, float, float]:
 
 def _curve_s() -> float:
     """The usual time of one X25519."""
-    key = os.urandom(32)
-    public = CIPHERS.public_key(key)
-    return (
-        statistics.median(timeit.repeat(lambda: CIPHERS.agree(key, public), number=5, repeat=41))
-        / 5
-    )
+    pair = CIPHERS.key_pair(os.urandom(32))
+    times = timeit.repeat(lambda: CIPHERS.agree(pair, pair.public), number=5, repeat=41)
+    return statistics.median(times) / 5
 
 
 def _rows(clear_mib: float, encrypted_mib: float, handshakes_s: float, speed: float) -> list[Row]:

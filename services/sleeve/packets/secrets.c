@@ -1,5 +1,6 @@
 /* The ciphers of the handshake, for Python (ciphers.py). The library libcrypto is here anyway. Another one, such as that
  * of the package `cryptography`, would take 5 MB of memory. All functions return 1, or 0 if the input is forged. */
+#include <openssl/core_names.h>
 #include <openssl/evp.h>
 #include <string.h>
 
@@ -15,16 +16,32 @@ int secrets_public_key(const uint8_t *private_key, uint8_t *public_key)
 	return is_good;
 }
 
-int secrets_agree(const uint8_t *private_key, const uint8_t *public_key, uint8_t *secret)
+/* `private_key` may be NULL. libcrypto would compute a missing public key, and that takes longer than an agreement. */
+static EVP_PKEY *imported(EVP_PKEY_CTX *importer, const uint8_t *private_key, const uint8_t *public_key)
+{
+	OSSL_PARAM parts[] = {
+		OSSL_PARAM_construct_octet_string(OSSL_PKEY_PARAM_PRIV_KEY, (void *)private_key, KEY),
+		OSSL_PARAM_construct_octet_string(OSSL_PKEY_PARAM_PUB_KEY, (void *)public_key, KEY),
+		OSSL_PARAM_construct_end(),
+	};
+	EVP_PKEY *key = NULL;
+	EVP_PKEY_fromdata(importer, &key, private_key ? EVP_PKEY_KEYPAIR : EVP_PKEY_PUBLIC_KEY, private_key ? parts : parts + 1);
+	return key;
+}
+
+int secrets_agree(const uint8_t *private_key, const uint8_t *own_public_key, const uint8_t *public_key, uint8_t *secret)
 {
 	size_t length = KEY;
-	EVP_PKEY *own = EVP_PKEY_new_raw_private_key(EVP_PKEY_X25519, NULL, private_key, KEY);
-	EVP_PKEY *other = EVP_PKEY_new_raw_public_key(EVP_PKEY_X25519, NULL, public_key, KEY);
+	EVP_PKEY_CTX *importer = EVP_PKEY_CTX_new_from_name(NULL, "X25519", NULL);
+	int can_import = importer && EVP_PKEY_fromdata_init(importer) == 1;
+	EVP_PKEY *own = can_import ? imported(importer, private_key, own_public_key) : NULL;
+	EVP_PKEY *other = can_import ? imported(importer, NULL, public_key) : NULL;
 	EVP_PKEY_CTX *context = own ? EVP_PKEY_CTX_new(own, NULL) : NULL;
 	/* The last step fails if the secret is zero. */
 	int is_good = other && context && EVP_PKEY_derive_init(context) == 1 && EVP_PKEY_derive_set_peer(context, other) == 1 &&
 		      EVP_PKEY_derive(context, secret, &length) == 1;
 	EVP_PKEY_CTX_free(context);
+	EVP_PKEY_CTX_free(importer);
 	EVP_PKEY_free(other);
 	EVP_PKEY_free(own);
 	return is_good;

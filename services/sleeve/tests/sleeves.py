@@ -24,7 +24,7 @@ class Sleeve:
 
     def __init__(self, folder: Path, library: Path, name: str, block: str) -> None:
         self.private = name.encode().ljust(32, b"-")
-        self.key = CIPHERS.public_key(self.private)
+        self.key = CIPHERS.key_pair(self.private).public
         self.block = Prefix.parse(block)
         self._library = library
         self._path = folder / f"{name}.sock"

@@ -28,7 +28,7 @@ class Other:
 
     def __init__(self, program: Path, sleeve: Sleeve, endpoint: bool) -> None:
         private = b"other".ljust(32, b"-")
-        self.key = CIPHERS.public_key(private)
+        self.key = CIPHERS.key_pair(private).public
         lines = [
             f"private_key={private.hex()}",
             "listen_port=0",

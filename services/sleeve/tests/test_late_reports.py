@@ -49,7 +49,7 @@ class End:
 
     @property
     def as_peer(self) -> WireGuardPeer:
-        key, port = CIPHERS.public_key(self.private), self.udp.getsockname()[1]
+        key, port = CIPHERS.key_pair(self.private).public, self.udp.getsockname()[1]
         return WireGuardPeer(key, (self.block,), "127.0.0.1", port)
 
     def know(self, *others: WireGuardPeer) -> None:

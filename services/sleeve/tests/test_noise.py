@@ -33,12 +33,12 @@ FOURTH = bytes.fromhex("07af0c9c86e1b4e80f36b04ff7688d51141af3debd0332f0a705ef")
 
 
 def initiator() -> Initiator:
-    responder = CIPHERS.public_key(RESPONDER)
-    return Initiator(CIPHERS, PROLOGUE, INITIATOR, INITIATOR_EPHEMERAL, responder)
+    responder = CIPHERS.key_pair(RESPONDER).public
+    return Initiator(CIPHERS, PROLOGUE, CIPHERS.key_pair(INITIATOR), INITIATOR_EPHEMERAL, responder)
 
 
 def answer(shared_key: bytes = SHARED_KEY) -> tuple[bytes, Keys]:
-    responder = Responder(CIPHERS, PROLOGUE, RESPONDER)
+    responder = Responder(CIPHERS, PROLOGUE, CIPHERS.key_pair(RESPONDER))
     responder.read(FIRST)
     return responder.write(RESPONDER_EPHEMERAL, shared_key, b"Murray Rothbard")
 
@@ -48,10 +48,10 @@ def test_initiator_writes_the_published_message() -> None:
 
 
 def test_responder_reads_and_writes_the_published_messages() -> None:
-    opened = Responder(CIPHERS, PROLOGUE, RESPONDER).read(FIRST)
+    opened = Responder(CIPHERS, PROLOGUE, CIPHERS.key_pair(RESPONDER)).read(FIRST)
     message, keys = answer()
 
-    assert opened.initiator == CIPHERS.public_key(INITIATOR)
+    assert opened.initiator == CIPHERS.key_pair(INITIATOR).public
     assert opened.payload == b"Ludwig von Mises"
     assert message == SECOND
     assert CIPHERS.open(keys.receiving, THIRD, b"") == b"F. A. Hayek"
@@ -78,7 +78,7 @@ def test_responder_refuses_a_changed_message(position: int) -> None:
     changed[position] ^= 1
 
     with pytest.raises(Forged):
-        Responder(CIPHERS, PROLOGUE, RESPONDER).read(bytes(changed))
+        Responder(CIPHERS, PROLOGUE, CIPHERS.key_pair(RESPONDER)).read(bytes(changed))
 
 
 def test_derived_key_is_the_published_one() -> None:

@@ -6,7 +6,7 @@ import ctypes
 import struct
 from ctypes import c_char_p, c_int
 
-from weave_sleeve.core.ciphers import Forged
+from weave_sleeve.core.ciphers import Forged, KeyPair
 
 _KEY_BYTES, _TAG_BYTES, _BLOCK_BYTES = 32, 16, 64
 _NO_NONCE = bytes(12)
@@ -23,21 +23,21 @@ class LibraryCiphers:
         self._library = ctypes.CDLL(library)
         self._library.secrets_seal.argtypes = _TEXT
         self._library.secrets_open.argtypes = _TEXT
-        for name in ("public_key", "agree", "stream"):
-            count = 2 if name == "public_key" else 3
+        for name, count in (("public_key", 2), ("agree", 4), ("stream", 3)):
             getattr(self._library, f"secrets_{name}").argtypes = (c_char_p,) * count
 
-    def public_key(self, private: bytes) -> bytes:
+    def key_pair(self, private: bytes) -> KeyPair:
         """See Ciphers."""
         public = ctypes.create_string_buffer(_KEY_BYTES)
         if not self._library.secrets_public_key(_key(private), public):
             raise ValueError("this is not a private key")
-        return public.raw
+        return KeyPair(private, public.raw)
 
-    def agree(self, private: bytes, public: bytes) -> bytes:
+    def agree(self, own: KeyPair, public: bytes) -> bytes:
         """See Ciphers."""
         secret = ctypes.create_string_buffer(_KEY_BYTES)
-        if not self._library.secrets_agree(_key(private), _key(public), secret):
+        keys = _key(own.private), _key(own.public), _key(public)
+        if not self._library.secrets_agree(*keys, secret):
             raise Forged("the public key gives no secret")
         return secret.raw
 

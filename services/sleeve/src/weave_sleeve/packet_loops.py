@@ -201,7 +201,8 @@ class PacketLoops:
         its own."""
         buffer = ctypes.create_string_buffer(ADDRESS_BYTES * count)
         self._library.device_addresses(self._device, buffer, count)
-        return [buffer.raw[at : at + ADDRESS_BYTES] for at in range(0, len(buffer), ADDRESS_BYTES)]
+        packed = buffer.raw
+        return [packed[at : at + ADDRESS_BYTES] for at in range(0, len(packed), ADDRESS_BYTES)]
 
     def open(self, place: int, session: Session, keys: Keys) -> None:
         """Accepts packets of a session."""

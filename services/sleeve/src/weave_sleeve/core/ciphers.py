@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Protocol
@@ -13,13 +15,21 @@ class Forged(Exception):
     """A message was not made with the expected key, or was changed on its way."""
 
 
+@dataclass(frozen=True, slots=True)
+class KeyPair:
+    """A private key of X25519, and its public key. Both have 32 bytes."""
+
+    private: bytes = field(repr=False)
+    public: bytes
+
+
 class Ciphers(Protocol):
     """X25519 (RFC 7748), and ChaCha20-Poly1305 (RFC 8439) with two lengths of the nonce."""
 
-    def public_key(self, private: bytes) -> bytes:
-        """The public key that belongs to a private one. Both have 32 bytes."""
+    def key_pair(self, private: bytes) -> KeyPair:
+        """Computes the public key that belongs to a private one."""
 
-    def agree(self, private: bytes, public: bytes) -> bytes:
+    def agree(self, own: KeyPair, public: bytes) -> bytes:
         """The secret of two key pairs. Raises Forged for a public key that gives no secret."""
 
     def seal(self, key: bytes, plain: bytes, associated: bytes) -> bytes:

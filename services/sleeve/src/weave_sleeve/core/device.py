@@ -52,6 +52,7 @@ class PeerOptions:
 
 
 _UNKNOWN = PeerOptions()
+_SILENCE = Traffic()
 
 
 @dataclass(slots=True)
@@ -95,10 +96,10 @@ class Device:
         """`draw` gives random bytes. `epoch`: the Unix time at which `now` was zero. Peers refuse
         a later process with a smaller sum of the two."""
         self._ciphers = ciphers
-        self._private_key = private_key
+        self._static = ciphers.key_pair(private_key)
         self._draw = draw
         self._epoch = epoch
-        self.key = ciphers.public_key(private_key)
+        self.key = self._static.public
         self._gate = Gate(ciphers, self.key, draw)
         self._indices = Indices(draw)
         self._members: dict[PeerKey, _Member] = {}
@@ -158,9 +159,9 @@ class Device:
         """To be called about once a second."""
         effects: list[Effect] = []
         for key, member in self._members.items():
-            is_due, more = member.peer.tick(now, traffic.get(key, Traffic()))
+            is_due, more = member.peer.tick(now, traffic.get(key, _SILENCE))
             effects += more
-            if any(isinstance(effect, Discard) for effect in more):
+            if more and any(isinstance(effect, Discard) for effect in more):
                 self._forget_attempt(member)
             if is_due:
                 effects += self._begin(member, now)
@@ -191,7 +192,7 @@ class Device:
         if index is None:
             return
         initiator = Initiator(
-            self._ciphers, _PROLOGUE, self._private_key, self._draw(KEY_BYTES), member.peer.key
+            self._ciphers, _PROLOGUE, self._static, self._draw(KEY_BYTES), member.peer.key
         )
         try:
             noise = initiator.write(self._timestamp(now))
@@ -205,7 +206,7 @@ class Device:
         yield Send(member.peer.key, member.postmark.add_to(datagram, now))
 
     def _answer(self, message: Initiation, address: Address, now: float) -> Iterator[Effect]:
-        responder = Responder(self._ciphers, _PROLOGUE, self._private_key)
+        responder = Responder(self._ciphers, _PROLOGUE, self._static)
         opened = responder.read(message.noise)
         member = self._members.get(opened.initiator)
         if member is None or opened.payload <= member.timestamp:

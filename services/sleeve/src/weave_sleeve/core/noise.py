@@ -15,7 +15,7 @@ import hmac
 from copy import copy
 from dataclasses import dataclass, field
 
-from weave_sleeve.core.ciphers import Ciphers
+from weave_sleeve.core.ciphers import Ciphers, KeyPair
 
 _NAME = b"Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s"
 KEY_BYTES = 32
@@ -43,21 +43,21 @@ class Initiator:
     """The end that begins. `ephemeral` is a new private key for this handshake alone."""
 
     def __init__(
-        self, ciphers: Ciphers, prologue: bytes, static: bytes, ephemeral: bytes, responder: bytes
+        self, ciphers: Ciphers, prologue: bytes, static: KeyPair, ephemeral: bytes, responder: bytes
     ) -> None:
         self._ciphers = ciphers
         self._static = static
-        self._ephemeral = ephemeral
+        self._ephemeral = ciphers.key_pair(ephemeral)
         self._responder = responder
         self._transcript = _Transcript(ciphers, prologue, responder)
 
     def write(self, payload: bytes) -> bytes:
         """The first message."""
         transcript, ciphers = self._transcript, self._ciphers
-        public = ciphers.public_key(self._ephemeral)
+        public = self._ephemeral.public
         transcript.mix_public(public)
         transcript.mix_key(ciphers.agree(self._ephemeral, self._responder))
-        static = transcript.seal(ciphers.public_key(self._static))
+        static = transcript.seal(self._static.public)
         transcript.mix_key(ciphers.agree(self._static, self._responder))
         return public + static + transcript.seal(payload)
 
@@ -77,10 +77,10 @@ class Initiator:
 class Responder:
     """The end that answers."""
 
-    def __init__(self, ciphers: Ciphers, prologue: bytes, static: bytes) -> None:
+    def __init__(self, ciphers: Ciphers, prologue: bytes, static: KeyPair) -> None:
         self._ciphers = ciphers
         self._static = static
-        self._transcript = _Transcript(ciphers, prologue, ciphers.public_key(static))
+        self._transcript = _Transcript(ciphers, prologue, static.public)
         self._initiator = b""
         self._initiator_ephemeral = b""
 
@@ -97,12 +97,12 @@ class Responder:
     def write(self, ephemeral: bytes, shared_key: bytes, payload: bytes) -> tuple[bytes, Keys]:
         """The second message, and the keys."""
         transcript, ciphers = self._transcript, self._ciphers
-        public = ciphers.public_key(ephemeral)
-        transcript.mix_public(public)
-        transcript.mix_key(ciphers.agree(ephemeral, self._initiator_ephemeral))
-        transcript.mix_key(ciphers.agree(ephemeral, self._initiator))
+        pair = ciphers.key_pair(ephemeral)
+        transcript.mix_public(pair.public)
+        transcript.mix_key(ciphers.agree(pair, self._initiator_ephemeral))
+        transcript.mix_key(ciphers.agree(pair, self._initiator))
         transcript.mix_shared_key(shared_key)
-        message = public + transcript.seal(payload)
+        message = pair.public + transcript.seal(payload)
         receiving, sending = transcript.split()
         return message, Keys(sending, receiving)
 
