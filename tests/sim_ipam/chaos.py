@@ -54,8 +54,8 @@ NEWEST = 80_000_000
 # From this seed on, each seed makes some operations frequent and leaves out others. So rare faults
 # meet more often (Groce et al., "Swarm Testing", ISSTA 2012).
 SWARM = 90_000_000
-# From this seed on, the watch of Coordination works as the real one does.
-FULL_WATCH = 91_000_000
+# From this seed on, ipam watches Coordination and stores documents as the real service does.
+FULL_SHELL = 91_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
@@ -82,7 +82,7 @@ class Chaos:
             are_records_losable=self.rng.random() < LOSES_RECORDS,
         )
         self.world.coordination.shows_returns = self.stage.is_newest
-        self.world.coordination.has_full_watch = seed >= FULL_WATCH
+        self.world.coordination.has_full_watch = speed.replays = seed >= FULL_SHELL
         self.callers = Callers(self.stage)
         self.faults = Faults(self.stage, self.callers)
         self.operators = Operators(self.stage, self.callers, self.faults)

@@ -16,6 +16,7 @@ from tests.sim_ipam.effect_queue import EffectQueue
 from tests.sim_ipam.journal import Journal
 from tests.sim_ipam.mesh import Mesh
 from tests.sim_ipam.replica import DocumentId, Replica, Stored
+from tests.sim_ipam.seen_documents import SeenDocuments
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.coordination_inputs import CoordinationInputs
 from weave_ipam.core.documents import TOPICS_NEEDED, Message
@@ -53,6 +54,9 @@ class Speed:
     start_s: float = 0.0
     # The list of peers has its own stream. If this is not 0, it begins after about this time.
     peers_s: float = 0.0
+    # Whether the stored documents of other peers come before those of gossip. Otherwise there are
+    # none.
+    replays: bool = True
 
 
 class Disk(NamedTuple):
@@ -60,6 +64,7 @@ class Disk(NamedTuple):
 
     state: State
     replica: Replica
+    seen: SeenDocuments
 
 
 class Peer:
@@ -78,6 +83,7 @@ class Peer:
         """With a `disk`, the machine is a copy of another one."""
         self.options = options
         self.state: State = State() if disk is None else disk.state
+        self._seen = SeenDocuments(None if disk is None else disk.seen.documents)
         self.allocator: Allocator | None = None
         # The containers on the node, as the kernel knows them.
         self.containers: dict[AttachmentKey, InUse] = {}
@@ -119,7 +125,7 @@ class Peer:
 
     def disk(self) -> Disk:
         """Returns a copy of the disk."""
-        return Disk(self.state, self.replica.image())
+        return Disk(self.state, self.replica.image(), SeenDocuments(self._seen.documents))
 
     # Life of the service
 
@@ -135,6 +141,8 @@ class Peer:
             self.options, has_rebooted=has_rebooted, boot_generation=self._boot_generation
         )
         self.allocator = Allocator(options, self.state, rng, self.now)
+        for (topic, writer, key), value in self._seen.replay(self.state.ended).items():
+            self.allocator.gossip.document_received(topic, writer, key, value, self.now)
         self._fences.begin_watch()
         self._later(self._speed.start_s, self._feed)
         self._sees_peers = self._speed.peers_s == 0
@@ -154,7 +162,7 @@ class Peer:
     def lose_state(self) -> None:
         """Empties the store of the service. Gossip keeps its state."""
         assert self.allocator is None
-        self.state, self._boot_generation = State(), 0
+        self.state, self._boot_generation, self._seen = State(), 0, SeenDocuments()
 
     def _watch_peers(self) -> None:
         self._sees_peers = True
@@ -166,10 +174,8 @@ class Peer:
             self.allocator.gossip.peers_changed(self._mesh.peers_of(self.replica), self.now)
         documents = list(self.replica.documents.items())
         self._rng.shuffle(documents)
-        for (topic, writer, key), stored in documents:
-            self.allocator.gossip.document_received(
-                topic, writer, key, stored.value, self.now, stored.order
-            )
+        for document, stored in documents:
+            self._pass_on(self.allocator, document, stored)
         for topic in sorted(TOPICS_NEEDED):
             self.allocator.gossip.documents_synced(topic, self.now)
         if self.allocator.needs_adoption:
@@ -185,14 +191,18 @@ class Peer:
 
     def document_received(self, document: DocumentId, stored: Stored) -> None:
         if self.allocator is not None:
-            topic, writer, key = document
-            self.allocator.gossip.document_received(
-                topic, writer, key, stored.value, self.now, stored.order
-            )
+            self._pass_on(self.allocator, document, stored)
             self._stir()
+
+    def _pass_on(self, allocator: Allocator, document: DocumentId, stored: Stored) -> None:
+        topic, writer, key = document
+        if self._speed.replays and writer != self.name:
+            self._seen.remember(document, stored.value)
+        allocator.gossip.document_received(topic, writer, key, stored.value, self.now, stored.order)
 
     def document_removed(self, document: DocumentId) -> None:
         if self.allocator is not None:
+            self._seen.remember(document, None)
             self.allocator.gossip.document_removed(*document, self.now)
             self._stir()
 

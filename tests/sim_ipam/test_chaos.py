@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.chaos import FULL_WATCH, Chaos
+from tests.sim_ipam.chaos import FULL_SHELL, Chaos
 
 pytestmark = pytest.mark.sim
 
@@ -55,4 +55,4 @@ def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
-    Chaos(FULL_WATCH + sim_seed, 500).run()
+    Chaos(FULL_SHELL + sim_seed, 500).run()

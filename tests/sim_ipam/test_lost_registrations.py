@@ -71,3 +71,17 @@ def test_claim_waits_for_a_returned_peer_that_gossip_and_coordination_have_forgo
 
     assert twins(world) == set()
     comes_to_rest(world, 1, 2)
+
+
+def test_returned_peer_registers_at_once_when_an_old_copy_lacks_its_return() -> None:
+    world = sixteen(1, 2)
+    dead(world, 2)
+    removed(world, 1, 2)
+    copy = world.coordination.copy()
+    world.start_node(2)
+    world.run(5.0)
+
+    world.coordination.restore(copy)
+    world.run()
+
+    assert world.coordination.returns[peer_name(2)] == 1

@@ -99,3 +99,19 @@ def test_seed_gives_voters_without_files_a_ring_while_one_is_dead() -> None:
 
     comes_to_rest(world, 1, 2)
     assert len(world.peers[1].containers) == 12
+
+
+def test_voter_remembers_the_loss_of_its_files_after_its_pods_have_ended() -> None:
+    world = elected(apart=(2,))
+    world.partition([1])
+    delete_files(world, 3)
+    world.run(5.0)
+    for name in ("p3-0", "p3-1"):
+        world.release(3, name)
+
+    world.peers[3].crash()
+    world.peers[3].start()
+    fill(world, 2, 8)
+
+    assert twins(world) == set()
+    comes_to_rest(world, 1, 2, 3)

@@ -180,7 +180,7 @@ class Node:
         for key, value in (*aside.items(), (identity.BOOT, boot.to_entry())):
             owner.remember(key, value)
         inputs = MeshInputs(owner, name, self.ring.complete, self._name_changed)
-        inputs.replay(seen_documents(entries))
+        inputs.replay(seen_documents(entries), state.ended)
         if state.documents:
             owner.post(lambda _: self.ring.complete())
         self._runner = EffectRunner(owner, self._gossip, self.ring, self._is_last_life)

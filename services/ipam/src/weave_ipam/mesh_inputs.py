@@ -29,6 +29,7 @@ from weave_ipam.effect_runner import genesis_key
 from weave_ipam.gossip_client import Document, DocumentKey, Peer
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
+from weave_model.ring import Epoch, RingDocument
 
 TOPICS = (TOPIC_RING, TOPIC_PAXOS, TOPIC_SPACE)
 SEEN = "seen"
@@ -57,6 +58,11 @@ def seen_documents(entries: Mapping[str, bytes]) -> dict[DocumentKey, bytes]:
     return found
 
 
+def _is_older(payload: bytes, epoch: Epoch) -> bool:
+    document = decode_document(TOPIC_RING, payload)
+    return isinstance(document, RingDocument) and document.epoch < epoch
+
+
 class MeshInputs:
     """Receives changes from gossip and posts them to the owner."""
 
@@ -79,10 +85,13 @@ class MeshInputs:
         # The nicknames of all peers that have registered in Coordination.
         self.registered: dict[PeerName, str] = {}
 
-    def replay(self, seen: Mapping[DocumentKey, bytes]) -> None:
-        """Passes the documents from before the restart to the core."""
+    def replay(self, seen: Mapping[DocumentKey, bytes], ended: Mapping[PeerName, Epoch]) -> None:
+        """Passes the documents from before the restart to the core, and deletes those of `ended`
+        lives. Gossip may have dropped these while ipam was down."""
         for (writer, key), payload in seen.items():
-            if writer != self._name:
+            if writer in ended and _is_older(payload, ended[writer]):
+                self._owner.remember(seen_key(writer, key), None)
+            elif writer != self._name:
                 self._post_document(TOPIC_RING, writer, key, payload, UNVERSIONED)
 
     def on_peers(self, peers: Mapping[PeerName, Peer]) -> None:

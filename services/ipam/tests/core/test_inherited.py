@@ -52,7 +52,7 @@ def test_newer_holder_keeps_an_address_that_is_stored_twice() -> None:
     (address,) = hosts("10.0.3.7")
     newer = Allocation(OTHER_POD, (address,), Workload(), 2, NOW)
     ledger = Ledger({POD: held("10.0.3.7"), OTHER_POD: newer}, 3, 0)
-    assert len(ledger) == 2
+    assert len(ledger.all()) == 2
 
     ledger.remove(POD)
 

@@ -195,7 +195,7 @@ class Allocator:
         self._allocations.adopt((found for found in in_use if found.key not in self._ended), now)
         self._ended.clear()
         if self._progress.needs_adoption:
-            self._progress.adopted(has_addresses=has_dead_pods or len(self._allocations.ledger) > 0)
+            self._progress.adopted(has_addresses=has_dead_pods or self._allocations.ledger.was_used)
         self._progress.touch()
 
     # Time and effects

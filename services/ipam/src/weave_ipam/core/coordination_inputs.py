@@ -96,6 +96,7 @@ class CoordinationInputs:
         self._progress.advance(now)
         was_registered = self._own_life.is_registered
         self._peers.register(registrations)
+        self._own_life.registrations_changed()
         if self._own_life.is_registered != was_registered:
             self._progress.touch()
 

@@ -38,8 +38,10 @@ class Ledger:
         )
         self._reserved = self._next
 
-    def __len__(self) -> int:
-        return len(self._allocations)
+    @property
+    def was_used(self) -> bool:
+        """Whether this store has ever had an allocation."""
+        return self._next > 1
 
     def get(self, key: AttachmentKey) -> Allocation | None:
         """Returns the allocation of an attachment. None: it has none."""

@@ -132,6 +132,13 @@ class OwnLife:
         if self.epoch is not None and not self.has_left:
             self._register(self.epoch)
 
+    def registrations_changed(self) -> None:
+        """Registers a later life again at once if Coordination lacks it. Other peers can register
+        only the first life of a peer."""
+        registered = self._peers.registered.get(self._peers.me)
+        if self._epoch > (registered.epoch if registered is not None else FIRST):
+            self.register()
+
     def registered(self, epoch: Epoch) -> None:
         """Coordination has registered that this peer begins the life `epoch`."""
         self._is_registering = False

@@ -64,6 +64,11 @@ class Ring:
         return self.view.sizes().keys() if self.view is not None else ()
 
     @property
+    def members(self) -> set[PeerName]:
+        """The owners, and all other peers with a document that counts."""
+        return {*self.owners, *self._documents}
+
+    @property
     def seeds(self) -> Collection[PeerName]:
         """The peers that shared the first ring."""
         return self.view.genesis.seeds if self.view is not None else ()

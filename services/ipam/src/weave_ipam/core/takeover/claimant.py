@@ -153,10 +153,10 @@ class Claimant:
         return self._begin(unowned, now)
 
     def _forgotten(self) -> list[PeerName]:
-        """Returns the peers that hold up space, and may have been removed. These are owners that
-        the mesh does not know, and unreachable claimants."""
+        """Returns the peers that hold up space, and may have been removed. These are members of
+        the ring that the mesh does not know, and unreachable claimants."""
         me, names, replicas = self._peers.me, self._peers.names, self.ring.replicas
-        unknown = [o for o in self.ring.owners if o not in replicas.writers and o not in names]
+        unknown = self.ring.members.difference(names)
         return sorted({*unknown, *replicas.claims_of_others()} - self._peers.reachable - {me})
 
     def _begin(self, unowned: list[Prefix], now: float) -> bool:
