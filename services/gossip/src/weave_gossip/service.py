@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Any
 
@@ -25,7 +25,7 @@ MAX_MESSAGE_BYTES = 64 << 10
 
 Context = Any
 # Returns those of the given nodes that have left the cluster.
-DeletedNodes = Callable[[Iterable[str], Views], list[str]]
+DeletedNodes = Callable[[Iterable[str], Views], Awaitable[list[str]]]
 
 
 class GossipService(gossip_pb2_grpc.GossipServicer):
@@ -145,7 +145,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
     async def FindDeletedNodes(
         self, request: gossip_pb2.FindDeletedNodesRequest, context: Context
     ) -> gossip_pb2.FindDeletedNodesResponse:
-        names = self._deleted_nodes(request.names, self._views)
+        names = await self._deleted_nodes(request.names, self._views)
         return gossip_pb2.FindDeletedNodesResponse(names=names)
 
     async def FindTcpPath(

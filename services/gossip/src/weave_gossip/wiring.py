@@ -27,7 +27,7 @@ from weave_gossip.link.listener import Listener, bind
 from weave_gossip.link.tls import make_contexts
 from weave_gossip.local_effects import LocalEffects
 from weave_gossip.network import TcpNetwork
-from weave_gossip.own_addresses import follow_underlay
+from weave_gossip.own_addresses import OwnFacts, follow_underlay
 from weave_gossip.secret_service import SecretService
 from weave_gossip.service import CoordinationService, GossipService
 from weave_gossip.settings import Settings
@@ -142,7 +142,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             supervisor.start(f"listen {each.getsockname()[0]}", listener.run(each))
         changes = AddressChanges()
         stack.callback(changes.close)
-        supervisor.start("underlay", follow_underlay(underlay, changes, driver, network, facts))
+        own = OwnFacts(facts, driver.update_facts, cluster.own_uid if cluster else str)
+        supervisor.start("underlay", follow_underlay(underlay, changes, network, own))
         supervisor.start("coordination", coordination.follow())
         supervisor.start("seen documents", seen.run())
         if cluster:
@@ -205,7 +206,7 @@ async def _find_cluster(config: Config, port: int, store: Store) -> Cluster | No
     return await Cluster.find(config, port, store)
 
 
-def _no_nodes(_names: Iterable[str], _views: Views) -> list[str]:
+async def _no_nodes(_names: Iterable[str], _views: Views) -> list[str]:
     """Without Kubernetes it is not known which nodes were deleted."""
     return []
 

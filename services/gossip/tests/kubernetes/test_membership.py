@@ -127,12 +127,12 @@ async def test_membership_names_deleted_nodes_only_when_it_knows_all_nodes(
     await cluster.start()
     views = Views()
     views.complete()
-    before = cluster.deleted(["b"], views)
+    before = await cluster.deleted(["b"], views)
     await server.put(f"{NODES}/a", node("a", "127.0.0.1"))
     await cluster.start()
 
     assert before == []
-    assert cluster.deleted(["b"], views) == ["b"]
+    assert await cluster.deleted(["b"], views) == ["b"]
 
 
 async def test_membership_remembers_departed_peers_that_the_mesh_has_forgotten(

@@ -54,9 +54,13 @@ class Cluster:
         """The UIDs of all Nodes, by name."""
         return self._membership.uids()
 
-    def deleted(self, names: Iterable[str], views: Views) -> list[str]:
+    async def deleted(self, names: Iterable[str], views: Views) -> list[str]:
         """The names of those Nodes that were deleted. See `Membership.deleted`."""
-        return self._membership.deleted(names, views)
+        return await self._membership.deleted(names, views)
+
+    def own_uid(self) -> str:
+        """The UID of this Node. Empty while it is not known."""
+        return self._membership.own_uid()
 
     def configured(self, config: Config) -> Config:
         """The options, with values from the cluster for those that are not set."""

@@ -17,7 +17,8 @@ from weave_gossip.address_changes import has_address
 from weave_gossip.core.status import PeerView
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes import nodes
-from weave_gossip.kubernetes.nodes import NodeFacts, NodeSeen
+from weave_gossip.kubernetes.confirmation import Confirmation
+from weave_gossip.kubernetes.nodes import NODES, NodeFacts, NodeSeen
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.mirror import Mirror
@@ -26,7 +27,6 @@ from weave_runtime.store import Store, StoreError
 
 log = logging.getLogger(__name__)
 
-NODES = "/api/v1/nodes"
 # How long a start waits for the API server before it uses the stored Nodes.
 FIRST_LIST_S = 8.0
 _RETRY_S = 1.0
@@ -59,6 +59,7 @@ class Membership:
         self._port = port
         self._store = store
         self._nodes: dict[str, NodeFacts] = {}
+        self._confirmation = Confirmation(api)
         self._serving: frozenset[str] = frozenset()
         self._changed = asyncio.Event()
         self._departed_since: dict[PeerName, float] = {}
@@ -126,15 +127,16 @@ class Membership:
         """Calls `declare` regularly with the peers whose machines were deleted."""
         while True:
             await asyncio.sleep(_JUDGE_PERIOD_S)
-            gone = self._long_departed(views, now())
+            gone = await self._confirmed(views, self._long_departed(views, now()))
             declare(gone)
             self._remember(views, gone)
 
-    def deleted(self, names: Iterable[str], views: Views) -> list[str]:
+    async def deleted(self, names: Iterable[str], views: Views) -> list[str]:
         """Returns the names of those Nodes that the cluster does not have any more."""
         if not self._can_judge(views):
             return []
-        return nodes.deleted(self._nodes, names, views.peers.items.values())
+        missing = nodes.deleted(self._nodes, names, views.peers.items.values())
+        return sorted(await self._confirmation.current(missing, self._nodes))
 
     @property
     def departures(self) -> Mapping[PeerName, str]:
@@ -163,6 +165,12 @@ class Membership:
             name for name, since in self._departed_since.items() if now - since >= DEPARTED_FOR_S
         )
 
+    async def _confirmed(self, views: Views, gone: frozenset[PeerName]) -> frozenset[PeerName]:
+        """Leaves out peers that may only seem departed because the known Nodes are old."""
+        names = {peer: views.peers.items[peer].nickname for peer in gone}
+        current = await self._confirmation.current(names.values(), self._nodes)
+        return frozenset(peer for peer, name in names.items() if name in current)
+
     def _can_judge(self, views: Views) -> bool:
         # Without this Node the list is wrong: it is empty, or from another cluster.
         return self._own_node in self._nodes and views.is_complete
@@ -185,6 +193,7 @@ class Membership:
         self._serving = frozenset(name for name, node in seen.items() if node.serves)
         present = {name: node.facts for name, node in seen.items()}
         if present != self._nodes:
+            self._confirmation.changed(self._nodes, present)
             self._nodes = present
             self._changed.set()
 

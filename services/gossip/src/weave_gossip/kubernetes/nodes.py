@@ -15,6 +15,7 @@ from weave_gossip.core.status import PeerView
 from weave_model.peer import PeerName
 from weave_model.target import format_endpoint
 
+NODES = "/api/v1/nodes"
 # The reason in the condition NetworkUnavailable=False. Weave Net writes the same.
 WORKS = "WeaveIsUp"
 
