@@ -85,3 +85,39 @@ def test_returned_peer_registers_at_once_when_an_old_copy_lacks_its_return() -> 
     world.run()
 
     assert world.coordination.returns[peer_name(2)] == 1
+
+
+def test_peer_that_a_full_list_drops_again_and_again_does_not_hurry_each_time() -> None:
+    world = sixteen(1, 2)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.start_node(2)
+    world.run(30.0)
+
+    writes = 0
+    for _ in range(20):
+        writes += world.coordination.returns.pop(peer_name(2), None) is not None
+        world.coordination.changed()
+        world.run()
+
+    assert writes == 2
+
+
+def test_removal_ends_a_life_that_only_the_waiting_claim_has_read() -> None:
+    world = sixteen(1, 2, 3)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.partition([2])
+    world.start_node(2)
+    dead(world, 3)
+    world.reclaim(1, 3)
+    world.run(5.0)
+
+    dead(world, 2)
+    world.coordination.returns.pop(peer_name(2))
+    world.coordination.changed()
+    world.run()
+    removed(world, 1, 2)
+
+    assert set(world.owners(1).values()) == {1}
+    comes_to_rest(world, 1)

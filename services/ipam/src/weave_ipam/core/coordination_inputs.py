@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from weave_ipam.core.assembly import Parts
 from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.progress import Progress
+from weave_ipam.core.takeover.fence_check import CHECK_S
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import Ended, Epoch, Genesis
@@ -25,6 +27,7 @@ class CoordinationInputs:
         self._fence_check = parts.takeovers.fence_check
         self._claimants = tuple(parts.takeovers.claimants.values())
         self._progress = progress
+        self._may_register_at = -math.inf
 
     def fence_read(self, peer: PeerName, fence: Fence | None, now: float) -> None:
         """Answers `ReadFence`. `fence` is None if Coordination has no fence of this peer."""
@@ -96,7 +99,10 @@ class CoordinationInputs:
         self._progress.advance(now)
         was_registered = self._own_life.is_registered
         self._peers.register(registrations)
-        self._own_life.registrations_changed()
+        if self._own_life.lacks_registration and self._progress.now >= self._may_register_at:
+            # In a full list, each registration drops others. So these peers must not hurry again.
+            self._may_register_at = self._progress.now + CHECK_S * len(self._peers.registered)
+            self._own_life.register()
         if self._own_life.is_registered != was_registered:
             self._progress.touch()
 

@@ -65,6 +65,13 @@ class OwnLife:
         return self._registered is not None or self._peers.me in self._peers.registered
 
     @property
+    def lacks_registration(self) -> bool:
+        """Whether Coordination lacks a later life of this peer. Other peers can register only the
+        first one."""
+        registered = self._peers.registered.get(self._peers.me)
+        return self._epoch > (registered.epoch if registered is not None else FIRST)
+
+    @property
     def is_announced(self) -> bool:
         """Whether this peer has left, and Coordination knows it."""
         return self.has_left and self._last_fence is None
@@ -131,13 +138,6 @@ class OwnLife:
         this peer if the claimant has never had contact with it."""
         if self.epoch is not None and not self.has_left:
             self._register(self.epoch)
-
-    def registrations_changed(self) -> None:
-        """Registers a later life again at once if Coordination lacks it. Other peers can register
-        only the first life of a peer."""
-        registered = self._peers.registered.get(self._peers.me)
-        if self._epoch > (registered.epoch if registered is not None else FIRST):
-            self.register()
 
     def registered(self, epoch: Epoch) -> None:
         """Coordination has registered that this peer begins the life `epoch`."""

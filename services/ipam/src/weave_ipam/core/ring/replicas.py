@@ -108,9 +108,11 @@ class Replicas:
         document = self.documents.get(peer)
         return max(self._lives.before(peer), document.epoch if document is not None else FIRST)
 
-    def granted_to(self, peer: PeerName) -> set[Epoch]:
-        """Returns the lives of a peer to which a document grants a block."""
-        return {
+    def lives_of(self, peer: PeerName) -> set[Epoch]:
+        """Returns the life that wrote the document of a peer, and those to which a document grants
+        a block. A peer may get blocks for its next life, and die before it registers that life."""
+        written = {self.documents[peer].epoch} if peer in self.documents else set()
+        return written | {
             grant.epoch
             for document in self.documents.values()
             for grant in document.grants

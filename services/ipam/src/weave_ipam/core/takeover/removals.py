@@ -134,11 +134,11 @@ class Removals:
 
     def _known_lives(self, peer: PeerName) -> list[Epoch]:
         """Returns the lives of a peer that may own space."""
-        documents = [ring.replicas.documents.get(peer) for ring in self._rings]
-        lives = [document.epoch for document in documents if document is not None]
+        lives = [epoch for ring in self._rings for epoch in ring.replicas.lives_of(peer)]
         lives += [self._lives.before(peer)] if self._lives.has_begun(peer) else []
-        # A peer may get blocks for its next life, and die before it registers that life.
-        lives += [epoch for ring in self._rings for epoch in ring.replicas.granted_to(peer)]
+        # A claim may wait for a registration that Coordination has lost since.
+        read = [each.round.returns or {} for each in self._claimants if each.round is not None]
+        lives += [returns[peer] for returns in read if peer in returns]
         # Gossip may not know the peer, and Coordination may have lost its fence.
         registered = self._peers.registered.get(peer)
         return lives if registered is None else [*lives, registered.epoch]

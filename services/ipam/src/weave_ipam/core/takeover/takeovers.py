@@ -20,7 +20,7 @@ from weave_model.prefix import Family, cover, intersect
 from weave_model.ring import Epoch
 
 # A message has room for this many blocks. If there are more, the answer names the whole claim.
-MAX_OWNED = 4096
+MAX_OWNED = 2048
 
 
 class Takeovers:
