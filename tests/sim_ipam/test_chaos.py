@@ -46,6 +46,7 @@ FOUND = {
     (90008746, 1000): "a fence did not end a later life, which Coordination had lost",
     (90007356, 1000): "the simulated gossip kept two different documents with one version",
     (90008187, 1000): "only an observer was left, and it had lost the ring",
+    (92001440, 1000): "a claim forgot a return when Coordination lost it",
 }
 
 

@@ -121,3 +121,27 @@ def test_removal_ends_a_life_that_only_the_waiting_claim_has_read() -> None:
 
     assert set(world.owners(1).values()) == {1}
     comes_to_rest(world, 1)
+
+
+def test_claim_remembers_a_return_that_coordination_has_lost() -> None:
+    """The peer was removed by mistake. Its pods run, but its ipam cannot register again."""
+    world = sixteen(1, 2)
+    fill(world, 2, 4)
+    world.partition([2])
+    world.run(2.0)
+    world.reclaim(1, 2)
+    world.run(5.0)
+
+    world.peers[2].crash()
+    world.coordination.lose_records()
+    world.run(60.0)
+    world.add(3, seeds(1, 2))
+    world.partition([2])
+    world.run(5.0)
+    dead(world, 3)
+    world.reclaim(1, 3)
+    fill(world, 1, 16)
+
+    assert twins(world) == set()
+    world.peers[2].start()
+    comes_to_rest(world, 1, 2)

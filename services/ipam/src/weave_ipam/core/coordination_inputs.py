@@ -89,6 +89,8 @@ class CoordinationInputs:
         """Answers `ReadReturns`. `lives` has the registered life of each peer."""
         self._progress.advance(now)
         epochs = {each.peer: each.epoch for each in lives}
+        for peer, epoch in epochs.items():
+            self._lives.life_seen(peer, epoch)
         for claimant in self._claimants:
             if claimant.round is not None:
                 claimant.round.returned(claim, epochs)
@@ -99,6 +101,8 @@ class CoordinationInputs:
         self._progress.advance(now)
         was_registered = self._own_life.is_registered
         self._peers.register(registrations)
+        for each in self._peers.registered.values():
+            self._lives.life_seen(each.peer, each.epoch)
         if self._own_life.lacks_registration and self._progress.now >= self._may_register_at:
             # In a full list, each registration drops others. So these peers must not hurry again.
             self._may_register_at = self._progress.now + CHECK_S * len(self._peers.registered)

@@ -34,8 +34,9 @@ class Lives:
         self.changes = 0
         self.ended = dict(ended)
         self.fences: dict[PeerName, Fence] = {}
-        # The peers in `ended` whose next life has written a document, in any family.
-        self.begun: set[PeerName] = set()
+        # The newest life of each peer, if it is not the first one and not over. It has written a
+        # document or has registered. Gossip and Coordination may have lost both since.
+        self.begun: dict[PeerName, Epoch] = {}
         self._effects = effects
 
     def before(self, peer: PeerName) -> Epoch:
@@ -47,14 +48,18 @@ class Lives:
         return document.epoch < self.ended.get(writer, FIRST)
 
     def has_begun(self, peer: PeerName) -> bool:
-        """Returns whether a life of the peer is over, and the next one has written a document."""
+        """Returns whether the peer is in a later life than its first one, which is not over."""
         return peer in self.begun
 
     def document_seen(self, writer: PeerName, epoch: Epoch) -> None:
         """Takes the life that wrote a document. All earlier lives of the writer are over."""
         self.learn([Ended(writer, epoch)])
-        if epoch == self.ended.get(writer):
-            self.begun.add(writer)
+        self.life_seen(writer, epoch)
+
+    def life_seen(self, peer: PeerName, epoch: Epoch) -> None:
+        """Takes a life that has begun. Earlier ones keep their blocks until its first document."""
+        if epoch > self.begun.get(peer, FIRST) and epoch >= self.before(peer):
+            self.begun[peer] = epoch
 
     def last_removed(self, me: PeerName) -> list[PeerName]:
         """Returns the other peers that were removed last and are not back, the newest one first."""
@@ -84,13 +89,14 @@ class Lives:
         news = [each for each in ended if each.epoch > self.before(each.peer)]
         for each in news:
             self.ended.pop(each.peer, None)
-            self.begun.discard(each.peer)
+            if self.begun.get(each.peer, each.epoch) < each.epoch:
+                del self.begun[each.peer]
             self.ended[each.peer] = each.epoch
             self._effects.append(Persist((EndedRecord(each.peer, each.epoch),)))
         while len(self.ended) > MAX_ENDED:
             oldest = next(iter(self.ended))
             del self.ended[oldest]
-            self.begun.discard(oldest)
+            self.begun.pop(oldest, None)
             self._effects.append(Persist((EndedRecord(oldest, FIRST),)))
         if news:
             order = EndedOrderRecord(tuple(self.ended)[-MAX_ORDERED:])

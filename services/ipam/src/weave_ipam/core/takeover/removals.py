@@ -135,10 +135,7 @@ class Removals:
     def _known_lives(self, peer: PeerName) -> list[Epoch]:
         """Returns the lives of a peer that may own space."""
         lives = [epoch for ring in self._rings for epoch in ring.replicas.lives_of(peer)]
-        lives += [self._lives.before(peer)] if self._lives.has_begun(peer) else []
-        # A claim may wait for a registration that Coordination has lost since.
-        read = [each.round.returns or {} for each in self._claimants if each.round is not None]
-        lives += [returns[peer] for returns in read if peer in returns]
+        lives += [self._lives.begun[peer]] if self._lives.has_begun(peer) else []
         # Gossip may not know the peer, and Coordination may have lost its fence.
         registered = self._peers.registered.get(peer)
         return lives if registered is None else [*lives, registered.epoch]
