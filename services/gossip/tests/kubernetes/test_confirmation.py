@@ -17,7 +17,11 @@ from weave_runtime.store import Format, Store
 from weave_runtime.testing.store import MemoryBackend
 from weave_runtime.testing.waiting import eventually
 
-NEW, GONE = (PeerName(bytes([0, 0, 0, 0, 0, n])) for n in (2, 3))
+
+@pytest.fixture(autouse=True)
+def _judge_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership, "_JUDGE_PERIOD_S", 0.0)
+    monkeypatch.setattr(membership, "DEPARTED_FOR_S", 0.0)
 
 
 async def started(server: FakeApiServer, *names: str) -> tuple[Membership, Views]:
@@ -39,32 +43,53 @@ async def test_node_that_the_watch_has_not_reported_yet_is_not_deleted(
     assert await cluster.deleted(["new", "gone"], views) == ["gone"]
 
 
-async def test_peer_on_such_a_node_has_not_departed(
-    server: FakeApiServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(membership, "_JUDGE_PERIOD_S", 0.0)
-    monkeypatch.setattr(membership, "DEPARTED_FOR_S", 0.0)
-    cluster, views = await started(server, "a")
-    await server.put(f"{NODES}/new", node("new", "10.0.0.9"))
-    views.peer_changed(PeerView(NEW, "new", False, False, 1, "uid-new"))
-    views.peer_changed(PeerView(GONE, "gone", False, False, 1, "uid-gone"))
+async def departed(cluster: Membership, views: Views, **uids: str) -> set[str]:
+    """Adds an unreachable peer on each of these Nodes. Returns the Nodes of the departed ones."""
+    for number, (name, uid) in enumerate(uids.items(), 1):
+        views.peer_changed(
+            PeerView(PeerName(bytes(5) + bytes([number])), name, False, False, 1, uid)
+        )
     declared: list[frozenset[PeerName]] = []
-
     judging = asyncio.create_task(cluster.judge(views, lambda: 0.0, declared.append))
     await eventually(lambda: bool(declared))
     judging.cancel()
+    return {views.peers.items[peer].nickname for peer in declared[0]}
 
-    assert declared[0] == {GONE}
 
-
-async def test_only_a_deletion_that_the_watch_has_seen_needs_no_request(
-    server: FakeApiServer,
-) -> None:
-    cluster, views = await started(server, "a", "seen")
+async def delete_before_outage(server: FakeApiServer, cluster: Membership, name: str) -> None:
+    """The watch reports the deletion of this Node, and then nothing more."""
     following = asyncio.create_task(cluster.follow())
-    await server.delete(f"{NODES}/seen")
-    await eventually(lambda: "seen" not in cluster.uids())
+    await server.delete(f"{NODES}/{name}")
+    await eventually(lambda: name not in cluster.uids())
     following.cancel()
+
+
+async def test_peer_on_such_a_node_has_not_departed(server: FakeApiServer) -> None:
+    cluster, views = await started(server, "a")
+    await server.put(f"{NODES}/new", node("new", "10.0.0.9"))
+
+    assert await departed(cluster, views, new="uid-new", gone="uid-gone") == {"gone"}
+
+
+async def test_only_a_known_deletion_needs_no_request(server: FakeApiServer) -> None:
+    cluster, views = await started(server, "a", "seen")
+    await delete_before_outage(server, cluster, "seen")
+    await departed(cluster, views, seen="uid-seen", asked="uid-asked")
     server.is_away = True
 
-    assert await cluster.deleted(["seen", "unseen"], views) == ["seen"]
+    found = await departed(cluster, views, seen="uid-seen", asked="uid-asked", other="uid-other")
+
+    assert found == {"seen", "asked"}
+
+
+async def test_new_node_with_the_name_of_a_deleted_one_is_not_deleted(
+    server: FakeApiServer,
+) -> None:
+    cluster, views = await started(server, "a", "b")
+    await delete_before_outage(server, cluster, "b")
+    again = node("b", "10.0.0.9")
+    again["metadata"]["uid"] = "uid-again"
+    await server.put(f"{NODES}/b", again)
+
+    assert await departed(cluster, views, b="uid-again") == set()
+    assert await cluster.deleted(["b"], views) == []

@@ -6,11 +6,14 @@ a new Node is missing from the list, and looks like a deleted one.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from urllib.parse import quote
 
+from weave_gossip.core.status import PeerView
 from weave_gossip.kubernetes.nodes import NODES, NodeFacts, parse_node
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_model.peer import PeerName
 
 # How many deletions are remembered. Older ones cost a request.
 MAX_DELETED = 4096
@@ -18,8 +21,8 @@ _NOT_FOUND = 404
 
 
 class Confirmation:
-    """Asks only about Nodes whose deletion this agent has not seen. Otherwise each agent would
-    send a request for each Node of a cluster that shrinks."""
+    """Remembers the UIDs of deleted Nodes. Otherwise each agent would send a request for each Node
+    of a cluster that shrinks. Names are not enough, because a new Node may have an old name."""
 
     def __init__(self, api: ApiClient) -> None:
         self._api = api
@@ -27,21 +30,35 @@ class Confirmation:
 
     def changed(self, before: Mapping[str, NodeFacts], after: Mapping[str, NodeFacts]) -> None:
         """The watch has changed the known Nodes."""
-        names = (*self._deleted, *(name for name in before if name not in after))
-        self._deleted = dict.fromkeys([name for name in names if name not in after][-MAX_DELETED:])
+        self._remember(node.uid for name, node in before.items() if name not in after)
+
+    async def departed(
+        self, peers: Collection[PeerView], known: Mapping[str, NodeFacts]
+    ) -> frozenset[PeerName]:
+        """Returns the `peers` whose departure does not come from an old entry of `known`."""
+        unsure = [peer for peer in peers if peer.node_uid not in self._deleted]
+        current = await self.current((peer.nickname for peer in unsure), known)
+        deleted = current.difference(known)
+        self._remember(peer.node_uid for peer in unsure if peer.nickname in deleted)
+        return frozenset(
+            peer.name
+            for peer in peers
+            if peer.node_uid in self._deleted or peer.nickname in current
+        )
 
     async def current(self, names: Iterable[str], known: Mapping[str, NodeFacts]) -> set[str]:
         """Returns the names for which `known` is right: it has the present Node, or there is none.
-        Without the API server, these are only the Nodes whose deletion this agent has seen."""
-        wanted = set(names)
-        confirmed = wanted & self._deleted.keys()
-        try:
-            for name in sorted(wanted - confirmed):
+        Names without an answer of the API server are left out."""
+        confirmed = set()
+        # The watch logs the outage.
+        with suppress(ApiAway, ApiRefused):
+            for name in sorted(set(names)):
                 if await self._uid(name) == (known[name].uid if name in known else None):
                     confirmed.add(name)
-        except (ApiAway, ApiRefused):
-            pass  # The watch logs the outage.
         return confirmed
+
+    def _remember(self, uids: Iterable[str]) -> None:
+        self._deleted = dict.fromkeys([*self._deleted, *uids][-MAX_DELETED:])
 
     async def _uid(self, name: str) -> str | None:
         """Returns the UID of a Node. None: it does not exist. Raises ApiAway and ApiRefused."""

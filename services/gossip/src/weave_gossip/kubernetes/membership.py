@@ -127,7 +127,8 @@ class Membership:
         """Calls `declare` regularly with the peers whose machines were deleted."""
         while True:
             await asyncio.sleep(_JUDGE_PERIOD_S)
-            gone = await self._confirmed(views, self._long_departed(views, now()))
+            suspects = [views.peers.items[peer] for peer in self._long_departed(views, now())]
+            gone = await self._confirmation.departed(suspects, self._nodes)
             declare(gone)
             self._remember(views, gone)
 
@@ -164,12 +165,6 @@ class Membership:
         return frozenset(
             name for name, since in self._departed_since.items() if now - since >= DEPARTED_FOR_S
         )
-
-    async def _confirmed(self, views: Views, gone: frozenset[PeerName]) -> frozenset[PeerName]:
-        """Leaves out peers that may only seem departed because the known Nodes are old."""
-        names = {peer: views.peers.items[peer].nickname for peer in gone}
-        current = await self._confirmation.current(names.values(), self._nodes)
-        return frozenset(peer for peer, name in names.items() if name in current)
 
     def _can_judge(self, views: Views) -> bool:
         # Without this Node the list is wrong: it is empty, or from another cluster.
