@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, seeds, sixteen, twins
 from tests.sim_ipam.world import peer_name
+from weave_model.ring import FIRST
 
 pytestmark = pytest.mark.sim
 
@@ -87,12 +88,16 @@ def test_returned_peer_registers_at_once_when_an_old_copy_lacks_its_return() -> 
     assert world.coordination.returns[peer_name(2)] == 1
 
 
-def test_peer_that_a_full_list_drops_again_and_again_does_not_hurry_each_time() -> None:
+@pytest.mark.parametrize(("others", "expected"), [(0, 20), (1000, 2)])
+def test_peer_registers_at_once_each_time_unless_the_list_may_be_full(
+    others: int, expected: int
+) -> None:
     world = sixteen(1, 2)
     dead(world, 2)
     removed(world, 1, 2)
     world.start_node(2)
     world.run(30.0)
+    world.coordination.returns.update({peer_name(10 + n): FIRST for n in range(others)})
 
     writes = 0
     for _ in range(20):
@@ -100,7 +105,7 @@ def test_peer_that_a_full_list_drops_again_and_again_does_not_hurry_each_time() 
         world.coordination.changed()
         world.run()
 
-    assert writes == 2
+    assert writes == expected
 
 
 def test_removal_ends_a_life_that_only_the_waiting_claim_has_read() -> None:
@@ -145,3 +150,25 @@ def test_claim_remembers_a_return_that_coordination_has_lost() -> None:
     assert twins(world) == set()
     world.peers[2].start()
     comes_to_rest(world, 1, 2)
+
+
+def test_peer_that_has_only_registered_does_not_hide_its_next_fence() -> None:
+    world = sixteen(1, 3, 4)
+    world.add(2, seeds(1, 3, 4))
+    fill(world, 2, 1)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.run(60.0)
+    world.partition([2])
+    world.run(2.0)
+    world.start_node(2)
+    world.run(3.0)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.run(60.0)
+
+    dead(world, 1)
+    world.coordination.lose_records()
+    world.run(60.0)
+
+    removed(world, 3, 1)

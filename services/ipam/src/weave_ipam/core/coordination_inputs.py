@@ -13,6 +13,10 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import Ended, Epoch, Genesis
 
+# With the longest names, the list of registrations is full at about this length. Then each
+# registration drops others, so a peer must not register again at once each time.
+MAY_BE_FULL = 200
+
 
 class CoordinationInputs:
     """Each method takes one input with the current time, as `Allocator` explains."""
@@ -104,8 +108,8 @@ class CoordinationInputs:
         for each in self._peers.registered.values():
             self._lives.life_seen(each.peer, each.epoch)
         if self._own_life.lacks_registration and self._progress.now >= self._may_register_at:
-            # In a full list, each registration drops others. So these peers must not hurry again.
-            self._may_register_at = self._progress.now + CHECK_S * len(self._peers.registered)
+            if len(self._peers.registered) >= MAY_BE_FULL:
+                self._may_register_at = self._progress.now + CHECK_S * len(self._peers.registered)
             self._own_life.register()
         if self._own_life.is_registered != was_registered:
             self._progress.touch()

@@ -37,6 +37,8 @@ class Lives:
         # The newest life of each peer, if it is not the first one and not over. It has written a
         # document or has registered. Gossip and Coordination may have lost both since.
         self.begun: dict[PeerName, Epoch] = {}
+        # The peers in `ended` whose next life has written a document, in any family.
+        self._writers: set[PeerName] = set()
         self._effects = effects
 
     def before(self, peer: PeerName) -> Epoch:
@@ -55,6 +57,8 @@ class Lives:
         """Takes the life that wrote a document. All earlier lives of the writer are over."""
         self.learn([Ended(writer, epoch)])
         self.life_seen(writer, epoch)
+        if epoch == self.ended.get(writer):
+            self._writers.add(writer)
 
     def life_seen(self, peer: PeerName, epoch: Epoch) -> None:
         """Takes a life that has begun. Earlier ones keep their blocks until its first document."""
@@ -62,8 +66,9 @@ class Lives:
             self.begun[peer] = epoch
 
     def last_removed(self, me: PeerName) -> list[PeerName]:
-        """Returns the other peers that were removed last and are not back, the newest one first."""
-        removed = (peer for peer in reversed(self.ended) if peer != me and peer not in self.begun)
+        """Returns the other peers that were removed last and have written no document since, the
+        newest one first."""
+        removed = (p for p in reversed(self.ended) if p != me and p not in self._writers)
         return list(islice(removed, MAX_LAST))
 
     def fence_read(self, fence: Fence) -> bool:
@@ -89,6 +94,7 @@ class Lives:
         news = [each for each in ended if each.epoch > self.before(each.peer)]
         for each in news:
             self.ended.pop(each.peer, None)
+            self._writers.discard(each.peer)
             if self.begun.get(each.peer, each.epoch) < each.epoch:
                 del self.begun[each.peer]
             self.ended[each.peer] = each.epoch
@@ -97,6 +103,7 @@ class Lives:
             oldest = next(iter(self.ended))
             del self.ended[oldest]
             self.begun.pop(oldest, None)
+            self._writers.discard(oldest)
             self._effects.append(Persist((EndedRecord(oldest, FIRST),)))
         if news:
             order = EndedOrderRecord(tuple(self.ended)[-MAX_ORDERED:])

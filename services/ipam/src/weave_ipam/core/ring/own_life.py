@@ -69,7 +69,7 @@ class OwnLife:
         """Whether Coordination lacks a later life of this peer. Other peers can register only the
         first one."""
         registered = self._peers.registered.get(self._peers.me)
-        return self._epoch > (registered.epoch if registered is not None else FIRST)
+        return (self.epoch or FIRST) > (registered.epoch if registered is not None else FIRST)
 
     @property
     def is_announced(self) -> bool:
