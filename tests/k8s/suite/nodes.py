@@ -84,6 +84,8 @@ def _register_stranger(cluster: Cluster) -> None:
 
 def test_node_registered_again_keeps_its_addresses_and_pods(cluster: Cluster) -> None:
     node = cluster.nodes[1]
+    # After an outage of the API server, the pods of a node may count as not ready for a while.
+    wait("the node has a ready pod", lambda: node.name in _nodes_with_pods(cluster), 120)
     pods = running(cluster, "web")
     here = [pod for pod in pods if pod["spec"]["nodeName"] == node.name]
     there = [pod for pod in pods if pod["spec"]["nodeName"] != node.name]
@@ -188,3 +190,7 @@ def test_nodes_write_the_records_of_a_deleted_configmap_again(cluster: Cluster) 
     new = running(cluster, "meanwhile")
     assert failures(cluster, new, new, "ping") == []
     remove(cluster, "meanwhile")
+
+
+def _nodes_with_pods(cluster: Cluster) -> set[str]:
+    return {pod["spec"]["nodeName"] for pod in running(cluster, "web")}
