@@ -30,9 +30,7 @@ class Faults:
             peer.lose_state()
             self._books.fates[number].forgot_at = self._world.now
         self._pause(number)
-        # A node that knows no ring and no peer must start like a new node (`Operators.join`).
-        is_new = not (peer.state.documents or peer.state.geneses or peer.replica.heard_of)
-        needs_others = is_new and self._stage.lacks_ring
+        needs_others = self._needs_others(number)
         if needs_others:
             self._world.heal()
         peer.start()
@@ -40,6 +38,12 @@ class Faults:
             self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
         if not lose_state:
             self._books.check_durability(number)
+
+    def _needs_others(self, number: int) -> bool:
+        """A node that knows no ring and no peer must start like a new node (`Operators.join`)."""
+        peer = self._world.peers[number]
+        is_new = not (peer.state.documents or peer.state.geneses or peer.replica.heard_of)
+        return is_new and self._stage.lacks_ring
 
     def restart_without_state(self) -> None:
         self.restart(lose_state=True)
@@ -130,8 +134,13 @@ class Faults:
         fate.dead = False
         # Its pods did not survive. The runtime releases all their addresses.
         fate.gone = set(self._world.peers[number].state.allocations)
+        needs_others = self._needs_others(number)
+        if needs_others:
+            self._world.heal()
         self._world.start_node(number)
         self._books.check_durability(number)
+        if needs_others:
+            self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
         if self._stage.is_newer:
             self._callers.start_some_again(number)
             self._callers.rush()

@@ -47,6 +47,7 @@ FOUND = {
     (90007356, 1000): "the simulated gossip kept two different documents with one version",
     (90008187, 1000): "only an observer was left, and it had lost the ring",
     (92001440, 1000): "a claim forgot a return when Coordination lost it",
+    (94005590, 1000): "a peer without a ring did not wait for an unreachable one",
 }
 
 

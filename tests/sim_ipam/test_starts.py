@@ -9,7 +9,7 @@ import pytest
 from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, seeds, sixteen, twins
 from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.network import Links
-from tests.sim_ipam.world import World
+from tests.sim_ipam.world import World, peer_name
 from weave_ipam.core.options import Agreed, Consensus, FamilyOptions, InitMode, Observer
 from weave_model.prefix import Prefix
 
@@ -80,3 +80,26 @@ def test_peer_that_starts_with_a_wrong_range_keeps_its_addresses() -> None:
 
     assert len(peer.containers) == 9
     assert twins(world) == set()
+
+
+def test_peer_without_a_ring_waits_for_the_lost_one_if_it_misses_a_known_peer() -> None:
+    """The first peer died before the ring existed. It starts just after a loss of the records."""
+    world = World("10.0.0.0/28", quarantine_s=0.0)
+    for number in (1, 2):
+        world.add(number, Agreed())
+    world.run(2.0)
+    dead(world, 1)
+    fill(world, 2, 4)
+    world.partition([1])
+
+    world.coordination.lose_records()
+    world.start_node(1)
+    world.coordination.cut(peer_name(2))
+    for pod in range(14):
+        world.allocate(1, f"new-{pod}")
+    world.run(10.0)
+    world.coordination.join(peer_name(2))
+    world.run(60.0)
+
+    assert twins(world) == set()
+    comes_to_rest(world, 1, 2)

@@ -6,6 +6,7 @@ import random
 
 from weave_ipam.core.documents import AcceptorState, Ballot
 from weave_ipam.core.options import Consensus
+from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.paxos import Election
 from weave_model.peer import PeerName
@@ -65,7 +66,7 @@ def test_voter_without_a_range_does_not_count() -> None:
     )
 
     refusal = initial.receive(B, AcceptorState(Ballot(1, B)))
-    initial.step(0.0, [B])
+    initial.step(0.0, Peers(A, ""), None, has_lost_state=False)
 
     assert refusal.startswith("Incompatible IP allocation ranges (received: None")
     assert initial.status() == "idle"

@@ -52,6 +52,11 @@ class Peers:
         """Whether gossip has delivered its list, and the list has no other peer."""
         return self.is_told and not self._known
 
+    @property
+    def misses_one(self) -> bool:
+        """Whether gossip or Coordination knows a peer that is not reachable."""
+        return not all(map(self.is_reachable, (*self._known, *self.registered)))
+
     def is_reachable(self, peer: PeerName) -> bool:
         """Returns whether this peer can send messages to `peer`. It can always reach itself."""
         return peer == self.me or peer in self.reachable

@@ -233,8 +233,7 @@ class Progress:
         if recovery.needs_adoption and not initial.is_recorded:
             return  # A voter must know first whether it has lost an earlier vote.
         known = pool.ring.view.genesis if pool.ring.view is not None else None
-        reachable = self._parts.peers.reachable
-        if initial.step(now, reachable, known, has_lost_state=recovery.is_running):
+        if initial.step(now, self._parts.peers, known, has_lost_state=recovery.is_running):
             pool.ring.touch()
             self.touch()
 

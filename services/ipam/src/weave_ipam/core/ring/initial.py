@@ -11,6 +11,7 @@ from dataclasses import replace
 from weave_ipam.core.documents import TOPIC_PAXOS, AcceptorState, family_key
 from weave_ipam.core.effects import Effect, Persist, ProposeGenesis, Publish
 from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Seeded
+from weave_ipam.core.peers import Peers
 from weave_ipam.core.records import AcceptorRecord, GenesisRecord
 from weave_ipam.core.ring.genesis import MAX_SEEDS
 from weave_ipam.core.ring.limits import incompatible
@@ -26,6 +27,9 @@ ASK_AGAIN_S = 5.0
 # one long wait at once.
 LOOKS = 3
 LOOK_AGAIN_S = 1.0
+# A peer that it does not reach may have the ring. Then it asks so often that this peer has time to
+# write the record again.
+PATIENT_LOOKS = 30
 # Coordination may also lose the first ring later. A new peer that reaches no other peer would then
 # create a second ring. So the peers write the first ring again. On average, one of them looks after
 # this time.
@@ -152,21 +156,16 @@ class Initial:
         return self.is_recorded and (self._ask_at is None or now >= self._ask_at)
 
     def step(
-        self,
-        now: float,
-        reachable: Collection[PeerName],
-        known: Genesis | None = None,
-        *,
-        has_lost_state: bool = False,
+        self, now: float, peers: Peers, known: Genesis | None, *, has_lost_state: bool
     ) -> bool:
         """Continues the election, or asks Coordination. Returns whether `hint` may have changed.
 
         The caller must have all documents. `known` is the first ring that they name, or None.
         """
         if self._election is not None:
-            return self._vote(self._election, now, reachable, has_lost_state=has_lost_state)
+            return self._vote(self._election, now, peers.reachable, has_lost_state=has_lost_state)
         if self.is_recorded and (self.is_wanted or known is not None):
-            self._ask(now, reachable, known)
+            self._ask(now, peers, known)
         else:
             self._ask_at = None
         return False
@@ -177,15 +176,15 @@ class Initial:
             return self._election.status()
         return "priming" if self.is_wanted else "idle"
 
-    def _ask(self, now: float, reachable: Collection[PeerName], known: Genesis | None) -> None:
+    def _ask(self, now: float, peers: Peers, known: Genesis | None) -> None:
         if self._ask_at is not None and now < self._ask_at:
             return
-        proposed = known
+        proposed, reachable = known, peers.reachable
         self._ask_at = now + ASK_AGAIN_S
         if self._agreed is not None:
             # The more peers there are, the less often each of them asks.
             self._ask_at = now + CHECK_S * (1 + len(reachable)) * (0.5 + self._rng.random())
-        elif known is None and self._looks < LOOKS:
+        elif known is None and self._looks < (PATIENT_LOOKS if peers.misses_one else LOOKS):
             self._looks += 1
             self._ask_at = now + LOOK_AGAIN_S
         elif known is None:
