@@ -171,7 +171,9 @@ class Chaos:
             self.world.run(self.rng.choice((0.0, 0.001, 0.05, 0.5, 2.0)))
             self.callers.retry_releases(RETRIED)
         self.calm()
-        if self.stage.lacks_ring:
+        lost = {each.family for each in self.world.universes} - set(self.world.coordination.geneses)
+        is_known = any(self.world.view(n, family) for n in self.books.up() for family in lost)
+        if self.stage.lacks_ring and is_known:
             raise Broken("no peer has written the first ring to Coordination again")
         self.books.check_agreement()
         self.books.check_conservation()

@@ -48,6 +48,7 @@ FOUND = {
     (90008187, 1000): "only an observer was left, and it had lost the ring",
     (92001440, 1000): "a claim forgot a return when Coordination lost it",
     (94005590, 1000): "a peer without a ring did not wait for an unreachable one",
+    (94006955, 1000): "the simulation expected a lost ring from a peer that never knew it",
 }
 
 
