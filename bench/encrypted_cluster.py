@@ -27,8 +27,9 @@ from tests.lab.encrypted_lab import (
 )
 from tests.lab.test_encrypted_cluster import NEW_SECRET, SECRET, change, is_lost, rotate_keys
 from weave_lab import Lab
+from weave_lab.flows import FlowCount
 from weave_lab.pods import Pod
-from weave_lab.traffic import FlowCount, flowing
+from weave_lab.traffic import flowing
 from weave_router.core import naming
 from weave_router.kernel.host.wireguard import WireguardDevices
 

@@ -6,7 +6,7 @@ import pytest
 
 from weave_lab import transfer
 from weave_lab.errors import LabError
-from weave_lab.traffic import count
+from weave_lab.flows import count
 
 
 def ping_output(received: list[int], sent: int) -> str:

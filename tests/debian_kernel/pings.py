@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 
 from tests.kernel.cluster import Pod
-from weave_lab.traffic import FlowCount, count
+from weave_lab.flows import Flow, FlowCount, sending
 
 # Commands in a namespace may take a minute.
 PATIENCE_S = 30
@@ -25,12 +23,6 @@ def pinging(near: Pod, far: Pod, interval_s: float = 0.05) -> Iterator[Callable[
 
     `ping` itself gives up on answers that take twice as long as all before.
     """
-    argv = [sys.executable, "-I", "-m", "weave_lab.echo", far.ip, str(interval_s), str(PATIENCE_S)]
-    command = near.netns.command(*argv)
-    with subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    ) as ping:
-        try:
-            yield lambda: count(near.netns.name, far.netns.name, ping.communicate()[0])
-        finally:
-            ping.kill()
+    flow = Flow(near.netns.name, far.netns.name, near.netns.command(), far.ip)
+    with sending([flow], interval_s, PATIENCE_S) as stop:
+        yield lambda: stop()[0]

@@ -20,6 +20,7 @@ from tests.debian_kernel.pings import pinging, reaches
 from tests.debian_kernel.tcp_paths import leave_tcp, take_tcp, tcp_path
 from tests.debian_kernel.underlay import ALL_UDP, count, counted, firewall
 from tests.kernel.cluster import Cluster, cluster
+from tests.waiting import wait_until
 from weave_model.prefix import format_address
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
@@ -74,13 +75,21 @@ def test_no_packet_is_lost_when_one_node_changes_before_the_other(nodes: Cluster
     a, b = nodes.nodes
 
     with pinging(a.pods[0], b.pods[0]) as stop:
-        for _ in range(4):
+        for _ in range(2):
             for near, far in ((a, [b]), (b, [a]), (a, []), (b, [])):
                 encrypt(near, *far)
+                # A change can take less time than the pause between two pings.
+                is_clear = not (a.inputs.encrypted or b.inputs.encrypted)
+                _wait_for_packets(nodes, "clear" if is_clear else "encrypted")
         pings = stop()
 
     assert (pings.lost, pings.sent > 0) == (0, True), pings
-    assert count(nodes.switch, "encrypted") > 0
+
+
+def _wait_for_packets(nodes: Cluster, kind: str) -> None:
+    # The two packets of a handshake count as encrypted, too.
+    enough = count(nodes.switch, kind) + 3
+    wait_until(lambda: count(nodes.switch, kind) >= enough, state=lambda: f"{kind} packets")
 
 
 def test_no_packet_is_lost_while_the_keys_change(nodes: Cluster) -> None:

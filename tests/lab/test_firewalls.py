@@ -243,6 +243,8 @@ def test_path_is_established_when_a_firewall_refuses_probes(kind: str) -> None:
             node.launch()
 
         wait_until(lambda: is_ready(n1) and is_ready(n2), LONG_S)
+        n1.wait_ready()
+        n2.wait_ready()
         a, b = n1.add_pod("a"), n2.add_pod("b")
         assert traffic.unreachable_pairs([a, b]) == []
         wait_until(lambda: "established" in connections(n1))
@@ -262,6 +264,8 @@ def test_path_is_unknown_when_no_probe_can_be_answered() -> None:
         wait_until(lambda: words in connections(n1), LONG_S)
         assert "unknown" in connections(n1)
         assert is_ready(n1)
+        n1.wait_ready()
+        n2.wait_ready()
         a, b = n1.add_pod("a"), n2.add_pod("b")
         assert traffic.unreachable_pairs([a, b]) == []
 

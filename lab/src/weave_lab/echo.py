@@ -1,9 +1,9 @@
 """Sends echo requests at a steady rate: `echo ADDRESS INTERVAL_S [LATE_S]`, until standard input
 ends.
 
-The other kernel answers. Like `ping`, it prints a line for each answer and the number of sent
-packets. At intervals of a millisecond, ping would ask the kernel without a pause, but this program
-sleeps.
+The other kernel answers. The program prints `started` after its first packet. At the end it prints
+a line for each answer and the number of sent packets, like `ping`. At intervals of a millisecond,
+ping would ask the kernel without a pause, but this program sleeps.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import threading
 import time
 from pathlib import Path
 
+STARTED = "started"
 # How long it waits for the last answers, unless told otherwise.
 _LATE_S = 2.0
 _ECHO_REQUEST = {socket.AF_INET: 8, socket.AF_INET6: 128}
@@ -68,6 +69,8 @@ def _send(client: socket.socket, family: socket.AddressFamily, interval_s: float
         except OSError:
             # A packet that the kernel refuses to send counts as lost.
             time.sleep(0)
+        if number == 1:
+            print(STARTED, flush=True)
         if ended.wait(interval_s):
             return number
     raise AssertionError("numbers do not end")

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import json
-import re
 import subprocess
 import sys
-import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import IO
 
 from weave_lab.errors import LabError
+from weave_lab.flows import Flow, FlowCount, sending
 from weave_lab.pods import Pod
 
 _PING_WAIT_S = 3
@@ -22,8 +20,6 @@ _STOP_TIMEOUT_S = 60.0
 _TALK_PORT = 8081
 # Longer than the silence after which the other side ends the connection.
 _TALK_TIMEOUT_S = 20.0
-_SEQUENCE = re.compile(r"icmp_seq=(\d+) .*time=")
-_TRANSMITTED = re.compile(r"(\d+) packets transmitted")
 
 
 def unreachable_pairs(pods: Sequence[Pod]) -> list[tuple[Pod, Pod]]:
@@ -44,92 +40,15 @@ def unreachable_pairs(pods: Sequence[Pod]) -> list[tuple[Pod, Pod]]:
     return failed
 
 
-@dataclass(frozen=True, slots=True)
-class FlowCount:
-    """The numbers of sent and lost packets of one flow."""
-
-    source: str
-    target: str
-    sent: int
-    lost: int
-    # Longest run of packets without an answer, in packets.
-    longest_gap: int
-
-
-class Flow:
-    """Sends echo requests until it is stopped. Sequence numbers show which ones were lost."""
-
-    def __init__(self, source: Pod, target: Pod, interval_s: float, late_s: float) -> None:
-        self._names = _label(source), _label(target)
-        # A full pipe would stop the ping.
-        self._output: IO[str] = tempfile.TemporaryFile("w+")  # noqa: SIM115
-        self._process = subprocess.Popen(
-            [
-                *(*source.enter(), sys.executable, "-I", "-m", "weave_lab.echo"),
-                *(target.address, f"{interval_s:g}", f"{late_s:g}"),
-            ],
-            stdin=subprocess.PIPE,
-            stdout=self._output,
-            stderr=self._output,
-            env=source.node.environment(),
-        )
-
-    def end(self) -> None:
-        """Stops sending. `stop` waits for the last answers. Idempotent."""
-        assert self._process.stdin is not None
-        self._process.stdin.close()
-
-    def stop(self) -> FlowCount:
-        """Ends the flow and counts. Raises LabError if no packet came back."""
-        self.end()
-        self._process.wait(_STOP_TIMEOUT_S)
-        with self._output:
-            self._output.seek(0)
-            return count(*self._names, self._output.read())
-
-    def abandon(self) -> None:
-        """Ends it without counting. Idempotent."""
-        self._process.kill()
-        self._process.wait(_STOP_TIMEOUT_S)
-        self.end()
-        self._output.close()
-
-
-def count(source: str, target: str, output: str) -> FlowCount:
-    """Reads the output of ping. The last packet may still be on its way and
-    does not count as lost."""
-    received = {int(number) for number in _SEQUENCE.findall(output)}
-    transmitted = _TRANSMITTED.search(output)
-    if not received or transmitted is None:
-        raise LabError(f"no packet came back from {target} to {source}: {output.strip()[-200:]}")
-    sent = int(transmitted[1])
-    expected = range(1, max(sent, max(received) + 1))
-    longest_gap = gap = 0
-    for number in expected:
-        gap = 0 if number in received else gap + 1
-        longest_gap = max(longest_gap, gap)
-    lost = sum(number not in received for number in expected)
-    return FlowCount(source, target, sent, lost, longest_gap)
-
-
-@contextlib.contextmanager
 def flowing(
     pairs: Sequence[tuple[Pod, Pod]], interval_s: float, late_s: float = 2.0
-) -> Iterator[Callable[[], list[FlowCount]]]:
-    """Pings these pairs during the block. Call the yielded function once, to stop and count. It
-    waits up to `late_s` for the last answers."""
-    flows = [Flow(source, target, interval_s, late_s) for source, target in pairs]
-    try:
-        yield lambda: _stop_all(flows)
-    finally:
-        for flow in flows:
-            flow.abandon()
-
-
-def _stop_all(flows: Sequence[Flow]) -> list[FlowCount]:
-    for flow in flows:
-        flow.end()
-    return [flow.stop() for flow in flows]
+) -> contextlib.AbstractContextManager[Callable[[], list[FlowCount]]]:
+    """Pings these pairs during the block. See `flows.sending`."""
+    flows = [
+        Flow(_label(near), _label(far), near.enter(), far.address, near.node.environment())
+        for near, far in pairs
+    ]
+    return sending(flows, interval_s, late_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -25,7 +23,7 @@ from tests.k8s.workload import (
     remove,
     running,
 )
-from weave_lab.traffic import FlowCount, count
+from weave_lab.flows import Flow, FlowCount, sending
 from weave_router.kernel.host.wireguard import WireguardDevices
 
 pytestmark = pytest.mark.usefixtures("clean_cluster")
@@ -75,12 +73,6 @@ def _pinging(cluster: Cluster, near: Object, far: Object) -> Iterator[Callable[[
     """Pings a pod of another node. Call the result once: it waits for late answers."""
     node = node_of(cluster, near)
     netns = ["nsenter", f"--net={netns_of(node, address(near))}"]
-    echo = [sys.executable, "-I", "-m", "weave_lab.echo", address(far)]
-    command = [*node.enter(), *netns, *echo, str(INTERVAL_S), str(PATIENCE_S)]
-    with subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    ) as process:
-        try:
-            yield lambda: count("near", "far", process.communicate()[0])
-        finally:
-            process.kill()
+    flow = Flow("near", "far", [*node.enter(), *netns], address(far))
+    with sending([flow], INTERVAL_S, PATIENCE_S) as stop:
+        yield lambda: stop()[0]
