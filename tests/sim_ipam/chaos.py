@@ -206,6 +206,8 @@ class Chaos:
         self._remove(dead)
         self.callers.retry_releases()
         self.world.run(CALM_S)
+        if self.stage.has_lost_records:
+            self.operators.remove_awaited(dead, CALM_S)
 
     def _revive_ring(self) -> None:
         """Starts dead nodes again if no running one knows the ring of a family. Observers and too

@@ -72,6 +72,19 @@ class Operators:
         if peer_name(donor) not in self._world.coordination.cut_off:
             self._remove(donor)
 
+    def remove_awaited(self, dead: list[int], calm_s: float) -> None:
+        """Removes a dead peer on each node whose status waits for it.
+
+        After a loss of its fence, the other nodes may not know this peer any more.
+        """
+        for number in self._books.up():
+            awaited = [victim for victim in dead if self._world.awaits(number, victim)]
+            for victim in awaited:
+                self._stage.note("remove", f"{victim} by {number}")
+                self._world.reclaim(number, victim)
+            if awaited:
+                self._world.run(calm_s)
+
     def _remove(self, victim: int) -> None:
         alive = [number for number in self._books.up() if number != victim]
         if not alive or not self._stage.may_remove:

@@ -236,6 +236,13 @@ class World:
         assert allocator is not None
         return next(f.status for f in allocator.status().families if f.universe.family is family)
 
+    def awaits(self, number: int, other: int) -> bool:
+        """Whether the status of a peer says that its claim waits for the other one."""
+        allocator = self.peers[number].allocator
+        assert allocator is not None
+        troubles = [text for family in allocator.status().families for text in family.troubles]
+        return any(str(peer_name(other)) in text and "to acknowledge" in text for text in troubles)
+
     def _fork(self) -> random.Random:
         return random.Random(self.rng.getrandbits(64))
 
