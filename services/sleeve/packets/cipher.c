@@ -1,5 +1,6 @@
 #include "cipher.h"
 
+#include "aes.h"
 #include "wide.h"
 
 #include <endian.h>
@@ -11,47 +12,46 @@
 enum { KEY = 32, NONCE = 12 };
 
 struct cipher {
-	EVP_CIPHER_CTX *chacha, *aes;
+	EVP_CIPHER_CTX *chacha;
+	struct aes *aes;
+	/* What the key of `aes` was made of. */
 	struct {
 		uint32_t type; /* MESSAGE_NONE: there is no key */
-		uint8_t of_session[KEY], key[KEY];
-		bool is_in_libcrypto;
-		struct wide_rounds rounds;
+		uint8_t of_session[KEY];
 	} last;
 };
 
-static EVP_CIPHER_CTX *context_of(const EVP_CIPHER *algorithm)
-{
-	EVP_CIPHER_CTX *context = EVP_CIPHER_CTX_new();
-	if (!context || !EVP_CipherInit_ex(context, algorithm, NULL, NULL, NULL, 1))
-		abort();
-	return context;
-}
-
 struct cipher *cipher_new(void)
 {
-	struct cipher *cipher = aligned_alloc(_Alignof(struct cipher), sizeof *cipher);
+	struct cipher *cipher = malloc(sizeof *cipher);
 	if (!cipher)
 		abort();
-	*cipher = (struct cipher){.chacha = context_of(EVP_chacha20_poly1305()), .aes = context_of(EVP_aes_256_gcm())};
+	*cipher = (struct cipher){.chacha = EVP_CIPHER_CTX_new(), .aes = aes_new()};
+	if (!cipher->chacha || !EVP_CipherInit_ex(cipher->chacha, EVP_chacha20_poly1305(), NULL, NULL, NULL, 1))
+		abort();
+	/* This process may have offered AES already. */
+	if (!cipher->aes && aes_is_fast())
+		abort();
 	return cipher;
 }
 
 void cipher_forget(struct cipher *cipher)
 {
-	if (cipher->last.type != MESSAGE_NONE)
-		OPENSSL_cleanse(&cipher->last, sizeof cipher->last);
+	if (cipher->last.type == MESSAGE_NONE)
+		return;
+	OPENSSL_cleanse(&cipher->last, sizeof cipher->last);
+	aes_set_key(cipher->aes, (const uint8_t[KEY]){0});
 }
 
 void cipher_free(struct cipher *cipher)
 {
 	cipher_forget(cipher);
 	EVP_CIPHER_CTX_free(cipher->chacha);
-	EVP_CIPHER_CTX_free(cipher->aes);
+	aes_free(cipher->aes);
 	free(cipher);
 }
 
-/* The tag is behind the text. False if it does not fit. A `key` of NULL is the last one of this context. */
+/* The tag is behind the text. False if it does not fit. */
 static bool by_libcrypto(EVP_CIPHER_CTX *context, bool encrypts, const uint8_t *key, const uint8_t *nonce, uint8_t *text, int length)
 {
 	int written = 0, rest = 0;
@@ -69,16 +69,6 @@ static bool by_chacha(struct cipher *cipher, bool encrypts, const uint8_t *key, 
 	return by_libcrypto(cipher->chacha, encrypts, key, nonce, text, length);
 }
 
-static bool by_aes(struct cipher *cipher, bool encrypts, const uint8_t *nonce, uint8_t *text, int length)
-{
-	uint8_t tag[MESSAGE_TAG];
-	if (wide_aes(encrypts, cipher->last.key, &cipher->last.rounds, nonce, text, length, encrypts ? text + length : tag))
-		return encrypts || !CRYPTO_memcmp(tag, text + length, MESSAGE_TAG);
-	const uint8_t *key = cipher->last.is_in_libcrypto ? NULL : cipher->last.key;
-	cipher->last.is_in_libcrypto = true;
-	return by_libcrypto(cipher->aes, encrypts, key, nonce, text, length);
-}
-
 /* In constant time, as CRYPTO_memcmp, which takes one byte after the other. */
 static bool is_same_key(const uint8_t *a, const uint8_t *b)
 {
@@ -94,14 +84,13 @@ static void derive(struct cipher *cipher, uint32_t type, const uint8_t *key)
 {
 	if (cipher->last.type == type && is_same_key(cipher->last.of_session, key))
 		return;
-	const uint8_t nonce[NONCE] = {(uint8_t)(type - MESSAGE_DATA)};
+	const uint8_t nonce[NONCE] = {(uint8_t)type};
 	uint8_t block[KEY + MESSAGE_TAG] = {0};
 	if (!by_chacha(cipher, true, key, nonce, block, KEY))
 		abort();
-	cipher_forget(cipher);
 	cipher->last.type = type;
 	memcpy(cipher->last.of_session, key, KEY);
-	memcpy(cipher->last.key, block, KEY);
+	aes_set_key(cipher->aes, block);
 	explicit_bzero(block, sizeof block);
 }
 
@@ -112,8 +101,10 @@ static bool transform(struct cipher *cipher, bool encrypts, const uint8_t *key, 
 	memcpy(nonce + NONCE - sizeof little, &little, sizeof little);
 	if (header.type == MESSAGE_DATA)
 		return by_chacha(cipher, encrypts, key, nonce, text, length);
+	if (!cipher->aes)
+		return false;
 	derive(cipher, header.type, key);
-	return by_aes(cipher, encrypts, nonce, text, length);
+	return aes_transform(cipher->aes, encrypts, nonce, text, length);
 }
 
 int cipher_seal(struct cipher *cipher, const uint8_t *key, struct message_header header, uint8_t *message, int length)

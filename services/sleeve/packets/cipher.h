@@ -1,6 +1,6 @@
 /* Data messages of WireGuard (5.4.6): ChaCha20-Poly1305 with the number of the packet as the nonce. Two processes of sleeve
- * have two more types (offer.h): with a unit (unit.h), and with one packet. These use AES-256-GCM, which takes a quarter to
- * a half of the time. Their keys come from that of the session. */
+ * have two more types (offer.h): with a unit (unit.h), and with one packet. These use AES-256-OCB (aes.h), which is
+ * faster. Their keys come from that of the session. */
 #pragma once
 
 #include <stdbool.h>
@@ -14,7 +14,7 @@ struct cipher *cipher_new(void);
 void cipher_free(struct cipher *cipher);
 
 /* A cipher keeps its last key for AES, because to make it takes longer than to encrypt a packet. This erases that copy.
- * libcrypto's contexts keep their last key until they get the next one. */
+ * libcrypto's context for ChaCha20 keeps its last key until it gets the next one. */
 void cipher_forget(struct cipher *cipher);
 
 struct message_header {

@@ -37,13 +37,6 @@ bool __wrap_wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonc
 	return draw(2) && __real_wide_chacha(encrypts, key, nonce, text, length, tag);
 }
 
-__typeof__(wide_aes) __real_wide_aes;
-bool __wrap_wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text,
-		     int length, uint8_t *tag)
-{
-	return draw(2) && __real_wide_aes(encrypts, key, rounds, nonce, text, length, tag);
-}
-
 static void draw_bytes(uint8_t *bytes, int length)
 {
 	for (int at = 0; at < length; at++)
@@ -222,6 +215,30 @@ static void fuzz_send(struct device *device, struct outgoing *outgoing)
 	outgoing->is_full = false;
 }
 
+/* libcrypto has AES-256-OCB, too. It must open what libgcrypt has sealed, with the key that cipher.c describes. */
+static void fuzz_aes(struct cipher *cipher, uint8_t *message, uint8_t *text)
+{
+	const struct message_header header = {MESSAGE_UNIT + draw(2), 0, draw(UINT32_MAX)};
+	uint8_t key[KEY], derived[KEY] = {0}, *sealed = message + MESSAGE_HEADER;
+	/* The number of the block comes before the nonce. Block 0 is the key of Poly1305. */
+	const uint8_t start[16] = {1, 0, 0, 0, (uint8_t)header.type};
+	uint8_t nonce[12] = {0};
+	int length = (int)draw(draw(16) ? 2000 : 60000), written, rest;
+	draw_bytes(key, KEY);
+	draw_bytes(text, length);
+	memcpy(sealed, text, (size_t)length);
+	cipher_seal(cipher, key, header, message, length);
+	memcpy(nonce + 4, message + 8, 8);
+
+	EVP_CIPHER_CTX *other = EVP_CIPHER_CTX_new();
+	check(EVP_EncryptInit_ex(other, EVP_chacha20(), NULL, key, start) && EVP_EncryptUpdate(other, derived, &written, derived, KEY));
+	check(EVP_DecryptInit_ex(other, EVP_aes_256_ocb(), NULL, derived, nonce));
+	check(EVP_CIPHER_CTX_ctrl(other, EVP_CTRL_AEAD_SET_TAG, MESSAGE_TAG, sealed + length));
+	check(EVP_DecryptUpdate(other, sealed, &written, sealed, length) && EVP_DecryptFinal_ex(other, sealed + written, &rest) > 0);
+	check(!memcmp(sealed, text, (size_t)length));
+	EVP_CIPHER_CTX_free(other);
+}
+
 /* The window against a list of all numbers. */
 static void fuzz_window(void)
 {
@@ -277,6 +294,8 @@ int main(int count, char **arguments)
 			fuzz_window();
 		else if (input % 100 == 1)
 			fuzz_merge(packet, &merge);
+		else if (input % 100 == 2)
+			fuzz_aes(cipher, frame, packet);
 		else if (input % 3 == 0)
 			fuzz_send(&device, outgoing);
 		else if (input % 3 == 1)

@@ -1,9 +1,8 @@
 #include "offer.h"
 
+#include "aes.h"
+
 #include <arpa/inet.h>
-#ifdef __aarch64__
-#include <sys/auxv.h>
-#endif
 
 static bool is_loopback(const union address *address)
 {
@@ -15,15 +14,8 @@ static bool is_loopback(const union address *address)
 
 uint8_t offer_for(const union address *address)
 {
-#ifdef __x86_64__
-	bool has_aes = __builtin_cpu_supports("aes") && __builtin_cpu_supports("pclmul");
-#elif defined __aarch64__
-	bool has_aes = !(~getauxval(AT_HWCAP) & (HWCAP_AES | HWCAP_PMULL));
-#else
-	bool has_aes = false;
-#endif
 	/* A path over TCP begins on the loopback device. */
-	return has_aes ? OFFER_AES | (is_loopback(address) ? OFFER_UNITS : 0) : 0;
+	return aes_is_fast() ? OFFER_AES | (is_loopback(address) ? OFFER_UNITS : 0) : 0;
 }
 
 void offer_write(uint8_t *text, int length, int padded, uint8_t offer)

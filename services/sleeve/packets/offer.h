@@ -4,7 +4,8 @@
 
 #include "table.h"
 
-enum { OFFER_UNITS = 1, OFFER_AES = 2 };
+/* The bits 1 and 2 are reserved: earlier builds offered AES-256-GCM with them. */
+enum { OFFER_UNITS = 4, OFFER_AES = 8 };
 
 /* The types that are useful on this processor, between this node and the address. */
 uint8_t offer_for(const union address *address);

@@ -3,7 +3,6 @@
 #ifdef __x86_64__
 #include <intel-ipsec-mb.h>
 #include <link.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -14,8 +13,6 @@ static struct {
 	chacha_poly_init_t begin;
 	chacha_poly_enc_dec_update_t encrypt, decrypt;
 	chacha_poly_finalize_t end;
-	aes_gcm_pre_t expand;
-	aes_gcm_enc_dec_t encrypt_gcm, decrypt_gcm;
 } functions;
 
 /* The library tests all its ciphers at the start, and that maps 3 MB of its code. The kernel maps again what is used later. */
@@ -46,9 +43,6 @@ __attribute__((constructor)) static void find_functions(void)
 			functions.encrypt = manager->chacha20_poly1305_enc_update;
 			functions.decrypt = manager->chacha20_poly1305_dec_update;
 			functions.end = manager->chacha20_poly1305_finalize;
-			functions.expand = manager->gcm256_pre;
-			functions.encrypt_gcm = manager->gcm256_enc;
-			functions.decrypt_gcm = manager->gcm256_dec;
 		}
 	}
 	free_mb_mgr(manager);
@@ -65,31 +59,9 @@ bool wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], 
 	functions.end(&context, tag, TAG);
 	return true;
 }
-
-bool wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text, int length,
-	      uint8_t *tag)
-{
-	_Static_assert(sizeof(struct gcm_key_data) <= sizeof rounds->keys, "the keys of the rounds have room");
-	if (!functions.begin)
-		return false;
-	struct gcm_key_data *keys = (void *)rounds->keys;
-	struct gcm_context_data context;
-	if (!rounds->are_made)
-		functions.expand(key, keys);
-	rounds->are_made = true;
-	(encrypts ? functions.encrypt_gcm : functions.decrypt_gcm)(keys, &context, text, text, (uint64_t)length, nonce, text, 0, tag, TAG);
-	explicit_bzero(&context, sizeof context);
-	return true;
-}
 #else
 #pragma GCC diagnostic ignored "-Wunused-parameter"
 bool wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag)
-{
-	return false;
-}
-
-bool wide_aes(bool encrypts, const uint8_t key[32], struct wide_rounds *rounds, const uint8_t nonce[12], uint8_t *text, int length,
-	      uint8_t *tag)
 {
 	return false;
 }

@@ -27,7 +27,7 @@ WHOLE = Tcp(POD_A, POD_B, 1000, CONTENT).packet()
 # The kernel leaves the division and the checksum to the reader of the TUN device.
 OFFLOAD = struct.pack("=BBHHHH", 1, 1, HEADERS, PAYLOAD, 20, 16)
 DATA, UNIT, AES = b"\4\0\0\0", b"\5\0\0\0", b"\6\0\0\0"
-OFFER_UNITS, OFFER_AES = 1, 2
+OFFER_UNITS, OFFER_AES = 4, 8
 
 
 class Between:

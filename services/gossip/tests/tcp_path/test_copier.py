@@ -21,7 +21,7 @@ def test_framing_survives_any_input() -> None:
     subprocess.run(["make", "-s", "-C", COPIER, "build/fuzz"], check=True)
 
     done = subprocess.run(
-        [COPIER / "build" / "fuzz", "1", "200000"], capture_output=True, text=True, check=False
+        [COPIER / "build" / "fuzz", "1", "1000000"], capture_output=True, text=True, check=False
     )
 
     assert (done.returncode, done.stderr) == (0, "")
