@@ -50,6 +50,7 @@ FOUND = {
     (94005590, 1000): "a peer without a ring did not wait for an unreachable one",
     (94006955, 1000): "the simulation expected a lost ring from a peer that never knew it",
     (95012542, 1000): "the simulation did not remove a peer on the only node that still knew it",
+    (96002574, 1000): "a removed peer got blocks before it had registered its next life",
 }
 
 

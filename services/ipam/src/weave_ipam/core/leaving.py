@@ -144,12 +144,12 @@ class Leaving:
     def _receiver(self, pool: Pool) -> PeerName | None:
         """Returns the peer that gets the blocks. None: there is no such peer.
 
-        The peer is reachable and does not leave. Peers that own a part of the ring are preferred.
-        Of several peers the one with the lowest name is selected, so that all blocks go to the same
-        peer.
+        The peer is reachable, is not removed and does not leave. Peers that own a part of the ring
+        are preferred. Of several peers the one with the lowest name is selected, so that all blocks
+        go to the same peer.
         """
         view = pool.ring.view
-        staying = self._peers.reachable - pool.advice.leavers
+        staying = set(filter(pool.ring.may_receive, self._peers.reachable - pool.advice.leavers))
         owners = set(view.sizes()) & staying if view is not None else set()
         return min(owners or staying, default=None)
 

@@ -199,11 +199,12 @@ class Progress:
         if parts.leaving.step(now, may_grant=may_write and self._epoch is not None):
             self.touch()
         self._serve()
-        may_donate = self.obstacle() is None
+        may_donate, is_registered = self.obstacle() is None, self._epoch is not None
         for pool in self._pools:
             if may_donate and pool.has_postponed:
                 pool.donate_postponed(now, parts.queue.needs(pool.family))
-            pool.ask(parts.queue.wanted_prefixes(pool.family), now, recover=may_gain)
+            wanted = parts.queue.wanted_prefixes(pool.family) if is_registered else set()
+            pool.ask(wanted, now, recover=may_gain and is_registered)
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
         self._answer_primes()

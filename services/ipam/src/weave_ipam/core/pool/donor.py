@@ -51,7 +51,8 @@ class Donor:
     def answer(
         self, source: PeerName, request: SpaceRequest, now: float, needs: Needs
     ) -> RingDocument | None:
-        """Returns the document with the grant. None: the request was refused or postponed.
+        """Returns the document with the grant. None: the request was refused, postponed or
+        dropped.
 
         The request is postponed while the peer has not listed an earlier grant inside the same
         prefix. The peer may have sent it before it saw that grant.
@@ -64,6 +65,9 @@ class Donor:
         if own is None:
             self._deny(source, within, "owns no addresses there")
             return None
+        epoch = max(request.epoch, self._ring.replicas.epoch_of(source))
+        if request.epoch < epoch and not self._ring.may_receive(source):
+            return None  # The peer asks again in its next life.
         if self._has_open_grant(source, within):
             self._postponed[source] = request, now + ANSWER_S
             return None
@@ -71,7 +75,6 @@ class Donor:
             self._deny(source, within, self._refusal(within))
             return None
         gift = self._space.gift(within, frozenset() if request.in_use else needs.named)
-        epoch = max(request.epoch, self._ring.replicas.epoch_of(source))
         given = give(own, [gift], source, epoch) if gift is not None else own
         if given == own:
             self._deny(source, within, self._refusal(within))

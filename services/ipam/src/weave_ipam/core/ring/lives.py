@@ -53,6 +53,10 @@ class Lives:
         """Returns whether the peer is in a later life than its first one, which is not over."""
         return peer in self.begun
 
+    def is_removed(self, peer: PeerName) -> bool:
+        """Returns whether a life of the peer is over, and no later one is known."""
+        return peer in self.ended and peer not in self.begun
+
     def document_seen(self, writer: PeerName, epoch: Epoch) -> None:
         """Takes the life that wrote a document. All earlier lives of the writer are over."""
         self.learn([Ended(writer, epoch)])

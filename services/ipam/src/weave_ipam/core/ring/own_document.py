@@ -109,11 +109,13 @@ class OwnDocument:
         return replace(document, claim=last[0], ended=last[1])
 
     def _unaware(self) -> set[PeerName]:
-        """Returns the reachable peers that write in a life that is over."""
+        """Returns the reachable peers that are removed, or write in a life that is over."""
+        lives, documents = self._lives, self._replicas.documents
         return {
-            writer
-            for writer, document in self._replicas.documents.items()
-            if self._lives.is_over(writer, document) and self._peers.is_reachable(writer)
+            peer
+            for peer in lives.ended.keys() & self._peers.reachable
+            if lives.is_removed(peer)
+            or (peer in documents and lives.is_over(peer, documents[peer]))
         }
 
     def _report_changes(self, view: View, before: RingDocument, after: RingDocument) -> None:

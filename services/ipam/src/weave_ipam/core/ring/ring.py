@@ -82,6 +82,11 @@ class Ring:
         segments = self.view.owned_by(peer) if self.view is not None else []
         return [p for s in segments for p in cover(self.universe.family, s.start, s.end)]
 
+    def may_receive(self, peer: PeerName) -> bool:
+        """Returns whether a peer may get a block. No claim waits for a removed peer before it has
+        registered its next life. So it could list the block after a takeover of the donor."""
+        return not self._lives.is_removed(peer)
+
     def held(self) -> list[Prefix]:
         """Returns the blocks in the document of this peer. Empty if the life that wrote it is
         over."""

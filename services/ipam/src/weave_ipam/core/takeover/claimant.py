@@ -126,7 +126,7 @@ class Claimant:
 
     def _is_missing(self, peer: PeerName, current: Round) -> bool:
         life = self._lives.before(peer)
-        is_over = life > FIRST and not self._lives.has_begun(peer)
+        is_over = self._lives.is_removed(peer)
         is_back = self._peers.is_reachable(peer) or (current.returns or {}).get(peer, -1) >= life
         answer = current.answers.get(peer)
         return (is_back or not is_over) and (answer is None or answer.epoch < life)
