@@ -10,7 +10,7 @@ from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.world import World, peer_name
 from weave_ipam.core.documents import SpaceRequest
 from weave_model.prefix import Prefix
-from weave_model.ring import FIRST
+from weave_model.ring import FIRST, Epoch
 
 pytestmark = pytest.mark.sim
 
@@ -44,10 +44,12 @@ def test_old_pods_do_not_get_addresses_that_a_later_claim_takes() -> None:
     assert twins(world) == set()
 
 
-def test_late_request_of_an_ended_life_gets_no_block() -> None:
+@pytest.mark.parametrize("epoch", [FIRST, Epoch(1)])
+def test_request_of_a_removed_peer_gets_no_block(epoch: Epoch) -> None:
+    """The request may be late. Release 0.1.0 also asks for a life that it has not registered."""
     world = back_without_coordination(pods=0)
 
-    world.peers[2].message_received(peer_name(1), SpaceRequest(Prefix.parse("10.0.0.0/28"), FIRST))
+    world.peers[2].message_received(peer_name(1), SpaceRequest(Prefix.parse("10.0.0.0/28"), epoch))
     world.run(5.0)
 
     assert grants_of(world, 2, 1) == set()
@@ -71,6 +73,33 @@ def test_leaving_peer_waits_until_the_only_other_one_has_begun_its_next_life() -
     world.run(10.0)
     assert left.is_answered
     assert world.owners(1) == {"10.0.0.0/28": 1}
+
+
+def test_leaving_peer_registers_a_new_one_before_it_hands_over() -> None:
+    world = sixteen(1, 2)
+    world.partition([1])
+    world.coordination.cut(peer_name(3))
+    world.add(3, seeds(1, 2))
+    world.run(2.0)
+
+    world.leave(2)
+    world.run(2.0)
+
+    assert grants_of(world, 2, 3) == {"10.0.0.8/29"}
+    assert peer_name(3) in world.coordination.returns
+
+
+def test_claim_gives_no_address_to_a_peer_that_has_left() -> None:
+    world = sixteen(1, 2, 3)
+    fill(world, 1, 2)
+    left = world.leave(1)
+    world.run(10.0)
+    assert left.is_answered
+
+    dead(world, 2)
+    removed(world, 3, 2)
+
+    assert grants_of(world, 3, 1) == set()
 
 
 def test_removed_peer_without_a_document_or_a_fence_still_gets_addresses() -> None:

@@ -11,7 +11,7 @@ from weave_ipam.core.results import Left
 from weave_ipam.core.ring.own_life import OwnLife
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
-from weave_model.ring import Grant
+from weave_model.ring import FIRST, Grant
 
 # A restart of a peer is shorter than this time.
 ABSENCE_S = 5.0
@@ -33,6 +33,8 @@ class Leaving:
         self._handed = 0
         # The last peer that got blocks. None: there was none.
         self._last_receiver: PeerName | None = None
+        # The last receiver that this peer has tried to register in Coordination.
+        self._introduced: PeerName | None = None
         # The time at which the requests fail, because all receivers of the blocks are unreachable.
         # None: a receiver is reachable, or there is no receiver.
         self.deadline: float | None = None
@@ -45,6 +47,7 @@ class Leaving:
     def ask(self, request: RequestId) -> None:
         """Adds a request. All requests wait for the same end."""
         self._requests.append(request)
+        self._introduced = None
 
     def decide(self) -> bool:
         """Begins to leave, or refuses the requests. Returns whether this peer leaves.
@@ -78,6 +81,8 @@ class Leaving:
             return f"peers {', '.join(receivers)} to take over the addresses"
         if self._life.has_left:
             return "Coordination to record that this peer has left"
+        if self._introduced is not None and self._introduced not in self._peers.registered:
+            return f"Coordination to register {self._peers.label(self._introduced)}"
         return "a reachable peer that takes over the addresses"
 
     def step(self, now: float, *, may_grant: bool) -> bool:
@@ -90,7 +95,7 @@ class Leaving:
         for pool in self._pools:
             own = pool.ring.own
             receiver = self._receiver(pool) if own is not None and own.blocks else None
-            if receiver is not None:
+            if receiver is not None and self._introduce(pool, receiver):
                 handed, self._last_receiver = pool.hand_over(receiver), receiver
                 self._handed += handed
                 moved |= handed > 0
@@ -98,6 +103,17 @@ class Leaving:
             moved |= self._end()
         self._give_up(now)
         return moved
+
+    def _introduce(self, pool: Pool, receiver: PeerName) -> bool:
+        """Registers a new peer, so that claims wait for it. Returns whether they do already."""
+        ring = pool.ring
+        is_new = receiver not in ring.owners and ring.replicas.epoch_of(receiver) == FIRST
+        if not is_new or receiver in self._peers.registered:
+            return True
+        if receiver != self._introduced:
+            self._introduced = receiver
+            self._life.register()
+        return False
 
     def _end(self) -> bool:
         """Ends the life of this peer, and then answers the requests. Returns whether anything has

@@ -65,9 +65,8 @@ class Donor:
         if own is None:
             self._deny(source, within, "owns no addresses there")
             return None
-        epoch = max(request.epoch, self._ring.replicas.epoch_of(source))
-        if request.epoch < epoch and not self._ring.may_receive(source):
-            return None  # The peer asks again in its next life.
+        if not self._ring.may_receive(source, request.epoch):
+            return None  # The peer asks again.
         if self._has_open_grant(source, within):
             self._postponed[source] = request, now + ANSWER_S
             return None
@@ -75,6 +74,7 @@ class Donor:
             self._deny(source, within, self._refusal(within))
             return None
         gift = self._space.gift(within, frozenset() if request.in_use else needs.named)
+        epoch = max(request.epoch, self._ring.replicas.epoch_of(source))
         given = give(own, [gift], source, epoch) if gift is not None else own
         if given == own:
             self._deny(source, within, self._refusal(within))

@@ -18,7 +18,7 @@ from weave_ipam.core.ring.report import RingReport
 from weave_ipam.core.ring.view import View, compute_view
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, cover
-from weave_model.ring import Claim, Ended, Epoch, Genesis, RingDocument
+from weave_model.ring import FIRST, Claim, Ended, Epoch, Genesis, RingDocument
 
 
 class Ring:
@@ -82,10 +82,13 @@ class Ring:
         segments = self.view.owned_by(peer) if self.view is not None else []
         return [p for s in segments for p in cover(self.universe.family, s.start, s.end)]
 
-    def may_receive(self, peer: PeerName) -> bool:
-        """Returns whether a peer may get a block. No claim waits for a removed peer before it has
-        registered its next life. So it could list the block after a takeover of the donor."""
-        return not self._lives.is_removed(peer)
+    def may_receive(self, peer: PeerName, epoch: Epoch = FIRST) -> bool:
+        """Returns whether the newest known life of a peer has begun, and `epoch`, too.
+
+        Only such a life may get a block. No claim waits for another one, so it could list the block
+        after a takeover of the donor's space.
+        """
+        return max(epoch, self.replicas.epoch_of(peer)) <= self._lives.begun.get(peer, FIRST)
 
     def held(self) -> list[Prefix]:
         """Returns the blocks in the document of this peer. Empty if the life that wrote it is

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping
+from dataclasses import replace
 
 from weave_ipam.core.documents import Acknowledgement, ClaimQuestion
 from weave_ipam.core.effects import Effect, SendMessage
@@ -80,6 +81,8 @@ class Takeovers:
         if pool is not None:
             answer = acknowledge(question, source, epoch, pool, self.claimants[pool.family])
         if answer is not None:
+            # The next life of a peer that has left is not registered, so it must get no address.
+            answer = replace(answer, used=()) if life.has_left else answer
             self._effects.append(SendMessage(source, answer))
 
 
