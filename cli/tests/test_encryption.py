@@ -43,6 +43,26 @@ def test_status_says_when_all_nodes_encrypt() -> None:
     assert said[-1] == "All nodes encrypt their packets to other nodes."
 
 
+def test_status_says_why_a_peer_gets_no_encrypted_packets() -> None:
+    asked = answers(peer_sends_clear=False)
+    assert asked.router is not None
+    asked.router.paths[0].not_encrypted_reason = "the peer has no key"
+
+    said = encryption(asked).splitlines()
+
+    assert [line.endswith("sends no unencrypted packets") for line in said[:2]] == [True, True]
+    assert said[2:] == [
+        "No encrypted packets pass to x(): the peer has no key",
+        "1 of 1 peers get no encrypted packets.",
+    ]
+
+
+def test_status_says_why_the_router_knows_no_paths() -> None:
+    router = router_pb2.GetStatusResponse(reason="the MTU is too small")
+
+    assert encryption(Answers(router=router)) == "Not ready: the MTU is too small"
+
+
 def test_status_names_the_mode_that_the_node_changes_to() -> None:
     asked = answers(peer_sends_clear=True)
     assert asked.router is not None

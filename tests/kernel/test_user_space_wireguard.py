@@ -28,9 +28,10 @@ NO_MAC = bytes(6)
 OUTSIDE = "192.0.2.77"
 
 
-@pytest.fixture(scope="module")
-def made() -> Iterator[tuple[Cluster, Carriers]]:
-    with encrypting_nodes() as found, counted(found[0].switch):
+@pytest.fixture(scope="module", params=[False, True], ids=["IPv4", "IPv6"])
+def made(request: pytest.FixtureRequest) -> Iterator[tuple[Cluster, Carriers]]:
+    """Two nodes with an underlay of either family."""
+    with encrypting_nodes(underlay6=request.param) as found, counted(found[0].switch):
         yield found
 
 

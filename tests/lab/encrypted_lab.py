@@ -70,12 +70,18 @@ def _sleeve(node: Node) -> Iterator[None]:
         f"/run/weave/{_SLEEVE_SOCKET}",
         str(_PACKET_LOOPS),
     ]
-    process = subprocess.Popen([*node.enter(), *user, *program])
+    with sleeve_log(node).open("a") as log:
+        process = subprocess.Popen([*node.enter(), *user, *program], stdout=log, stderr=log)
     try:
         yield
     finally:
         process.kill()
         process.wait()
+
+
+def sleeve_log(node: Node) -> Path:
+    """The output of the process. Only a node whose kernel has no WireGuard has this file."""
+    return node.layout.log_dir / "sleeve.log"
 
 
 def wire(lab: Lab) -> Netns:

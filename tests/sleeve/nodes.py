@@ -15,6 +15,8 @@ from tests.debian_kernel.encrypted_nodes import arrange, encrypt, exchange_keys,
 from tests.debian_kernel.pings import reaches
 from tests.kernel.cluster import Cluster, Node, cluster
 from tests.waiting import wait_until
+from weave_netlink import tun
+from weave_router.core import naming
 from weave_router.core.encryption import Mode
 from weave_router.kernel.host.wireguard import WireguardDevices
 from weave_router.kernel.linux import LinuxKernel
@@ -47,20 +49,31 @@ class Carriers:
 
 
 @contextlib.contextmanager
-def encrypting_nodes() -> Iterator[tuple[Cluster, Carriers]]:
-    """Two nodes with one pod each, which send only encrypted packets to each other."""
+def encrypting_nodes(
+    *, underlay6: bool = False, is_mixed: bool = False
+) -> Iterator[tuple[Cluster, Carriers]]:
+    """Two nodes with one pod each, which send only encrypted packets to each other. With
+    `is_mixed`, the second one takes the WireGuard of the kernel."""
+    with_process = (1,) if is_mixed else (1, 2)
+    has_module = WireguardDevices.is_possible()
     subprocess.run(["make", "-s", "-C", PACKETS], check=True)
     with (
         tempfile.TemporaryDirectory() as folder,
         mock.patch.object(WireguardDevices, "is_possible", return_value=False),
     ):
         carriers = Carriers(Path(folder))
-        with cluster(
-            2, pods=1, kernel=lambda n: LinuxKernel(sleeve_socket=carriers.socket(n))
-        ) as nodes:
+
+        def kernel(number: int) -> LinuxKernel:
+            socket = carriers.socket(number) if number in with_process else None
+            return LinuxKernel(sleeve_socket=socket)
+
+        with cluster(2, pods=1, underlay6=underlay6, kernel=kernel) as nodes:
             try:
                 for node in nodes.nodes:
-                    _open_device(node, carriers)
+                    if node.number in with_process:
+                        _open_device(node, carriers, has_module=has_module)
+                    else:
+                        set_mode(node, Mode.PERMISSIVE)
                 exchange_keys(nodes)
                 a, b = nodes.nodes
                 encrypt(a, b)
@@ -68,14 +81,17 @@ def encrypting_nodes() -> Iterator[tuple[Cluster, Carriers]]:
                 # The processes see how the kernels send VXLAN, as they do by probes of a router.
                 assert reaches(a.pods[0], b.pods[0].ip)
                 for node in nodes.nodes:
-                    node.options(encrypts_by_process=True)
+                    node.options(encrypts_by_process=node.number in with_process)
                 yield nodes, carriers
             finally:
                 for number in list(carriers.running):
                     carriers.kill(number)
 
 
-def _open_device(node: Node, carriers: Carriers) -> None:
+def _open_device(node: Node, carriers: Carriers, *, has_module: bool) -> None:
+    if has_module:
+        # The router makes this device only if the kernel refuses one of WireGuard.
+        node.netns.call(lambda: tun.create(naming.wireguard(0)))
     set_mode(node, Mode.PERMISSIVE)
 
     def has_key() -> bool:

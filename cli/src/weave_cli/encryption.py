@@ -42,18 +42,19 @@ def encryption(answers: Answers) -> str:
     if router is None:
         return answers.problems["router"]
     if not router.paths:
-        return "There are no other nodes."
+        return "There are no other nodes." if router.ready else f"Not ready: {router.reason}"
     nicknames = nicknames_of(answers)
     trusts = any(path.trusted for path in router.paths)
-    lines = [_line("this node", router.encryption, sends_clear=router.sends_clear, trusts=trusts)]
+    stuck = [path for path in router.paths if path.not_encrypted_reason]
+    own = _sent(sends_clear=router.sends_clear, trusts=trusts, is_stuck=stuck == list(router.paths))
+    lines = [_line("this node", router.encryption, own)]
+    for path in router.paths:
+        is_stuck = bool(path.not_encrypted_reason)
+        sent = _sent(sends_clear=path.peer_sends_clear, trusts=path.peer_trusts, is_stuck=is_stuck)
+        lines.append(_line(_name(path, nicknames), path.peer_encryption, sent))
     lines += [
-        _line(
-            text.peer(path.peer, nicknames.get(path.peer, "")),
-            path.peer_encryption,
-            sends_clear=path.peer_sends_clear,
-            trusts=path.peer_trusts,
-        )
-        for path in router.paths
+        f"No encrypted packets pass to {_name(path, nicknames)}: {path.not_encrypted_reason}"
+        for path in stuck
     ]
     lines += _trust(router, nicknames)
     if router.chosen_encryption != router.encryption:
@@ -67,6 +68,8 @@ def encryption(answers: Answers) -> str:
         lines.append(
             f"{clear} of {len(router.paths) + 1} nodes send unencrypted packets to other nodes."
         )
+    elif stuck:
+        lines.append(f"{len(stuck)} of {len(router.paths)} peers get no encrypted packets.")
     elif trusts or any(path.peer_trusts for path in router.paths):
         lines.append("All nodes encrypt their packets to other nodes, except to trusted ones.")
     else:
@@ -79,16 +82,24 @@ def _trust(router: router_pb2.GetStatusResponse, nicknames: Mapping[str, str]) -
     if router.trusted_subnets:
         yield f"Trusted subnets of this node: {' '.join(router.trusted_subnets)}"
     for path in router.paths:
-        name = text.peer(path.peer, nicknames.get(path.peer, ""))
+        name = _name(path, nicknames)
         if path.trusted:
             yield f"  {name} is trusted: packets to it are NOT encrypted"
         elif path.not_trusted_reason:
             yield f"  {name} is not trusted: {path.not_trusted_reason}"
 
 
-def _line(
-    name: str, mode: documents_pb2.Encryption.ValueType, *, sends_clear: bool, trusts: bool
-) -> str:
-    encrypts = "encrypts, except to trusted nodes" if trusts else "encrypts"
-    sent = "sends unencrypted packets" if sends_clear else encrypts
+def _name(path: router_pb2.GetStatusResponse.Path, nicknames: Mapping[str, str]) -> str:
+    return text.peer(path.peer, nicknames.get(path.peer, ""))
+
+
+def _sent(*, sends_clear: bool, trusts: bool, is_stuck: bool) -> str:
+    """`is_stuck`: no encrypted packet shows that the node can encrypt."""
+    if sends_clear:
+        return "sends unencrypted packets"
+    verb = "sends no unencrypted packets" if is_stuck else "encrypts"
+    return f"{verb}, except to trusted nodes" if trusts else verb
+
+
+def _line(name: str, mode: documents_pb2.Encryption.ValueType, sent: str) -> str:
     return f"{name:<37} {_MODES.get(mode, '?'):<10} {sent}"

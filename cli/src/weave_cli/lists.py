@@ -109,8 +109,9 @@ def _connection_info(
 def _path_attributes(
     path: router_pb2.GetStatusResponse.Path, nicknames: Mapping[str, str]
 ) -> list[str]:
+    reasons = [f"({each})" for each in (path.last_error, path.not_encrypted_reason) if each]
     if path.state == router_pb2.PATH_STATE_FAILED:
-        return [f"({path.last_error})"]
+        return reasons
     attributes = [f"mtu={path.mtu}"] if path.mtu else []
     if takes_spare_port(path):
         attributes.append(f"port={path.udp_port}")
@@ -122,9 +123,7 @@ def _path_attributes(
         attributes.append(f"via={text.peer(path.via, nicknames.get(path.via, ''))}")
     if path.trusted:
         attributes.append("(trusted subnet)")
-    if path.last_error:
-        attributes.append(f"({path.last_error})")
-    return attributes
+    return attributes + reasons
 
 
 def _share_line(share: ipam_pb2.GetStatusResponse.Share, active: int) -> str:

@@ -167,6 +167,8 @@ def _data_path(router: router_pb2.GetStatusResponse | None) -> Json:
                 "RTT": path.rtt_s,
                 "LossPercent": path.loss_percent,
                 "LastError": path.last_error,
+                "Encrypted": path.encrypted,
+                "NotEncryptedReason": path.not_encrypted_reason,
                 "Trusted": path.trusted,
                 "NotTrustedReason": path.not_trusted_reason,
             }

@@ -11,13 +11,18 @@ from services.router.tests.encryption import KEY, PEER, ends
 from services.router.tests.router_world import World
 from services.router.tests.worlds import V4
 from weave_model.errors import Conflict, NotReady
-from weave_model.prefix import Prefix
+from weave_model.prefix import Family, Prefix
+from weave_model.ring import RingView
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.underlay import Uplink
 from weave_router.documents import endpoint
 from weave_router.node.facts import Settings
 from weave_router.router import Router
+from weave_router.testing.host import FakeHost
+from weave_router.testing.kernel import FakeKernel
+from weave_runtime.testing.store import MemoryBackend
 from weave_runtime.testing.waiting import eventually
 
 # Fixture.
@@ -157,3 +162,35 @@ async def test_choice_is_refused_while_the_node_cannot_encrypt(world: World) -> 
         router.node.settings = Settings((V4,), direct=True)
         with pytest.raises(Conflict, match="`direct`"):
             router.encryptor.modes.choose(Mode.ON)
+
+
+def narrow_world() -> World:
+    """The underlay leaves 1,300 bytes without encryption, and 1,240 with it."""
+    uplink = Uplink(Prefix.parse("10.99.0.1"), "eth0", 1350)
+    return World(FakeKernel(host=FakeHost([uplink])), MemoryBackend())
+
+
+def add_ipv6(router: Router) -> None:
+    rings = router.node.mesh.rings or {}
+    router.node.mesh.rings = {**rings, Family.IPV6: RingView(Prefix.parse("fd00:32::/64"), ())}
+
+
+async def test_node_stays_off_if_encryption_leaves_too_little_for_ipv6() -> None:
+    async with narrow_world().router() as router:
+        add_ipv6(router)
+        tell(router, Mode.OFF)
+        with pytest.raises(Conflict, match=r"MTU of 1240, and IPv6 needs 1280: .* by 40 bytes"):
+            router.encryptor.modes.choose(Mode.ON)
+
+        tell(router, Mode.PERMISSIVE, choice=Choice(1, Mode.ON))
+        await eventually(lambda: any("MTU of 1240" in p.text for p in router.node.problems))
+
+        assert router.node.encryption.mode is Mode.OFF
+        assert router.node.lacks() == ""
+
+
+async def test_strict_node_is_not_ready_if_encryption_leaves_too_little_for_ipv6() -> None:
+    async with narrow_world().router(encryption=Mode.ON) as router:
+        add_ipv6(router)
+
+        assert router.not_ready().startswith("encryption leaves an MTU of 1240")

@@ -98,6 +98,13 @@ async def test_why_not_ready_gives_the_reason_of_the_service() -> None:
     assert "cni-shim does not answer" in await why_not_ready(port)
 
 
+async def test_warnings_of_a_service_are_read_also_if_it_is_not_ready() -> None:
+    async with HttpServer("127.0.0.1:0", ready=lambda: "no", warnings=lambda: ["a", "b"]) as http:
+        port = http.port
+        assert await node_status.warnings_of(port) == ["a", "b"]
+    assert await node_status.warnings_of(port) == []
+
+
 async def test_event_writer_writes_a_notice_as_an_event(server: FakeApiServer) -> None:
     writer = EventWriter(server.client(), "a", lambda: "uid-a")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from weave_gossip.kubernetes.notices import (
     NOT_READY_FOR_S,
+    PROBLEM_FOR_S,
     UNREACHED_FOR_S,
     Notices,
     Sight,
@@ -34,6 +35,20 @@ def test_notices_name_the_trusted_subnets_once() -> None:
     assert (told.reason, told.is_warning) == ("WeaveTrustedSubnets", False)
     assert "NOT encrypted between nodes in the trusted subnets 10.0.1.0/24" in told.message
     assert reasons(notices, WELL, 1) == []
+
+
+def test_notices_report_each_lasting_problem_of_the_router_once() -> None:
+    notices = Notices()
+    notices.look(WELL, 0)
+    notices.look(Sight("", problems=["no encrypted packets pass to n2", "short"]), 1)
+    lasting = Sight("", problems=["no encrypted packets pass to n2"])
+
+    assert reasons(notices, lasting, PROBLEM_FOR_S) == []
+    (told,) = notices.look(lasting, 1 + PROBLEM_FOR_S)
+
+    assert (told.reason, told.is_warning) == ("WeaveDataPathProblem", True)
+    assert told.message.endswith("no encrypted packets pass to n2")
+    assert reasons(notices, lasting, 900) == []
 
 
 def test_notices_ignore_a_short_restart_of_a_service() -> None:

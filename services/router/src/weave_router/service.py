@@ -198,6 +198,7 @@ class RouterService(RouterServicer):
                     peer_encryption=codec.write_mode(endpoint.offer.mode if endpoint else Mode.OFF),
                     peer_sends_clear=endpoint is None or endpoint.sends_clear,
                     peer_changes_keys=endpoint is not None and bool(endpoint.offer.next_key),
+                    not_encrypted_reason=status.not_encrypted.value if status.not_encrypted else "",
                     trusted=status.is_trusted,
                     not_trusted_reason=node.encryption.trust.obstacle(status.peer),
                     peer_trusts=endpoint is not None and endpoint.offer.consent.is_used,

@@ -1103,6 +1103,7 @@ class GetStatusResponse(_message.Message):
         LAST_ERROR_FIELD_NUMBER: _builtins.int
         STATE_FIELD_NUMBER: _builtins.int
         ENCRYPTED_FIELD_NUMBER: _builtins.int
+        NOT_ENCRYPTED_REASON_FIELD_NUMBER: _builtins.int
         PEER_ENCRYPTION_FIELD_NUMBER: _builtins.int
         PEER_SENDS_CLEAR_FIELD_NUMBER: _builtins.int
         PEER_CHANGES_KEYS_FIELD_NUMBER: _builtins.int
@@ -1124,6 +1125,10 @@ class GetStatusResponse(_message.Message):
         state: Global___PathState.ValueType
         encrypted: _builtins.bool
         """Packets of pods to this peer are encrypted between the nodes."""
+        not_encrypted_reason: _builtins.str
+        """Why no encrypted packets pass to the peer. Empty: they do, or the peer is trusted, or this node
+        is `off`.
+        """
         peer_encryption: _documents_pb2.Encryption.ValueType
         """The mode that the peer publishes."""
         peer_sends_clear: _builtins.bool
@@ -1154,6 +1159,7 @@ class GetStatusResponse(_message.Message):
             last_error: _builtins.str = ...,
             state: Global___PathState.ValueType = ...,
             encrypted: _builtins.bool = ...,
+            not_encrypted_reason: _builtins.str = ...,
             peer_encryption: _documents_pb2.Encryption.ValueType = ...,
             peer_sends_clear: _builtins.bool = ...,
             peer_changes_keys: _builtins.bool = ...,
@@ -1165,7 +1171,7 @@ class GetStatusResponse(_message.Message):
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "trusted", b"trusted", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "trusted", b"trusted", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from weave_gossip.core.status import Connection, ConnectionState
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.kubernetes.node_status import why_not_ready
+from weave_gossip.kubernetes.node_status import ROUTER_PORT, warnings_of, why_not_ready
 from weave_gossip.kubernetes.nodes import NodeFacts
 from weave_gossip.kubernetes.notices import Notice, Notices, Sight
 from weave_gossip.views import Views
@@ -106,6 +106,7 @@ class Observer:
             why_not_ready=await why_not_ready(self._ready_port),
             unreached={node.name: _failure(node, connections) for node in unreached},
             departed=dict(self._membership.departures),
+            problems=await warnings_of(ROUTER_PORT),
         )
 
 

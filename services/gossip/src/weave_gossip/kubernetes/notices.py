@@ -14,6 +14,7 @@ from weave_model.prefix import Prefix
 # Longer than a rolling update of a node takes.
 NOT_READY_FOR_S = 30.0
 UNREACHED_FOR_S = 60.0
+PROBLEM_FOR_S = 30.0
 # How many names one text contains.
 _NAMES = 5
 
@@ -34,12 +35,13 @@ class Sight:
 
     `why_not_ready`: why an ADD would fail here, or empty. `unreached`: Nodes with a working network
     that no mesh link leads to, each with the last error. `departed`: peers and the names of their
-    Nodes.
+    Nodes. `problems`: those of the router that do not stop all pods.
     """
 
     why_not_ready: str
     unreached: Mapping[str, str] = field(default_factory=dict)
     departed: Mapping[PeerName, str] = field(default_factory=dict)
+    problems: Sequence[str] = ()
 
 
 class Notices:
@@ -52,6 +54,8 @@ class Notices:
         self._told_not_ready = False
         self._unreached_since: dict[str, float] = {}
         self._told_unreached: frozenset[str] = frozenset()
+        self._problems_since: dict[str, float] = {}
+        self._told_problems: frozenset[str] = frozenset()
         # None until the first look. Other agents have reported what was before that.
         self._told_departed: frozenset[PeerName] | None = None
 
@@ -61,7 +65,17 @@ class Notices:
             *self._readiness(sight.why_not_ready, now),
             *self._reach(sight.unreached, now),
             *self._departures(sight.departed),
+            *self._problems(sight.problems, now),
             *self._trust(),
+        ]
+
+    def _problems(self, problems: Sequence[str], now: float) -> list[Notice]:
+        since = self._problems_since = {p: self._problems_since.get(p, now) for p in problems}
+        lasting = frozenset(text for text in since if now - since[text] >= PROBLEM_FOR_S)
+        news, self._told_problems = lasting - self._told_problems, lasting
+        return [
+            Notice("WeaveDataPathProblem", f"The router reports: {text}", is_warning=True)
+            for text in sorted(news)
         ]
 
     def _trust(self) -> list[Notice]:

@@ -21,7 +21,7 @@ from weave_router.core.state import KernelState
 from weave_router.core.trust import Trust
 from weave_router.encryption.key_keeper import KeyKeeper
 from weave_router.encryption.mode_keeper import ModeKeeper
-from weave_router.encryption.secret_check import secret_problems
+from weave_router.encryption.reason_keeper import ReasonKeeper
 from weave_router.encryption.trust_keeper import TrustKeeper
 from weave_router.kernel.api import Kernel
 from weave_router.node.encryption import Decisions, Device
@@ -95,6 +95,7 @@ class Encryptor:
 
     async def run(self) -> None:
         """Follows the device forever."""
+        reasons = ReasonKeeper(self._node)
         while True:
             self._wake.clear()
             if self.modes.step():
@@ -102,11 +103,11 @@ class Encryptor:
                 self._node.on_change()
             if self._facts.has_device and not self._node.lacks():
                 await self._arrange()
-                self._node.problems.tell("mesh secrets", secret_problems(self._node))
                 if self.keys.step():
                     self._reconciler.request()
                     self._wake.set()
             await self._apply()
+            reasons.step(asyncio.get_running_loop().time())
             awaited = self._awaited()
             self._open(awaited)
             is_trying = (

@@ -48,6 +48,8 @@ class ModeKeeper:
         if mode is not Mode.OFF:
             if self._node.settings.direct:
                 raise Conflict("this node sends packets without a tunnel: turn `direct` off first")
+            if reason := self._node.lacks_room():
+                raise Conflict(reason)
             if self._facts.secrets == ():
                 raise Conflict("the mesh has no secret: set WEAVE_PASSWORD on all nodes first")
         if not self._node.mesh.knows_endpoints:
@@ -85,15 +87,15 @@ class ModeKeeper:
         self._facts.choose(latest([self._facts.choice, *credible]))
 
     def _is_kept_off(self, chosen: Mode) -> bool:
-        """Options that contradict each other keep a node from changing."""
-        is_kept = self._node.may_be_direct and chosen is not Mode.OFF
-        text = (
-            f"the mode of encryption for all nodes is `{chosen}`, but this node sends packets "
-            "without a tunnel: turn `direct` off"
-        )
-        problems = [Problem("not-encrypted", text)] if is_kept else []
-        self._node.problems.tell("encryption mode", problems)
-        return is_kept
+        """A node stays `off` if encryption would contradict an option, or stop its pods."""
+        node = self._node
+        is_leaving_off = self._facts.mode is Mode.OFF and chosen is not Mode.OFF
+        direct = "this node sends packets without a tunnel: turn `direct` off"
+        reason = (direct if node.may_be_direct else node.lacks_room()) if is_leaving_off else ""
+        text = f"the mode of encryption for all nodes is `{chosen}`, but {reason}"
+        node.problems.tell("encryption mode", [Problem("not-encrypted", text)] if reason else [])
+        # The MTU is not known without the devices of the underlay.
+        return bool(reason) or (is_leaving_off and not node.host.underlay.uplinks)
 
     def _said(self, peer: PeerName) -> Said:
         endpoint = self._node.mesh.endpoints.get(peer)

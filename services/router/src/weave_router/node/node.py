@@ -71,13 +71,25 @@ class Node:
 
     def _tunnel_mtu(self, family: Family) -> int:
         """Room for later encryption is only left if the MTU stays large enough for IPv6."""
-        underlay = self.host.underlay.mtu(family, self.families)
-        encrypted = tunnel_mtu(family, underlay, leaves_room=True)
+        encrypted = self._encrypted_mtu(family)
         settings = self.settings
         reserves = settings.reserves_mtu and not settings.mtu and encrypted >= MIN_IPV6_MTU
         if reserves or self.encryption.mode is not Mode.OFF:
             return encrypted
-        return tunnel_mtu(family, underlay)
+        return tunnel_mtu(family, self.host.underlay.mtu(family, self.families))
+
+    def _encrypted_mtu(self, family: Family) -> int:
+        return tunnel_mtu(family, self.host.underlay.mtu(family, self.families), leaves_room=True)
+
+    def lacks_room(self) -> str:
+        """Why encrypted tunnels would be too small for IPv6. Empty: they would not."""
+        smallest = min(map(self._encrypted_mtu, self.tunnel_mtus), default=MIN_IPV6_MTU)
+        if Family.IPV6 not in self.families or smallest >= MIN_IPV6_MTU:
+            return ""
+        return (
+            f"encryption leaves an MTU of {smallest}, and IPv6 needs {MIN_IPV6_MTU}: raise the MTU "
+            f"of the underlay by {MIN_IPV6_MTU - smallest} bytes, or remove the IPv6 range"
+        )
 
     @property
     def sends_clear(self) -> bool:
@@ -150,6 +162,8 @@ class Node:
             return f"no device has an underlay address of this peer ({addresses})"
         if Family.IPV6 in self.families and not self.host.has_ipv6:
             return "the kernel has no IPv6, which the IPv6 range needs: start it with IPv6"
+        if self.encryption.mode is not Mode.OFF and (reason := self.lacks_room()):
+            return reason
         smallest = min([self.mtu, *self.tunnel_mtus.values()])
         if Family.IPV6 in self.families and smallest < MIN_IPV6_MTU:
             return (

@@ -7,11 +7,13 @@ from dataclasses import dataclass
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
+from weave_router.core.encryption import Mode
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner import tunnels
 from weave_router.core.planner.inputs import Path, PathKind
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
+from weave_router.core.unencrypted import Reason, why_not_with_peer
 from weave_router.node.node import Node
 
 
@@ -47,6 +49,7 @@ class PathStatus:
     is_tcp: bool = False
     # They are not encrypted, because both nodes are in trusted subnets.
     is_trusted: bool = False
+    not_encrypted: Reason | None = None
     # The UDP port of the peer that packets are sent to. 0: they take another path.
     port: int = 0
 
@@ -88,6 +91,7 @@ def path_statuses(node: Node) -> list[PathStatus]:
                 is_sleeve=is_sleeve,
                 is_tcp=is_tcp,
                 is_trusted=path.via is None and node.encryption.trust.is_clear(peer.name),
+                not_encrypted=why_not_encrypted(node, peer.name),
                 port=udp_port(node, peer.name) if kind is PathKind.VXLAN else 0,
             )
         )
@@ -109,6 +113,25 @@ def _is_encrypted(node: Node, peer: PeerName, path: Path) -> bool:
         return False
     relay = node.mesh.endpoints.get(hop)
     return path.via is None or (relay is not None and not relay.sends_clear)
+
+
+def why_not_encrypted(node: Node, peer: PeerName) -> Reason | None:
+    """Why no encrypted packets pass to the peer. None: they do, or they need not, because this node
+    is `off` or trusts the peer."""
+    facts, path = node.encryption, node.paths.chosen.get(peer, Path())
+    is_trusted = path.via is None and facts.trust.is_clear(peer)
+    if facts.mode is Mode.OFF or is_trusted or _is_encrypted(node, peer, path):
+        return None
+    if not facts.keys.public:
+        return Reason.NO_OWN_KEY
+    if node.fast_path.is_there:
+        return Reason.FAST_PATH
+    if path.via is not None:
+        return Reason.RELAY
+    endpoint = node.mesh.endpoints.get(peer)
+    offer = endpoint.offer if endpoint is not None else None
+    has_secret = offer is not None and facts.secret_with(offer) is not None
+    return why_not_with_peer(offer, has_secret=has_secret, has_session=peer in facts.sessions)
 
 
 def _state(node: Node, kind: PathKind, verdict: Verdict) -> PathState:

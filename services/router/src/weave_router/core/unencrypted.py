@@ -1,0 +1,38 @@
+"""Why the packets to a peer do not pass through WireGuard, although encryption is not `off`."""
+
+from __future__ import annotations
+
+import enum
+
+from weave_router.core.encryption import Mode, Offer
+
+
+class Reason(enum.Enum):
+    """The value is the sentence for the operator."""
+
+    NO_OWN_KEY = "this node has no WireGuard key; `weave status` says why"
+    NO_DOCUMENT = "the router of the peer has not published its state"
+    PEER_OFF = "encryption is off on the peer, or its release has none; see `weave status` there"
+    NO_KEY = "the peer has no WireGuard key; `weave status` there says why"
+    STRANGER = "the peer has another mesh secret; set the same WEAVE_PASSWORD on all nodes"
+    NO_ANSWER = "the peer does not answer through WireGuard; open UDP 6785 and 6786, or UDP 6783"
+    RELAY = "its relay does not encrypt all packets; see `weave encryption status` there"
+    FAST_PATH = "the fast path of this node is still on; see `weave status fastpath`"
+    CHANGING = "this node is changing to encrypted packets"
+
+
+def why_not_with_peer(offer: Offer | None, *, has_secret: bool, has_session: bool) -> Reason:
+    """The reason of a node that has a key and sends straight to the peer.
+
+    `offer` is None while the peer's document is not known. `has_secret`: both have a common mesh
+    secret. `has_session`: the peer has answered through WireGuard.
+    """
+    if offer is None:
+        return Reason.NO_DOCUMENT
+    if offer.mode is Mode.OFF:
+        return Reason.PEER_OFF
+    if not offer.key:
+        return Reason.NO_KEY
+    if has_session:
+        return Reason.CHANGING
+    return Reason.NO_ANSWER if has_secret else Reason.STRANGER

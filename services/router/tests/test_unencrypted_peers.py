@@ -1,0 +1,81 @@
+"""A router says for each peer why no encrypted packets pass, over a played kernel."""
+
+from __future__ import annotations
+
+import logging
+
+import pytest
+
+from services.router.tests.encryption import KEY, PEER, tell_endpoint
+from services.router.tests.router_world import World
+from weave_router.core.chosen_mode import Choice
+from weave_router.core.encryption import Mode
+from weave_router.core.unencrypted import Reason
+from weave_router.encryption.reason_keeper import PATIENCE_S, ReasonKeeper
+from weave_router.paths.path_status import path_statuses
+from weave_router.router import Router
+from weave_runtime.testing.waiting import eventually
+
+
+def reason(router: Router) -> Reason | None:
+    (status,) = path_statuses(router.node)
+    return status.not_encrypted
+
+
+@pytest.mark.parametrize("mode", [Mode.PERMISSIVE, Mode.ON])
+async def test_reason_follows_the_peer_until_it_answers(world: World, mode: Mode) -> None:
+    async with world.router(encryption=mode) as router:
+        await eventually(lambda: reason(router) is Reason.NO_DOCUMENT)
+
+        tell_endpoint(router, Mode.OFF, b"")
+        await eventually(lambda: reason(router) is Reason.PEER_OFF)
+
+        tell_endpoint(router, Mode.PERMISSIVE, b"")
+        await eventually(lambda: reason(router) is Reason.NO_KEY)
+
+        tell_endpoint(router)
+        await eventually(lambda: reason(router) is Reason.NO_ANSWER)
+
+        world.kernel.wireguard.answering.add(KEY)
+        router.encryptor.refresh()
+        await eventually(lambda: reason(router) is None)
+
+
+async def test_node_without_wireguard_does_not_blame_its_peer(world: World) -> None:
+    world.kernel.wireguard.is_possible = False
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        tell_endpoint(router)
+
+        assert reason(router) is Reason.NO_OWN_KEY
+
+
+async def test_node_that_is_off_names_no_reason(world: World) -> None:
+    async with world.router() as router:
+        assert reason(router) is None
+
+
+async def test_lasting_reason_is_a_problem_and_is_logged_once(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        node, keeper = router.node, ReasonKeeper(router.node)
+        node.mesh.present = frozenset({PEER})
+        tell_endpoint(router)
+        await eventually(lambda: reason(router) is Reason.NO_ANSWER)
+
+        keeper.step(0)
+        keeper.step(PATIENCE_S - 1)
+        assert not list(node.problems)
+
+        keeper.step(PATIENCE_S)
+        keeper.step(PATIENCE_S + 1)
+        (problem,) = node.problems
+        assert problem.text.startswith(f"no encrypted packets pass to {PEER}")
+        assert "open UDP 6785" in problem.text
+        assert caplog.text.count("no encrypted packets: the peer does not answer") == 1
+
+        # On the way to `off`, peers stop encrypting one by one.
+        node.encryption.choose(Choice(1, Mode.OFF))
+        keeper.step(PATIENCE_S + 2)
+        assert not list(node.problems)

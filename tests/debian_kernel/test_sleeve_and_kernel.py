@@ -1,0 +1,52 @@
+"""A node with sleeve exchanges packets with one that has WireGuard in the kernel."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+
+import pytest
+
+from tests.debian_kernel.encrypted_nodes import arrange, mtu
+from tests.debian_kernel.pings import pinging, reaches
+from tests.debian_kernel.underlay import count, counted
+from tests.kernel.cluster import Cluster
+from tests.kernel.test_user_space_wireguard import IPV4_AND_ICMP_BYTES, transferred
+from tests.sleeve.nodes import Carriers, encrypting_nodes
+
+pytestmark = pytest.mark.timeout(600)
+
+
+@pytest.fixture(scope="module", params=[False, True], ids=["IPv4", "IPv6"])
+def made(request: pytest.FixtureRequest) -> Iterator[tuple[Cluster, Carriers]]:
+    """The underlay has either family."""
+    with encrypting_nodes(underlay6=request.param, is_mixed=True) as (nodes, carriers):
+        assert [arrange(node).is_process for node in nodes.nodes] == [True, False]
+        with counted(nodes.switch):
+            yield nodes, carriers
+
+
+def test_connections_carry_all_data_in_both_directions(made: tuple[Cluster, Carriers]) -> None:
+    nodes, _ = made
+    a, b = nodes.nodes
+    content = random.Random(1).randbytes(1 << 20)
+    largest = str(mtu(a) - IPV4_AND_ICMP_BYTES)
+
+    for near, far in ((a.pods[0], b.pods[0]), (b.pods[0], a.pods[0])):
+        assert reaches(near, far.ip, "-s", largest, "-M", "do")
+        assert transferred(near, far, far.ip, content)
+        assert transferred(near, far, far.ip6, content)
+
+    assert count(nodes.switch, "clear") == 0
+    assert count(nodes.switch, "encrypted") > 0
+
+
+def test_next_process_continues_the_session_with_the_kernel(made: tuple[Cluster, Carriers]) -> None:
+    nodes, carriers = made
+    a, b = nodes.nodes
+
+    carriers.kill(a.number)
+    with pinging(b.pods[0], a.pods[0], interval_s=0.2) as stop:
+        carriers.start(a.number)
+        assert reaches(a.pods[0], b.pods[0].ip)
+        assert stop().lost == 0
