@@ -51,19 +51,19 @@ _RULES = f"""table bridge weave-test {{
 TUNNEL_PORTS = "udp dport 6784-6786"
 ALL_UDP = "meta l4proto udp"
 # A later chain would see no IP packet if br_netfilter is loaded.
-_FIREWALL = """table bridge weave-firewall {{
+_FIREWALL = """table bridge weave-{} {{
   chain between {{ type filter hook forward priority -5; {} drop; }}
 }}"""
 
 
 @contextlib.contextmanager
-def firewall(switch: Netns, blocked: str = TUNNEL_PORTS) -> Iterator[None]:
-    """A firewall between the nodes, for this time."""
-    switch.run("nft", _FIREWALL.format(blocked))
+def firewall(switch: Netns, blocked: str = TUNNEL_PORTS, name: str = "firewall") -> Iterator[None]:
+    """A firewall between the nodes, for this time. Two at once need different names."""
+    switch.run("nft", _FIREWALL.format(name, blocked))
     try:
         yield
     finally:
-        switch.run("nft", "delete", "table", "bridge", "weave-firewall")
+        switch.run("nft", "delete", "table", "bridge", f"weave-{name}")
 
 
 @contextlib.contextmanager

@@ -25,7 +25,7 @@ from tests.lab.encrypted_lab import (
     wire,
 )
 from weave.router.v1 import documents_pb2, router_pb2
-from weave_lab import Lab
+from weave_lab import Lab, Node
 from weave_lab.pods import Pod
 from weave_lab.traffic import flowing
 from weave_router.core import naming
@@ -62,6 +62,12 @@ def rotate_keys(lab: Lab) -> None:
         before = router.GetStatus(router_pb2.GetStatusRequest()).key_round
         router.RotateKeys(router_pb2.RotateKeysRequest())
     wait(lab, lambda status: status.key_round == before + 1 and is_encrypted(status))
+
+
+def usual_port(node: Node) -> int:
+    """That of the current WireGuard device."""
+    with router_of(node) as router:
+        return wireguard_port(router.GetStatus(router_pb2.GetStatusRequest()).key_round)
 
 
 def is_lost(source: Pod, target: Pod) -> bool:
@@ -123,8 +129,7 @@ def test_no_unencrypted_packet_passes_when_the_device_vanishes(lab: Lab) -> None
 def test_packets_take_the_spare_port_when_a_firewall_blocks_the_others(lab: Lab) -> None:
     """They come back when the firewall opens, and none is lost on that way."""
     n1, n2 = lab.nodes()
-    with router_of(n1) as router:
-        usual = wireguard_port(router.GetStatus(router_pb2.GetStatusRequest()).key_round)
+    usual = usual_port(n1)
     wait_for_port(n1, n2, usual)
 
     with no_clear_packet(lab), blocked(lab, n1, n2) as open_again:
@@ -142,20 +147,22 @@ def takes_tcp(status: router_pb2.GetStatusResponse) -> bool:
 
 
 def test_packets_take_tcp_when_a_firewall_blocks_all_udp(lab: Lab) -> None:
-    """They go back to UDP with the next handshake of WireGuard, within two minutes."""
-    here, there = (node.pod("a") for node in lab.nodes())
+    """They go on to the spare port when only that opens, and then to the usual one."""
+    n1, n2 = lab.nodes()
+    here, there = n1.pod("a"), n2.pod("a")
     wait(lab, lambda status: is_encrypted(status) and not takes_tcp(status))
 
-    with no_clear_packet(lab):
-        with firewall(wire(lab), ALL_UDP):
+    with no_clear_packet(lab), blocked(lab, n1, n2) as open_again:
+        with firewall(wire(lab), ALL_UDP, name="all"):
             wait(lab, lambda status: is_encrypted(status) and takes_tcp(status))
             assert not is_lost(here, there)
             assert not is_lost(there, here)
             shown = lab.node("n1").exec(["weave", "status", "connections"]).stdout
             assert "established encrypted   tcp" in shown
 
-        wait(lab, lambda status: is_encrypted(status) and not takes_tcp(status))
-        until(partial(is_lost, here, there))
+        wait_for_port(n1, n2, SPARE_PORT)
+        open_again()
+        wait_for_port(n1, n2, usual_port(n1))
 
 
 def test_no_packet_is_lost_while_a_router_is_killed(lab: Lab) -> None:

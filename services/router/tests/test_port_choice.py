@@ -164,3 +164,19 @@ def test_returns_that_fail_become_rare_until_the_port_is_found_blocked() -> None
     assert 3 * RETURN_S < len(seconds) < 10 * RETURN_S
     choose(chooser, Finding.ONLY_SPARE, 3600)
     assert choose(chooser, Finding.USUAL, 3601).reopened
+
+
+def leaves_tcp(*findings: Finding) -> list[bool]:
+    """The choice after each finding for a peer whose packets take TCP."""
+    chooser, ways = PortChooser(), {PEER: Way(ENCRYPTED, is_on_spare=False, is_by_tcp=True)}
+    return [PEER in chooser.choose(ways, {PEER: each}, NONE, 0).udp_open for each in findings]
+
+
+@pytest.mark.parametrize("opened", [Finding.USUAL, Finding.ONLY_SPARE])
+def test_packets_leave_tcp_when_a_blocked_port_opens(opened: Finding) -> None:
+    assert leaves_tcp(Finding.NOWHERE, Finding.NOWHERE, opened) == [False, False, True]
+
+
+def test_packets_stay_on_tcp_if_a_firewall_passes_trials_but_not_wireguard() -> None:
+    """The router of the peer restarts in between."""
+    assert leaves_tcp(Finding.USUAL, Finding.NOWHERE, Finding.USUAL) == [False, False, False]

@@ -141,11 +141,15 @@ class TcpNetwork:
             raise
         self._add(agreed, outbound=False, address=address)
 
-    async def find_tcp_path(self, peer: PeerName, port: int, may_dial: bool) -> TcpPath:
+    async def find_tcp_path(
+        self, peer: PeerName, port: int, may_dial: bool, *, is_udp_open: bool
+    ) -> TcpPath:
         """The TCP path to WireGuard at this port of a peer. Raises DomainError."""
         addresses = self._driver.ask(lambda mesh: mesh.queries.addresses(peer))
         targets = [parse_target(address, self._default_port) for address in addresses]
-        return await self._tcp_paths.find(self if may_dial else None, targets, port)
+        return await self._tcp_paths.find(
+            self if may_dial else None, targets, port, is_udp_open=is_udp_open
+        )
 
     async def shut_down(self) -> None:
         """Tells all peers that this one stops, and cancels running dials."""

@@ -152,7 +152,9 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         self, request: gossip_pb2.FindTcpPathRequest, context: Context
     ) -> gossip_pb2.FindTcpPathResponse:
         peer = rpc.peer_name_from_text(request.peer)
-        path = await self._network.find_tcp_path(peer, request.port, not request.only_existing)
+        path = await self._network.find_tcp_path(
+            peer, request.port, not request.only_existing, is_udp_open=request.udp_open
+        )
         if path.is_udp_open:
             return gossip_pb2.FindTcpPathResponse(udp_open=True)
         return gossip_pb2.FindTcpPathResponse(local_port=path.local_port)

@@ -69,6 +69,22 @@ async def test_datagrams_pass_between_two_nodes(nodes: Nodes, wireguard: socket.
     assert await open_path(members, port) == path
 
 
+async def test_path_ends_when_the_caller_has_found_udp_open(
+    nodes: Nodes, wireguard: socket.socket
+) -> None:
+    node, other = members = nodes(2)
+    await start_all(members, password=SECRET)
+    port = wireguard.getsockname()[1]
+    await open_path(members, port)
+    request = gossip_pb2.FindTcpPathRequest(
+        peer=await other.name(), port=port, only_existing=True, udp_open=True
+    )
+
+    assert (await node.gossip.FindTcpPath(request, timeout=PATIENCE_S)).udp_open
+    with pytest.raises(grpc.RpcError, match="there is no such connection"):
+        await node.gossip.FindTcpPath(request, timeout=PATIENCE_S)
+
+
 async def test_no_path_without_a_secret(nodes: Nodes, wireguard: socket.socket) -> None:
     members = nodes(2)
     await start_all(members)

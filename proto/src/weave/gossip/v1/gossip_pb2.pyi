@@ -661,21 +661,25 @@ class FindTcpPathRequest(_message.Message):
     PEER_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     ONLY_EXISTING_FIELD_NUMBER: _builtins.int
+    UDP_OPEN_FIELD_NUMBER: _builtins.int
     peer: _builtins.str
     port: _builtins.int
     """Of WireGuard on the peer and on this node: 6785 or 6786."""
     only_existing: _builtins.bool
     """Returns only a connection that exists."""
+    udp_open: _builtins.bool
+    """The caller has found an open UDP port of the peer. So an existing connection ends."""
     def __init__(
         self,
         *,
         peer: _builtins.str = ...,
         port: _builtins.int = ...,
         only_existing: _builtins.bool = ...,
+        udp_open: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["only_existing", b"only_existing", "peer", b"peer", "port", b"port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["only_existing", b"only_existing", "peer", b"peer", "port", b"port", "udp_open", b"udp_open"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -690,8 +694,8 @@ class FindTcpPathResponse(_message.Message):
     local_port: _builtins.int
     """WireGuard on this node sends to this UDP port of 127.0.0.1."""
     udp_open: _builtins.bool
-    """A handshake of WireGuard has passed over UDP. So the connection was not needed any more, and has
-    ended. Then there is no port.
+    """A handshake of WireGuard has passed over UDP, or the request says that UDP is open. So the
+    connection was not needed any more, and has ended. Then there is no port.
     """
     def __init__(
         self,

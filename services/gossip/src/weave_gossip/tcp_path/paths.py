@@ -6,7 +6,7 @@ import itertools
 import logging
 import socket
 from collections.abc import Container, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_gossip.codec.handshake import decode_verdict, encode_verdict
 from weave_gossip.core.messages import Refusal, RefusalCode
@@ -60,20 +60,22 @@ class TcpPaths:
         self._numbers = itertools.count(1)
         self._process = Process(self._on_event, self._paths.clear)
 
-    async def find(self, side: Side | None, targets: Iterable[Target], port: int) -> TcpPath:
+    async def find(
+        self, side: Side | None, targets: Iterable[Target], port: int, *, is_udp_open: bool = False
+    ) -> TcpPath:
         """The path to one of these addresses. If there is none, `side` opens one. A path ends here
-        if UDP is open. Raises Absent, NoTcpPath, Invalid."""
+        if UDP is open, which the caller may know first. Raises Absent, NoTcpPath, Invalid."""
         if port not in WIREGUARD_PORTS:
             raise Invalid(f"WireGuard has no port {port}")
         targets = list(targets)
         hosts = {target.host for target in targets}
         known = {n: p for n, p in self._paths.items() if p.port == port and p.host in hosts}
-        if any(path.is_udp_open for path in known.values()):
+        if known and (is_udp_open or any(path.is_udp_open for path in known.values())):
             # All of them end: WireGuard would follow the peer back to one that brings a packet.
             for number in known:
                 self._process.end(number)
                 del self._paths[number]
-            return next(path for path in known.values() if path.is_udp_open)
+            return replace(known[max(known)], is_udp_open=True)
         if known:
             return known[max(known)]
         if side is None:

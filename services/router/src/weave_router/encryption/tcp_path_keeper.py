@@ -103,6 +103,7 @@ class TcpPathKeeper:
             peer=str(need.peer),
             port=wireguard_port(need.round),
             only_existing=not self._may_open(need),
+            udp_open=need.peer in self._node.paths.ports.choice.udp_open,
         )
         try:
             with domain_errors():

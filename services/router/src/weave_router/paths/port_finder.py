@@ -1,4 +1,4 @@
-"""Tries the UDP ports of peers that lose probes or take the spare port, and chooses the port.
+"""Tries the UDP ports of peers that lose probes, or take the spare port or TCP. Chooses the port.
 
 It sends nothing while all peers answer at the usual port.
 """
@@ -180,7 +180,8 @@ def _way(node: Node, peer: Peer, *, is_on_spare: bool) -> Way | None:
     verdict = node.paths.verdicts.get(peer.name, Verdict())
     is_down = verdict.state is State.DOWN
     is_suspect = (is_down or verdict.is_in_doubt) and peer.name in node.mesh.present
-    if not (is_on_spare or is_suspect) or _lacks_spare_port(node, peer.name):
+    is_by_tcp = node.encryption.tcp.takes(peer.name) and peer.name in node.mesh.present
+    if not (is_on_spare or is_suspect or is_by_tcp) or _lacks_spare_port(node, peer.name):
         return None
     stage = node.encryption.stage(peer.name)
     if stage is Stage.TRUSTED:
@@ -189,11 +190,15 @@ def _way(node: Node, peer: Peer, *, is_on_spare: bool) -> Way | None:
     if not stage.is_encrypted:
         end = tunnels.tunnel_to(node.options(), peer)
         return Way(Aim(end[1], TUNNEL_PORT), is_on_spare, is_down) if end else None
-    # Behind NAT and by TCP, the place has another address than the peer.
     place, keys = node.paths.ports.places.get(peer.name), node.encryption.keys
+    port = wireguard_port(keys.round + (peer.name in keys.moved))
+    if is_by_tcp:
+        # Each device has its own TCP path, and only the port of one would be tried.
+        end = None if keys.is_changing else tunnels.tunnel_to(node.options(), peer)
+        return Way(Aim(end[1], port), False, is_down, is_by_tcp=True) if end else None
+    # Behind NAT, the place has another address than the peer.
     address = next((a for a in peer.underlay if place and a.to_bytes() == place.address), None)
     if address is None or (is_down and not is_suspect):
         return None
-    port = wireguard_port(keys.round + (peer.name in keys.moved))
     # A return would move both devices, and only the port of one is tried.
     return Way(Aim(address, port), is_on_spare and not keys.is_changing, is_down)

@@ -5,6 +5,9 @@ Unencrypted packets take the port in the peer's forwarding entry, so one entry d
 WireGuard follows a peer to the port that its packets come from. Under load, packets on their way
 would undo each change of the port at once. So for the way back, a rule shows WireGuard the usual
 port as the source of all packets of a `reopened` peer.
+
+Packets leave a TCP path if the trials found all ports blocked, and later find an open one. If they
+passed from the start, a firewall drops WireGuard by its content. Then packets stay on TCP.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ class Way(NamedTuple):
     is_on_spare: bool
     # The probes of the tunnel get no answer.
     is_down: bool = False
+    is_by_tcp: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +50,8 @@ class PortChoice:
     blocked: Mapping[PeerName, Aim] = field(default_factory=dict)
     # The addresses of peers for which WireGuard returns to the usual port.
     reopened: frozenset[Prefix] = frozenset()
+    # Packets to these peers take TCP, but a UDP port has opened since.
+    udp_open: frozenset[PeerName] = frozenset()
 
 
 class _Return(NamedTuple):
@@ -59,6 +65,8 @@ class PortChooser:
 
     def __init__(self) -> None:
         self._returns: dict[PeerName, _Return] = {}
+        # The first finding of each peer since its packets take TCP.
+        self._first_by_tcp: dict[PeerName, Finding] = {}
 
     def choose(
         self,
@@ -84,7 +92,17 @@ class PortChooser:
                 self._return(peer, way.aim.address, now)
         self._returns = {p: r for p, r in self._returns.items() if now < r.until + 2 * MAX_PAUSE_S}
         reopened = (each.address for each in self._returns.values() if now < each.until)
-        return PortChoice(frozenset(moved), blocked, frozenset(reopened))
+        return PortChoice(
+            frozenset(moved), blocked, frozenset(reopened), self._udp_open(ways, findings)
+        )
+
+    def _udp_open(
+        self, ways: Mapping[PeerName, Way], findings: Mapping[PeerName, Finding]
+    ) -> frozenset[PeerName]:
+        by_tcp = {peer: finding for peer, finding in findings.items() if ways[peer].is_by_tcp}
+        first = self._first_by_tcp = {p: self._first_by_tcp.get(p, f) for p, f in by_tcp.items()}
+        closed = (peer for peer, finding in first.items() if finding is Finding.NOWHERE)
+        return frozenset(peer for peer in closed if by_tcp[peer] is not Finding.NOWHERE)
 
     def _return(self, peer: PeerName, address: Prefix, now: float) -> None:
         last = self._returns.get(peer)
