@@ -71,6 +71,18 @@ def test_status_names_the_mode_that_the_node_changes_to() -> None:
     assert "This node changes to `on` as soon as that loses no packet." in encryption(asked)
 
 
+def test_status_says_why_the_node_stays_off() -> None:
+    asked = answers(peer_sends_clear=True)
+    assert asked.router is not None
+    asked.router.encryption = documents_pb2.ENCRYPTION_OFF
+    asked.router.problems.add(kind="not-encrypted", text="the MTU is too small")
+
+    said = encryption(asked)
+
+    assert "This node stays `off`: the MTU is too small" in said
+    assert "changes to" not in said
+
+
 def test_status_counts_nodes_that_change_their_keys() -> None:
     asked = answers(peer_sends_clear=False)
     assert asked.router is not None

@@ -57,7 +57,10 @@ def encryption(answers: Answers) -> str:
         for path in stuck
     ]
     lines += _trust(router, nicknames)
-    if router.chosen_encryption != router.encryption:
+    obstacles = [problem.text for problem in router.problems if problem.kind == "not-encrypted"]
+    if obstacles and router.encryption == documents_pb2.ENCRYPTION_OFF:
+        lines += [f"This node stays `off`: {each}" for each in obstacles]
+    elif router.chosen_encryption != router.encryption:
         chosen = _MODES.get(router.chosen_encryption, "?")
         lines.append(f"This node changes to `{chosen}` as soon as that loses no packet.")
     changing = router.changes_keys + sum(path.peer_changes_keys for path in router.paths)

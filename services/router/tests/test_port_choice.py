@@ -180,3 +180,26 @@ def test_packets_leave_tcp_when_a_blocked_port_opens(opened: Finding) -> None:
 def test_packets_stay_on_tcp_if_a_firewall_passes_trials_but_not_wireguard() -> None:
     """The router of the peer restarts in between."""
     assert leaves_tcp(Finding.USUAL, Finding.NOWHERE, Finding.USUAL) == [False, False, False]
+
+
+def test_pause_doubles_if_packets_have_to_take_tcp_again_and_again() -> None:
+    """A firewall blocks UDP under load, and opens it when packets have taken TCP for a minute."""
+    chooser, ways = PortChooser(), {PEER: Way(ENCRYPTED, is_on_spare=False, is_by_tcp=True)}
+    left = [0]
+    for now in range(0, 2400, 10):
+        finding = Finding.NOWHERE if now - left[-1] < 60 else Finding.USUAL
+        if chooser.choose(ways, {PEER: finding}, NONE, now).udp_open:
+            left.append(now)
+
+    assert left[1:] == [60, 360, 960, 2160]
+
+
+def test_many_peers_on_tcp_do_not_delay_the_trial_of_another_one() -> None:
+    network = Network({6783})
+    far = {PeerName(bytes([2, 1, 0, 0, n // 256, n % 256])): ENCRYPTED for n in range(300)}
+    network.trials.follow(far, 0)
+    network.go(30)
+
+    network.trials.follow({**far, PEER: CLEAR}, network.now)
+
+    assert network.go(1.5) is Finding.ONLY_SPARE

@@ -25,7 +25,10 @@ def reason(router: Router) -> Reason | None:
 @pytest.mark.parametrize("mode", [Mode.PERMISSIVE, Mode.ON])
 async def test_reason_follows_the_peer_until_it_answers(world: World, mode: Mode) -> None:
     async with world.router(encryption=mode) as router:
-        await eventually(lambda: reason(router) is Reason.NO_DOCUMENT)
+        await eventually(lambda: reason(router) is Reason.ABSENT)
+
+        router.node.mesh.learn_present([PEER])
+        assert reason(router) is Reason.NO_DOCUMENT
 
         tell_endpoint(router, Mode.OFF, b"")
         await eventually(lambda: reason(router) is Reason.PEER_OFF)

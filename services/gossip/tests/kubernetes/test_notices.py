@@ -5,6 +5,7 @@ from __future__ import annotations
 from weave_gossip.kubernetes.notices import (
     NOT_READY_FOR_S,
     PROBLEM_FOR_S,
+    PROBLEM_PAUSE_S,
     UNREACHED_FOR_S,
     Notices,
     Sight,
@@ -49,6 +50,15 @@ def test_notices_report_each_lasting_problem_of_the_router_once() -> None:
     assert (told.reason, told.is_warning) == ("WeaveDataPathProblem", True)
     assert told.message.endswith("no encrypted packets pass to n2")
     assert reasons(notices, lasting, 900) == []
+
+
+def test_notices_pause_while_the_text_of_a_problem_keeps_changing() -> None:
+    notices = Notices()
+    notices.look(WELL, 0)
+
+    told = [now for now in range(0, 1000, 10) if notices.look(Sight("", problems=[f"{now}"]), now)]
+
+    assert told == [PROBLEM_FOR_S, PROBLEM_FOR_S + PROBLEM_PAUSE_S]
 
 
 def test_notices_ignore_a_short_restart_of_a_service() -> None:

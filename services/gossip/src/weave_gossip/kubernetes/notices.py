@@ -15,6 +15,7 @@ from weave_model.prefix import Prefix
 NOT_READY_FOR_S = 30.0
 UNREACHED_FOR_S = 60.0
 PROBLEM_FOR_S = 30.0
+PROBLEM_PAUSE_S = 600.0
 # How many names one text contains.
 _NAMES = 5
 
@@ -54,7 +55,8 @@ class Notices:
         self._told_not_ready = False
         self._unreached_since: dict[str, float] = {}
         self._told_unreached: frozenset[str] = frozenset()
-        self._problems_since: dict[str, float] = {}
+        self._problems_due: float | None = None
+        self._quiet_until = 0.0
         self._told_problems: frozenset[str] = frozenset()
         # None until the first look. Other agents have reported what was before that.
         self._told_departed: frozenset[PeerName] | None = None
@@ -70,13 +72,19 @@ class Notices:
         ]
 
     def _problems(self, problems: Sequence[str], now: float) -> list[Notice]:
-        since = self._problems_since = {p: self._problems_since.get(p, now) for p in problems}
-        lasting = frozenset(text for text in since if now - since[text] >= PROBLEM_FOR_S)
-        news, self._told_problems = lasting - self._told_problems, lasting
-        return [
-            Notice("WeaveDataPathProblem", f"The router reports: {text}", is_warning=True)
-            for text in sorted(news)
-        ]
+        """The text of a problem may name peers, and change with each of them on all nodes. So there
+        is a pause after each notice."""
+        if not problems:
+            self._told_problems, self._problems_due = frozenset(), None
+            return []
+        if self._problems_due is None:
+            self._problems_due = max(now + PROBLEM_FOR_S, self._quiet_until)
+        if now < self._problems_due or self._told_problems.issuperset(problems):
+            return []
+        self._told_problems = frozenset(problems)
+        self._problems_due = self._quiet_until = now + PROBLEM_PAUSE_S
+        text = f"The router reports: {'. '.join(problems[:_NAMES])}"
+        return [Notice("WeaveDataPathProblem", text, is_warning=True)]
 
     def _trust(self) -> list[Notice]:
         subnets, self._untold_subnets = self._untold_subnets, ()

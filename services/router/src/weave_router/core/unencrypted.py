@@ -11,11 +11,13 @@ class Reason(enum.Enum):
     """The value is the sentence for the operator."""
 
     NO_OWN_KEY = "this node has no WireGuard key; `weave status` says why"
+    ABSENT = "the mesh does not reach the peer"
     NO_DOCUMENT = "the router of the peer has not published its state"
     PEER_OFF = "encryption is off on the peer, or its release has none; see `weave status` there"
     NO_KEY = "the peer has no WireGuard key; `weave status` there says why"
     STRANGER = "the peer has another mesh secret; set the same WEAVE_PASSWORD on all nodes"
     NO_ANSWER = "the peer does not answer through WireGuard; open UDP 6785 and 6786, or UDP 6783"
+    NO_RELAY = "no encrypted packets pass to its relay"
     RELAY = "its relay does not encrypt all packets; see `weave encryption status` there"
     FAST_PATH = "the fast path of this node is still on; see `weave status fastpath`"
     CHANGING = "this node is changing to encrypted packets"

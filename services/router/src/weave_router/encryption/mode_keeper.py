@@ -87,15 +87,15 @@ class ModeKeeper:
         self._facts.choose(latest([self._facts.choice, *credible]))
 
     def _is_kept_off(self, chosen: Mode) -> bool:
-        """A node stays `off` if encryption would contradict an option, or stop its pods."""
+        """A node stays `off` if encryption would contradict an option, or stop its pods. It
+        waits until it knows its MTU."""
         node = self._node
         is_leaving_off = self._facts.mode is Mode.OFF and chosen is not Mode.OFF
         direct = "this node sends packets without a tunnel: turn `direct` off"
         reason = (direct if node.may_be_direct else node.lacks_room()) if is_leaving_off else ""
         text = f"the mode of encryption for all nodes is `{chosen}`, but {reason}"
         node.problems.tell("encryption mode", [Problem("not-encrypted", text)] if reason else [])
-        # The MTU is not known without the devices of the underlay.
-        return bool(reason) or (is_leaving_off and not node.host.underlay.uplinks)
+        return bool(reason) or (is_leaving_off and not node.mtu)
 
     def _said(self, peer: PeerName) -> Said:
         endpoint = self._node.mesh.endpoints.get(peer)

@@ -26,6 +26,7 @@ class TcpFacts:
     unreached: frozenset[Need] = frozenset()
     # What gossip has opened.
     paths: Mapping[Need, TcpPath] = field(default_factory=dict)
+    _users: frozenset[PeerName] = frozenset()
 
     @property
     def needs(self) -> frozenset[Need]:
@@ -34,12 +35,13 @@ class TcpFacts:
 
     def takes(self, peer: PeerName) -> bool:
         """Whether packets to the peer take TCP."""
-        return any(need.peer == peer for need in self.used)
+        return peer in self._users
 
     def learn_needs(self, used: Iterable[Need], unreached: Iterable[Need]) -> bool:
         """Takes what the devices need. Returns whether it is new."""
         before = self.needs
         self.used, self.unreached = frozenset(used), frozenset(unreached)
+        self._users = frozenset(need.peer for need in self.used)
         return self.needs != before
 
     def learn_paths(self, paths: Mapping[Need, TcpPath]) -> bool:

@@ -127,7 +127,9 @@ def why_not_encrypted(node: Node, peer: PeerName) -> Reason | None:
     if node.fast_path.is_there:
         return Reason.FAST_PATH
     if path.via is not None:
-        return Reason.RELAY
+        return Reason.RELAY if facts.is_encrypted(path.via) else Reason.NO_RELAY
+    if peer not in node.mesh.present:
+        return Reason.ABSENT
     endpoint = node.mesh.endpoints.get(peer)
     offer = endpoint.offer if endpoint is not None else None
     has_secret = offer is not None and facts.secret_with(offer) is not None

@@ -28,6 +28,8 @@ RETURN_S = 6.0
 # the next one doubles. It begins again when a trial finds the port blocked.
 FIRST_PAUSE_S = 10.0
 MAX_PAUSE_S = 3600.0
+# The same for the way back from TCP. If it fails, packets are lost for half a minute.
+FIRST_TCP_PAUSE_S = 300.0
 
 
 class Way(NamedTuple):
@@ -60,6 +62,11 @@ class _Return(NamedTuple):
     pause_s: float
 
 
+class _Departure(NamedTuple):
+    at: float
+    pause_s: float
+
+
 class PortChooser:
     """Remembers the returns of WireGuard. Times are seconds of a monotonic clock."""
 
@@ -67,6 +74,9 @@ class PortChooser:
         self._returns: dict[PeerName, _Return] = {}
         # The first finding of each peer since its packets take TCP.
         self._first_by_tcp: dict[PeerName, Finding] = {}
+        # When packets to each peer left TCP last, and the peers for which they are leaving now.
+        self._departures: dict[PeerName, _Departure] = {}
+        self._leaving: frozenset[PeerName] = frozenset()
 
     def choose(
         self,
@@ -92,17 +102,25 @@ class PortChooser:
                 self._return(peer, way.aim.address, now)
         self._returns = {p: r for p, r in self._returns.items() if now < r.until + 2 * MAX_PAUSE_S}
         reopened = (each.address for each in self._returns.values() if now < each.until)
-        return PortChoice(
-            frozenset(moved), blocked, frozenset(reopened), self._udp_open(ways, findings)
-        )
+        self._leave_tcp({p: f for p, f in findings.items() if ways[p].is_by_tcp}, now)
+        return PortChoice(frozenset(moved), blocked, frozenset(reopened), self._leaving)
 
-    def _udp_open(
-        self, ways: Mapping[PeerName, Way], findings: Mapping[PeerName, Finding]
-    ) -> frozenset[PeerName]:
-        by_tcp = {peer: finding for peer, finding in findings.items() if ways[peer].is_by_tcp}
-        first = self._first_by_tcp = {p: self._first_by_tcp.get(p, f) for p, f in by_tcp.items()}
+    def _leave_tcp(self, findings: Mapping[PeerName, Finding], now: float) -> None:
+        first = self._first_by_tcp = {p: self._first_by_tcp.get(p, f) for p, f in findings.items()}
         closed = (peer for peer, finding in first.items() if finding is Finding.NOWHERE)
-        return frozenset(peer for peer in closed if by_tcp[peer] is not Finding.NOWHERE)
+        opened = (peer for peer in closed if findings[peer] is not Finding.NOWHERE)
+        self._leaving = frozenset(p for p in opened if p in self._leaving or self._depart(p, now))
+        kept = self._departures.items()
+        self._departures = {p: each for p, each in kept if now < each.at + 2 * MAX_PAUSE_S}
+
+    def _depart(self, peer: PeerName, now: float) -> bool:
+        """Returns False while the pause after the last departure lasts."""
+        last = self._departures.get(peer)
+        if last is not None and now < last.at + last.pause_s:
+            return False
+        pause_s = FIRST_TCP_PAUSE_S if last is None else min(2 * last.pause_s, MAX_PAUSE_S)
+        self._departures[peer] = _Departure(now, pause_s)
+        return True
 
     def _return(self, peer: PeerName, address: Prefix, now: float) -> None:
         last = self._returns.get(peer)

@@ -82,6 +82,11 @@ class _Trial:
     is_waiting: bool = False
     results: tuple[Finding, ...] = ()
 
+    @property
+    def is_undecided(self) -> bool:
+        """Whether its rounds follow each other without a rest."""
+        return self.results != (self.finding,) * ROUNDS
+
     def step(self, now: float, round_s: float, rest_s: float) -> list[Datagram]:
         """Ends the current round, and begins the next one unless the finding is confirmed."""
         if self.is_waiting and self._is_confirmed():
@@ -121,8 +126,8 @@ class PortTrials:
 
     def due(self, now: float) -> list[Datagram]:
         """The questions to send now. Before this, all answers must go to `answered`."""
-        count = len(self._trials)
-        round_s, rest_s = max(ROUND_S, count / _RATE), max(REST_S, count / _REST_RATE)
+        busy = sum(each.is_undecided for each in self._trials.values())
+        round_s, rest_s = max(ROUND_S, busy / _RATE), max(REST_S, len(self._trials) / _REST_RATE)
         ready = (each for each in self._trials.values() if each.next_at <= now)
         return [datagram for each in ready for datagram in each.step(now, round_s, rest_s)]
 
