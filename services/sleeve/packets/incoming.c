@@ -217,6 +217,10 @@ struct received incoming_turn(struct device *device, struct incoming *incoming)
 	}
 	/* The kernel works longer on two frames than on one, so packets that are here go together. */
 	deliver(device, &incoming->merge);
-	cipher_forget(incoming->cipher);
 	return (struct received){incoming->authentic, is_drained};
+}
+
+void incoming_forget(struct incoming *incoming)
+{
+	cipher_forget(incoming->cipher);
 }

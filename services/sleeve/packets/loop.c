@@ -12,6 +12,8 @@
 
 enum { TUN, UDP, SOURCES };
 enum { BUSY_BYTES = 32 << 10, CALM_MS = 20 };
+/* Each direction keeps its last key for about this time. So the key does not outlive its session for long. */
+enum { KEEP_MS = 1000 };
 
 struct sender {
 	struct device *device;
@@ -47,13 +49,15 @@ static bool look(struct pollfd sources[SOURCES], struct pace *pace)
 	return has_found;
 }
 
-static void wait_for(struct pollfd sources[SOURCES], struct pace *pace)
+/* False if no packet came in time. A `limit_ms` of -1 is no limit. */
+static bool wait_for(struct pollfd sources[SOURCES], struct pace *pace, int limit_ms)
 {
 	if (pace_is_quick(pace) && look(sources, pace))
-		return;
+		return true;
 	int64_t began = device_now();
-	poll(sources, SOURCES, -1);
+	int found = poll(sources, SOURCES, limit_ms);
 	pace_slept(pace, device_now() - began);
+	return found != 0;
 }
 
 /* Packets of pods end the rest. */
@@ -83,8 +87,17 @@ void device_carry_packets(struct device *device)
 	struct pace pace = {0};
 	if (sender.ended < 0)
 		abort();
-	for (;;) {
-		wait_for(sources, &pace);
+	int64_t forgot_at = 0;
+	for (bool has_keys = false;;) {
+		has_keys = wait_for(sources, &pace, has_keys ? KEEP_MS : -1);
+		if (!has_keys || device_now() - forgot_at >= KEEP_MS * 1000000ll) {
+			forgot_at = device_now();
+			incoming_forget(incoming);
+			if (sources[TUN].fd != sender.ended)
+				outgoing_forget(sender.outgoing);
+		}
+		if (!has_keys)
+			continue;
 		int received = receive(device, incoming, sources, &pace);
 		/* While the second thread has the TUN device, this one waits for its end instead. */
 		if (sources[TUN].fd == sender.ended) {

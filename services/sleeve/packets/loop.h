@@ -12,8 +12,12 @@ void outgoing_free(struct outgoing *outgoing);
 /* Sends the packets that wait in the TUN device, and keeps none. Returns their bytes, or -1 if the device is gone. */
 int outgoing_turn(struct device *device, struct outgoing *outgoing);
 
+/* Erases the copy of the last key (cipher.h). */
+void outgoing_forget(struct outgoing *outgoing);
+
 struct incoming *incoming_new(void);
 void incoming_free(struct incoming *incoming);
+void incoming_forget(struct incoming *incoming);
 
 struct received {
 	int bytes;	 /* of authentic messages */

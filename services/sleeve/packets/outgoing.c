@@ -249,6 +249,10 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing)
 	}
 	/* Datagrams leave together only if their packets were already there together. */
 	flush(device, outgoing);
-	cipher_forget(outgoing->cipher);
 	return bytes;
+}
+
+void outgoing_forget(struct outgoing *outgoing)
+{
+	cipher_forget(outgoing->cipher);
 }
