@@ -25,7 +25,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from bench import sleeve_peers
+from bench import sleeve_peers, wireguard_codec
 from bench.figures import Row, markdown
 from bench.plugin import BenchError
 from services.sleeve.tests.library import CIPHERS
@@ -69,6 +69,7 @@ def main() -> int:
         inside = f"{sys.executable} -m bench.many_peers --real-curve-s {_curve_s()}"
         status = subprocess.call([_MACHINE, "-bi" if options.b else "-i", inside])
         rows = sleeve_peers.rows(_PEERS, _REKEY_S, _CPU_GOAL_PERCENT)
+        rows += wireguard_codec.rows(_PEERS)
     else:
         status, rows = 0, _rows(*_measure(), speed=_curve_s() / options.real_curve_s)
     print(markdown(rows))
