@@ -56,6 +56,8 @@ NEWEST = 80_000_000
 SWARM = 90_000_000
 # From this seed on, ipam watches Coordination and stores documents as the real service does.
 FULL_SHELL = 91_000_000
+# From this seed on, the machine with a copied disk has booted.
+BOOTED_COPIES = 97_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
@@ -79,6 +81,7 @@ class Chaos:
             is_newer=seed >= NEWER,
             is_newest=seed >= NEWEST,
             is_swarm=seed >= SWARM,
+            do_copies_boot=seed >= BOOTED_COPIES,
             are_records_losable=self.rng.random() < LOSES_RECORDS,
         )
         self.world.coordination.shows_returns = self.stage.is_newest

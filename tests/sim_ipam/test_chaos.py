@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.broken import Broken
 from tests.sim_ipam.chaos import FULL_SHELL, Chaos
 
 pytestmark = pytest.mark.sim
@@ -52,18 +51,13 @@ FOUND = {
     (94006955, 1000): "the simulation expected a lost ring from a peer that never knew it",
     (95012542, 1000): "the simulation did not remove a peer on the only node that still knew it",
     (96002574, 1000): "a removed peer got blocks before it had registered its next life",
+    (97008461, 1000): "the copy of a disk that knew no other peer did not wait for the original",
 }
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
 def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
-
-
-@pytest.mark.xfail(raises=Broken, strict=True, reason="a known gap, see docs/operations.md")
-def test_copy_of_a_peer_that_knows_no_other_one_gives_no_address_twice() -> None:
-    """The only other peer was removed, and comes back while the copy starts."""
-    Chaos(97008461, 1000).run()
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:

@@ -155,6 +155,21 @@ def test_copy_listens_for_the_whole_time_if_its_gossip_starts_late() -> None:
     assert twins(world) == set()
 
 
+def test_copy_of_a_lone_peer_waits_for_the_original() -> None:
+    """The disk knows no other peer, but the original may have met one since."""
+    world = sixteen(1, links=Links(notice_s=1.0))
+    fill(world, 1, 1)
+    copy = world.copy(1, has_booted=True)
+
+    for pod in range(15):
+        world.allocate(1, f"original{pod}")
+    call = world.allocate(copy, "copy")
+    world.run(5.0)
+
+    assert twins(world) == set()
+    assert isinstance(call.outcome, NotReady)
+
+
 def test_reset_of_a_copy_that_has_just_started_is_refused() -> None:
     world = sixteen(1, 2, 3, links=Links(notice_s=1.0))
     fill(world, 1, 2)

@@ -87,9 +87,9 @@ class World:
         self._start(number, peer)
         return peer
 
-    def copy(self, number: int, disk: Disk | None = None) -> int:
+    def copy(self, number: int, disk: Disk | None = None, *, has_booted: bool = False) -> int:
         """Starts another machine with a copy of this node's disk, or with an earlier copy. Returns
-        the number of the machine.
+        the number of the machine. Without `has_booted` it shares the kernel of the original.
         """
         original = self.peers[number]
         copy = number + COPY
@@ -102,13 +102,13 @@ class World:
             self.speed,
             disk or original.disk(),
         )
-        self._start(copy, peer)
+        self._start(copy, peer, has_rebooted=has_booted)
         return copy
 
-    def _start(self, number: int, peer: Peer) -> None:
+    def _start(self, number: int, peer: Peer, *, has_rebooted: bool = False) -> None:
         peer.journal = self.journal
         self.peers[number] = peer
-        peer.start()
+        peer.start(has_rebooted=has_rebooted)
 
     def run(self, seconds: float = 0.0) -> None:
         """Lets virtual time pass. With 0, all actions that are due now happen."""

@@ -105,7 +105,9 @@ class Listening:
     def _is_meeting(self) -> bool:
         peers = self._peers
         is_early = self._clock.now < self._after(MEET_S)
-        return is_early and bool(peers.names) and not peers.has_met_others
+        # A disk that knows no other peer may still be a copy, and a copy always boots.
+        may_meet = bool(peers.names) or self._has_rebooted
+        return is_early and may_meet and not peers.has_met_others
 
     @property
     def _awaits_news(self) -> bool:
