@@ -33,6 +33,7 @@ from tests.sim_ipam.invariants import Books
 from tests.sim_ipam.journal import Journal
 from tests.sim_ipam.mesh import COLLISION_S
 from tests.sim_ipam.network import Links
+from tests.sim_ipam.offers import Offers
 from tests.sim_ipam.operators import Operators
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.stage import Stage
@@ -86,6 +87,8 @@ class Chaos:
         )
         self.world.coordination.shows_returns = self.stage.is_newest
         self.world.coordination.has_full_watch = speed.replays = seed >= FULL_SHELL
+        if seed >= BOOTED_COPIES:
+            self.world.observer = Offers(self.world.peers).check
         self.callers = Callers(self.stage)
         self.faults = Faults(self.stage, self.callers)
         self.operators = Operators(self.stage, self.callers, self.faults)
