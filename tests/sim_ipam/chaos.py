@@ -13,6 +13,7 @@ Some histories are left out. docs/operations.md warns of them:
 - Coordination loses its records while a node does not reach it that was removed by mistake.
 - All files of a node are deleted, and it reboots before ipam has seen the addresses in use. Or it
   starts where it reaches no peer that has its documents, and Coordination loses its records.
+  Or ipam loses its store again before it has recovered, and no pod runs any more.
 - Nodes are installed again while another one is off, and that one starts with its old disk.
 
 No node gets another range or another name here. Tests in `test_starts.py` and

@@ -21,7 +21,7 @@ class Faults:
 
     def restart(self, *, lose_state: bool = False) -> None:
         number = self._stage.any_staying()
-        if number is None:
+        if number is None or (lose_state and self._has_last_sign_of_loss(number)):
             return
         self._stage.note("restart", f"{number} lose_state={lose_state}")
         peer = self._world.peers[number]
@@ -38,6 +38,15 @@ class Faults:
             self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
         if not lose_state:
             self._books.check_durability(number)
+
+    def _has_last_sign_of_loss(self, number: int) -> bool:
+        """Whether only the store of ipam shows that this node has lost its files. A real node also
+        has an address of its own, until it reboots (see `restart_without_files`)."""
+        peer = self._world.peers[number]
+        is_recovering = peer.state.name is None and peer.state.generation > 1
+        has_document = any(each[:2] == (TOPIC_RING, peer.name) for each in peer.replica.documents)
+        has_later_life = self._world.coordination.returns.get(peer.name, FIRST) > FIRST
+        return is_recovering and not (peer.containers or has_document or has_later_life)
 
     def _needs_others(self, number: int) -> bool:
         """A node that knows no ring and no peer must start like a new node (`Operators.join`)."""

@@ -52,6 +52,7 @@ FOUND = {
     (95012542, 1000): "the simulation did not remove a peer on the only node that still knew it",
     (96002574, 1000): "a removed peer got blocks before it had registered its next life",
     (97008461, 1000): "the copy of a disk that knew no other peer did not wait for the original",
+    (98001752, 1000): "a peer without files and pods ignored the registration of its later life",
 }
 
 

@@ -4,7 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.clusters import cluster, dead, everybody_agrees, fill, removed, seeds, why
+from tests.sim_ipam.clusters import (
+    cluster,
+    comes_to_rest,
+    dead,
+    everybody_agrees,
+    fill,
+    removed,
+    seeds,
+    sixteen,
+    twins,
+    why,
+)
 from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.test_takeovers import document
 from tests.sim_ipam.world import World, address_of, peer_name
@@ -164,3 +175,24 @@ def test_peers_without_shared_coordination_tell_a_removed_peer(second: int) -> N
         assert len(world.peers[2].containers) == 2
         assert everybody_agrees(world, 1, 2, 3)
         assert 2 in world.owners(1).values()
+
+
+def test_seed_without_files_and_pods_sees_its_loss_in_its_registration() -> None:
+    """No address is in use after the reboot, and no peer that has its document is reachable."""
+    world = sixteen(1, 2)
+    fill(world, 1, 1)
+    world.lose_files(1)
+    world.start_services(1)
+    world.run(20.0)
+    call = world.allocate(2, "receiver", address="10.0.0.5")
+    world.run(5.0)
+    assert address_of(call) == "10.0.0.5"
+
+    world.partition([1])
+    world.lose_files(1)
+    world.kill_node(1)
+    world.start_node(1)
+    fill(world, 1, 8, "q")
+
+    assert twins(world) == set()
+    comes_to_rest(world, 1, 2)

@@ -72,6 +72,12 @@ class OwnLife:
         return (self.epoch or FIRST) > (registered.epoch if registered is not None else FIRST)
 
     @property
+    def has_later_registration(self) -> bool:
+        """Whether Coordination has a life of this peer that this process does not know."""
+        registered, epoch = self._peers.registered.get(self._peers.me), self.epoch
+        return registered is not None and epoch is not None and registered.epoch > epoch
+
+    @property
     def is_announced(self) -> bool:
         """Whether this peer has left, and Coordination knows it."""
         return self.has_left and self._last_fence is None
