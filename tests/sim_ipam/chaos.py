@@ -34,7 +34,6 @@ from tests.sim_ipam.invariants import Books
 from tests.sim_ipam.journal import Journal
 from tests.sim_ipam.mesh import COLLISION_S
 from tests.sim_ipam.network import Links
-from tests.sim_ipam.offers import Offers
 from tests.sim_ipam.operators import Operators
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.stage import Stage
@@ -59,7 +58,7 @@ SWARM = 90_000_000
 # From this seed on, ipam watches Coordination and stores documents as the real service does.
 FULL_SHELL = 91_000_000
 # From this seed on, the machine with a copied disk has booted.
-BOOTED_COPIES = 97_000_000
+BOOTS = 97_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
@@ -83,13 +82,11 @@ class Chaos:
             is_newer=seed >= NEWER,
             is_newest=seed >= NEWEST,
             is_swarm=seed >= SWARM,
-            do_copies_boot=seed >= BOOTED_COPIES,
+            knows_boots=seed >= BOOTS,
             are_records_losable=self.rng.random() < LOSES_RECORDS,
         )
         self.world.coordination.shows_returns = self.stage.is_newest
         self.world.coordination.has_full_watch = speed.replays = seed >= FULL_SHELL
-        if seed >= BOOTED_COPIES:
-            self.world.observer = Offers(self.world.peers).check
         self.callers = Callers(self.stage)
         self.faults = Faults(self.stage, self.callers)
         self.operators = Operators(self.stage, self.callers, self.faults)

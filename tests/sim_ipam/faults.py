@@ -46,7 +46,8 @@ class Faults:
         is_recovering = peer.state.name is None and peer.state.generation > 1
         has_document = any(each[:2] == (TOPIC_RING, peer.name) for each in peer.replica.documents)
         has_later_life = self._world.coordination.returns.get(peer.name, FIRST) > FIRST
-        return is_recovering and not (peer.containers or has_document or has_later_life)
+        has_other_sign = bool(peer.containers) or has_document or has_later_life
+        return self._stage.knows_boots and is_recovering and not has_other_sign
 
     def _needs_others(self, number: int) -> bool:
         """A node that knows no ring and no peer must start like a new node (`Operators.join`)."""

@@ -140,7 +140,7 @@ class Operators:
             return  # A copy of a peer that knows no running one has no peer that could notice it.
         self._stage.note("copy", f"{number}")
         self._world.heal()
-        copy = self._world.copy(number, disk, has_booted=self._stage.do_copies_boot)
+        copy = self._world.copy(number, disk, has_booted=self._stage.knows_boots)
         # Its pods did not survive. The runtime releases all their addresses.
         gone = set(self._world.peers[copy].state.allocations)
         self._books.fates[copy] = Fate(gone=gone, is_copy=True)

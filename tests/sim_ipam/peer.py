@@ -93,8 +93,6 @@ class Peer:
         self.views = 0
         # Gets all effects of this peer, if it is set.
         self.journal: Journal | None = None
-        # Is called after each input of the allocator, if it is set.
-        self.observer: Callable[[Peer], None] | None = None
         # This is added to the time that the allocator gets.
         self.clock_offset = 0.0
         self._scheduler = scheduler
@@ -277,8 +275,6 @@ class Peer:
         effects = self.allocator.take_effects()
         if self.journal is not None:
             self.journal.add(self._scheduler.now, self.replica.place, effects)
-        if self.observer is not None:
-            self.observer(self)
         self._effects.add(effects)
         deadline = self.allocator.next_deadline()
         if deadline is not None:

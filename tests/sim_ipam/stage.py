@@ -23,8 +23,8 @@ class Stage:
     is_newest: bool = False
     # Whether the frequency of each operation depends on the seed, and copied disks may be old.
     is_swarm: bool = False
-    # Whether a copy of a disk starts with a new boot id, as on a real machine.
-    do_copies_boot: bool = False
+    # Whether a copy of a disk starts with a new boot id, and only a boot hides a loss of files.
+    knows_boots: bool = False
     # Whether Coordination may lose its records. Afterwards no node may start behind a partition.
     are_records_losable: bool = False
     # Whether Coordination has lost its records. From then on only the other peers know them.

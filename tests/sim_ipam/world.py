@@ -64,8 +64,6 @@ class World:
         self.coordination = Coordination()
         self.peers: dict[int, Peer] = {}
         self.journal = journal
-        # Nodes that start from now on call this after each input of their allocator.
-        self.observer: Callable[[Peer], None] | None = None
         self.speed = speed or Speed()
         self.quarantine_s = quarantine_s
         texts = [universe] if isinstance(universe, str) else list(universe)
@@ -108,7 +106,7 @@ class World:
         return copy
 
     def _start(self, number: int, peer: Peer, *, has_rebooted: bool = False) -> None:
-        peer.journal, peer.observer = self.journal, self.observer
+        peer.journal = self.journal
         self.peers[number] = peer
         peer.start(has_rebooted=has_rebooted)
 
