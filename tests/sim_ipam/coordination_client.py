@@ -17,7 +17,7 @@ from weave_ipam.core.effects import (
 )
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import Ended, Epoch, Genesis
+from weave_model.ring import FIRST, Ended, Epoch, Genesis
 
 Call = ReadFence | WriteFence | RegisterReturn | ReadReturns | ProposeGenesis
 Tell = Callable[[Callable[[CoordinationInputs, float], None]], None]
@@ -113,14 +113,14 @@ class CoordinationClient:
             returns[self._name] = max(epoch, returns.get(self._name, epoch))
             for other in effect.others:
                 returns.setdefault(other.peer, other.epoch)
-            self._soon(self._registered, epoch)
+            self._soon(self._registered, epoch, before.get(self._name, FIRST))
             if returns != before:
                 self._coordination.changed()
             if self._coordination.shows_returns and not self._coordination.has_full_watch:
                 self._show_returns()
 
-    def _registered(self, epoch: Epoch) -> None:
-        self._tell(lambda inputs, now: inputs.return_registered(epoch, now))
+    def _registered(self, epoch: Epoch, found: Epoch) -> None:
+        self._tell(lambda inputs, now: inputs.return_registered(epoch, now, found))
 
     def _read_returns(self, claim: int) -> None:
         if not self._is_away:

@@ -17,8 +17,14 @@ from tests.sim_ipam.clusters import (
     why,
 )
 from tests.sim_ipam.coordination import Coordination
+from tests.sim_ipam.coordination_client import CoordinationClient
+from tests.sim_ipam.network import Links
+from tests.sim_ipam.peer import Disk
+from tests.sim_ipam.seen_documents import SeenDocuments
 from tests.sim_ipam.test_takeovers import document
 from tests.sim_ipam.world import World, address_of, peer_name
+from weave_ipam.core.listening import SEARCH_S
+from weave_ipam.core.records import State
 
 pytestmark = pytest.mark.sim
 
@@ -177,13 +183,22 @@ def test_peers_without_shared_coordination_tell_a_removed_peer(second: int) -> N
         assert 2 in world.owners(1).values()
 
 
-def test_seed_without_files_and_pods_sees_its_loss_in_its_registration() -> None:
-    """No address is in use after the reboot, and no peer that has its document is reachable."""
-    world = sixteen(1, 2)
+def in_second_life(links: Links | None = None) -> World:
+    """Two seeds. Peer 1 has recovered from a loss of its files."""
+    world = sixteen(1, 2, links=links)
     fill(world, 1, 1)
     world.lose_files(1)
     world.start_services(1)
     world.run(20.0)
+    return world
+
+
+@pytest.mark.parametrize("is_watch_late", [False, True])
+def test_seed_without_files_and_pods_sees_its_loss_in_its_registration(
+    monkeypatch: pytest.MonkeyPatch, *, is_watch_late: bool
+) -> None:
+    """No address is in use after the reboot, and no peer that has its document is reachable."""
+    world = in_second_life()
     call = world.allocate(2, "receiver", address="10.0.0.5")
     world.run(5.0)
     assert address_of(call) == "10.0.0.5"
@@ -191,8 +206,24 @@ def test_seed_without_files_and_pods_sees_its_loss_in_its_registration() -> None
     world.partition([1])
     world.lose_files(1)
     world.kill_node(1)
-    world.start_node(1)
-    fill(world, 1, 8, "q")
+    with monkeypatch.context() as patch:
+        if is_watch_late:
+            patch.setattr(CoordinationClient, "see_changes", lambda self: None)
+        world.start_node(1)
+        fill(world, 1, 8, "q")
 
     assert twins(world) == set()
+    world.run(SEARCH_S)
     comes_to_rest(world, 1, 2)
+
+
+def test_copy_without_files_registers_no_later_life_before_it_meets_the_original() -> None:
+    world = in_second_life(Links(notice_s=1.0))
+    registered = dict(world.coordination.returns)
+    replica = world.peers[1].replica.image()
+    replica.lose_state()
+
+    world.copy(1, Disk(State(), replica, SeenDocuments()), has_booted=True)
+    world.run(20.0)
+
+    assert world.coordination.returns == registered

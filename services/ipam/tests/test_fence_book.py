@@ -163,8 +163,8 @@ class Core:
     def fence_failed(self, victim: PeerName, reason: str, now: float) -> None:
         self._tell(reason)
 
-    def return_registered(self, epoch: Epoch, now: float) -> None:
-        self._tell(epoch)
+    def return_registered(self, epoch: Epoch, now: float, found: Epoch) -> None:
+        self._tell((epoch, found))
 
     def returns_read(self, claim: int, lives: tuple[Ended, ...], now: float) -> None:
         self._tell((claim, lives))
@@ -225,11 +225,18 @@ async def test_a_return_is_read_with_the_fence_and_by_claimants() -> None:
     coordinated = Raced([])
     await told(coordinated, WriteFence(Fence(CLAIMANT, Epoch(3), gone(1)), FIRST))
 
-    assert await told(coordinated, RegisterReturn(Epoch(3))) == 3
+    assert await told(coordinated, RegisterReturn(Epoch(3))) == (3, FIRST)
 
     read = await told(coordinated, ReadFence(CLAIMANT))
     assert read == Fence(CLAIMANT, Epoch(3), gone(1), is_back=True)
     assert await told(coordinated, ReadReturns(7)) == (7, (Ended(CLAIMANT, Epoch(3)),))
+
+
+async def test_answer_to_a_registration_names_a_later_life() -> None:
+    coordinated = Raced([])
+    await told(coordinated, RegisterReturn(Epoch(3)))
+
+    assert await told(coordinated, RegisterReturn(FIRST)) == (FIRST, 3)
 
 
 async def test_a_registration_of_a_removed_life_is_dropped_when_its_fence_is_read() -> None:

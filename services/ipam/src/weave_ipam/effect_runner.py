@@ -201,16 +201,21 @@ class EffectRunner:
 
     async def _register(self, effect: RegisterReturn) -> None:
         own = Registration(self._name, effect.epoch, effect.nickname)
+        found = FIRST
+
+        def with_own(value: bytes) -> bytes:
+            nonlocal found
+            found = fence_book.life_of(value, self._name)
+            return fence_book.register(value, (*effect.others, own))
+
         try:
             # After a conflict the core asks again, and then it knows more of the others.
-            await self._change_returns(
-                lambda value: fence_book.register(value, (*effect.others, own)), attempts=2
-            )
+            await self._change_returns(with_own, attempts=2)
         except (DomainError, ValueError) as error:
             log.warning("this peer could not register in Coordination yet: %s", error)
             self._fence_failed(self._name, error)
         else:
-            self._owner.post(lambda now: self._inputs.return_registered(effect.epoch, now))
+            self._owner.post(lambda now: self._inputs.return_registered(effect.epoch, now, found))
 
     async def _read_returns(self, claim: int) -> None:
         """Writes the current value again, because a read may return an older one."""

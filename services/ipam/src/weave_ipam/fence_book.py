@@ -15,7 +15,7 @@ from weave_ipam.codec.coordination import decode_returns, encode_returns
 from weave_ipam.codec.values import parse
 from weave_ipam.core.documents import Fence, Registration
 from weave_model.peer import PeerName
-from weave_model.ring import Epoch
+from weave_model.ring import FIRST, Epoch
 
 # All fences need about 300 KB, and 400 KB in a ConfigMap. The first hundred need 10 KB.
 KEYS = 32
@@ -68,6 +68,11 @@ def register(returns: bytes, wanted: Iterable[Registration]) -> bytes:
     while len(value := encode_returns(lives)) > MAX_RETURNS_BYTES:
         lives = lives[1 + len(lives) // 16 :]
     return value
+
+
+def life_of(returns: bytes, peer: PeerName) -> Epoch:
+    """Returns the registered life of a peer, or the first one. Raises ValueError."""
+    return next((each.epoch for each in decode_returns(returns) if each.peer == peer), FIRST)
 
 
 def _is_news(wanted: Registration, known: Registration | None) -> bool:

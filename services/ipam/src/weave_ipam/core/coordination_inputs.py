@@ -11,7 +11,7 @@ from weave_ipam.core.progress import Progress
 from weave_ipam.core.takeover.fence_check import CHECK_S
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import Ended, Epoch, Genesis
+from weave_model.ring import FIRST, Ended, Epoch, Genesis
 
 # With the longest names, the list of registrations is full at about this length. Then each
 # registration drops others, so a peer must not register again at once each time.
@@ -83,10 +83,11 @@ class CoordinationInputs:
             self._removals.failed(peer, reason)
         self._progress.touch()
 
-    def return_registered(self, epoch: Epoch, now: float) -> None:
-        """Answers `RegisterReturn`: Coordination knows that this peer is back."""
+    def return_registered(self, epoch: Epoch, now: float, found: Epoch = FIRST) -> None:
+        """Answers `RegisterReturn`: Coordination knows that this peer is back. `found` is the life
+        that was registered before."""
         self._progress.advance(now)
-        self._own_life.registered(epoch)
+        self._own_life.registered(epoch, found)
         self._progress.touch()
 
     def returns_read(self, claim: int, lives: Iterable[Ended], now: float) -> None:
@@ -111,7 +112,7 @@ class CoordinationInputs:
             if len(self._peers.registered) >= MAY_BE_FULL:
                 self._may_register_at = self._progress.now + CHECK_S * len(self._peers.registered)
             self._own_life.register()
-        if self._own_life.is_registered != was_registered:
+        if self._own_life.is_registered != was_registered or self._own_life.has_later_registration:
             self._progress.touch()
 
     def genesis_agreed(self, family: Family, genesis: Genesis, now: float) -> None:

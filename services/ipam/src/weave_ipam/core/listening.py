@@ -33,8 +33,8 @@ class Listening:
         self._rings = [pool.ring for pool in pools]
         self._clock = clock
         self._has_rebooted = has_rebooted
-        # Whether addresses were in use on this node although the store was empty. The address of
-        # the node itself counts, so this holds on each node that ran before.
+        # Whether this peer has run before although the store was empty. Addresses in use show that,
+        # also the one of the node itself. So does the registration of a later life.
         self._has_lost_state = False
         # The time of the first contact with another peer.
         self._met_at: float | None = None
@@ -44,7 +44,7 @@ class Listening:
         self._doubt_ends_at: float | None = math.inf
 
     def lost_state(self) -> None:
-        """This peer had addresses in use, although its store was empty."""
+        """This peer has run before, although its store was empty."""
         self._has_lost_state = True
 
     def step(self) -> bool:
@@ -105,7 +105,7 @@ class Listening:
     def _is_meeting(self) -> bool:
         peers = self._peers
         is_early = self._clock.now < self._after(MEET_S)
-        # A disk that knows no other peer may still be a copy, and a copy always boots.
+        # A disk that knows no other peer may be a copy on a machine that has just booted.
         may_meet = bool(peers.names) or self._has_rebooted
         return is_early and may_meet and not peers.has_met_others
 

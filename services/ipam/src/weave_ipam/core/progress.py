@@ -175,6 +175,8 @@ class Progress:
             written = max([FIRST] + [each.epoch for each in own if each is not None])
             parts.takeovers.own_life.step(now, written)
             self._epoch = self._usable_epoch()
+            if self._recovery.check_registration():
+                self._listening.lost_state()
         # Each of two machines with one name knows only its own pods and its own grants.
         must_wait = bool(self._missing) or self._listening.doubts_name
         if self._recovery.step(may_renew=not (must_wait or self._listening.is_running)):

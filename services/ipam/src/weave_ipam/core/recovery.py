@@ -60,19 +60,26 @@ class Recovery:
             self._notice_loss()
         return is_lost
 
+    def check_registration(self) -> bool:
+        """Returns whether the registration shows a loss of state. After a reboot, no address in use
+        shows it."""
+        parts = self._parts
+        for pool in parts.pools.values():
+            if pool.ring.own is not None:
+                return False
+        is_lost = parts.takeovers.own_life.has_later_registration
+        if is_lost:
+            self._notice_loss()
+        return is_lost
+
     def step(self, *, may_renew: bool) -> bool:
         """Continues the recovery. Returns whether the life of this peer must change, or has
         changed. `may_renew` says that the other peers have had time to send their documents, and
         that no other machine has this name."""
         parts = self._parts
-        has_document = False
         for pool in parts.pools.values():
-            has_document |= pool.ring.own is not None
             if pool.ring.replicas.take_outdated():
                 self._notice_loss()
-        # After a reboot no address in use shows the loss, but the registration still may.
-        if not has_document and parts.takeovers.own_life.has_later_registration:
-            self._notice_loss()
         if self._stage is _Stage.SOUND:
             self._store_name()
             return False

@@ -74,8 +74,7 @@ class OwnLife:
     @property
     def has_later_registration(self) -> bool:
         """Whether Coordination has a life of this peer that this process does not know."""
-        registered, epoch = self._peers.registered.get(self._peers.me), self.epoch
-        return registered is not None and epoch is not None and registered.epoch > epoch
+        return self.epoch is not None and self._last_registered > self.epoch
 
     @property
     def is_announced(self) -> bool:
@@ -89,8 +88,7 @@ class OwnLife:
 
     def renew(self) -> None:
         """Makes the next `step` register a life that is later than all known ones."""
-        registered = self._peers.registered.get(self._peers.me)
-        self._wanted = Epoch(max(self._epoch, registered.epoch if registered else FIRST) + 1)
+        self._wanted = Epoch(max(self._epoch, self._last_registered) + 1)
 
     def step(self, now: float, written: Epoch) -> None:
         """Sends the next question to Coordination if it is due. `written` is the life that wrote
@@ -145,10 +143,11 @@ class OwnLife:
         if self.epoch is not None and not self.has_left:
             self._register(self.epoch)
 
-    def registered(self, epoch: Epoch) -> None:
-        """Coordination has registered that this peer begins the life `epoch`."""
+    def registered(self, epoch: Epoch, found: Epoch) -> None:
+        """Coordination has registered that this peer begins the life `epoch`. It had the life
+        `found` before, and keeps the later one."""
         self._is_registering = False
-        self._registered = epoch
+        self._registered = max(epoch, found)
         if epoch <= self._epoch:
             return
         self._epoch = epoch
@@ -199,6 +198,12 @@ class OwnLife:
             self.written()
         else:
             self._effects.append(WriteFence(fence, self._fenced))
+
+    @property
+    def _last_registered(self) -> Epoch:
+        """The watch of Coordination may be later than the answer to a registration."""
+        watched = self._peers.registered.get(self._peers.me)
+        return max(self._registered or FIRST, watched.epoch if watched is not None else FIRST)
 
     @property
     def _next(self) -> Epoch:
