@@ -171,12 +171,7 @@ class Progress:
         is_due = self._needs_takeovers or (self._due is not None and now >= self._due)
         if is_due:
             self._needs_takeovers = False
-            own = [pool.ring.own for pool in self._pools]
-            written = max([FIRST] + [each.epoch for each in own if each is not None])
-            parts.takeovers.own_life.step(now, written)
-            self._epoch = self._usable_epoch()
-            if self._recovery.check_registration():
-                self._listening.lost_state()
+            self._update_life(now)
         # Each of two machines with one name knows only its own pods and its own grants.
         must_wait = bool(self._missing) or self._listening.doubts_name
         if self._recovery.step(may_renew=not (must_wait or self._listening.is_running)):
@@ -210,6 +205,14 @@ class Progress:
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
         self._answer_primes()
+
+    def _update_life(self, now: float) -> None:
+        own = [pool.ring.own for pool in self._pools]
+        written = max([FIRST] + [each.epoch for each in own if each is not None])
+        self._parts.takeovers.own_life.step(now, written)
+        self._epoch = self._usable_epoch()
+        if self._recovery.check_registration():
+            self._listening.lost_state()
 
     def _usable_epoch(self) -> Epoch | None:
         """A peer registers before it owns space. Otherwise a claim might not wait for it."""
