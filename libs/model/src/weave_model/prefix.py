@@ -200,11 +200,12 @@ def coalesce(prefixes: Iterable[Prefix]) -> list[Prefix]:
 
 def subtract(prefixes: Iterable[Prefix], removed: Iterable[Prefix]) -> list[Prefix]:
     """`prefixes` without the addresses of `removed`: the fewest disjoint prefixes, sorted."""
-    holes = _runs(removed)
+    runs = _runs(prefixes)
+    holes = _runs(removed) if runs else []
     rest: list[_Run] = []
     # The first hole that may overlap the current run.
     position = 0
-    for family, begin, end in _runs(prefixes):
+    for family, begin, end in runs:
         start = begin
         while position < len(holes) and (holes[position][0], holes[position][2]) <= (family, start):
             position += 1
@@ -254,8 +255,12 @@ def overlap(some: Iterable[Prefix], others: Iterable[Prefix]) -> bool:
 
 def _runs(prefixes: Iterable[Prefix]) -> list[_Run]:
     """Returns the addresses as sorted runs that do not touch each other."""
+    single = [(p.family, p.address, p.end) for p in prefixes]
+    if len(single) <= 1:
+        return single
+    single.sort()
     runs: list[_Run] = []
-    for family, start, end in sorted([(p.family, p.address, p.end) for p in prefixes]):
+    for family, start, end in single:
         if runs and runs[-1][0] is family and start <= runs[-1][2]:
             runs[-1] = family, runs[-1][1], max(runs[-1][2], end)
         else:

@@ -31,3 +31,8 @@ class SteadyClock:
     def to_wall(self, steady: float) -> float:
         """Returns the wall time at which `now` will be `steady`."""
         return self.wall + steady - self.now + GRAIN_S
+
+
+def earlier(one: float | None, other: float | None) -> float | None:
+    """Returns the earlier of two deadlines. None stands for no deadline."""
+    return other if one is None or (other is not None and other < one) else one

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from weave_ipam.core.clock import SteadyClock
+from weave_ipam.core.clock import SteadyClock, earlier
 from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
 
@@ -78,9 +78,9 @@ class Listening:
     @property
     def deadline(self) -> float | None:
         """The time of the next `step`. None: no step is needed before the next input."""
-        ends = [self._doubt_ends_at] if self._doubt_ends_at is not None else []
-        ends += [self._news_at] if self._is_meeting or self._awaits_news else []
-        return min((each for each in ends if each < math.inf), default=None)
+        news_at = self._news_at if self._is_meeting or self._awaits_news else None
+        end = earlier(self._doubt_ends_at, news_at)
+        return end if end is not None and end < math.inf else None
 
     @property
     def _news_at(self) -> float:

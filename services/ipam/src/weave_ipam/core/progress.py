@@ -6,7 +6,7 @@ A pass does each step once. Passes are repeated until nothing changes.
 from __future__ import annotations
 
 from weave_ipam.core.assembly import Parts
-from weave_ipam.core.clock import SteadyClock
+from weave_ipam.core.clock import SteadyClock, earlier
 from weave_ipam.core.documents import TOPICS_NEEDED
 from weave_ipam.core.effects import Answer, Effect, Persist, RequestId
 from weave_ipam.core.listening import Listening
@@ -156,13 +156,13 @@ class Progress:
     def deadline(self) -> float | None:
         """Returns the time of the next pass if there is no input before, in the time of
         `SteadyClock`. None: no pass is planned."""
-        dues = (self._due, self._parts.leaving.deadline, self._listening.deadline)
-        deadlines = [due for due in dues if due is not None]
+        first = earlier(self._due, earlier(self._parts.leaving.deadline, self._listening.deadline))
         for pool in self._pools:
-            deadlines += pool.deadlines()
+            for due in pool.deadlines():
+                first = earlier(first, due)
             if pool.space.quarantined:
-                deadlines.append(next(iter(pool.space.quarantined.values())))
-        return min(deadlines) if deadlines else None
+                first = earlier(first, next(iter(pool.space.quarantined.values())))
+        return first
 
     def _pass(self, now: float) -> None:
         parts = self._parts
@@ -207,8 +207,10 @@ class Progress:
         self._answer_primes()
 
     def _update_life(self, now: float) -> None:
-        own = [pool.ring.own for pool in self._pools]
-        written = max([FIRST] + [each.epoch for each in own if each is not None])
+        written = FIRST
+        for pool in self._pools:
+            own = pool.ring.own
+            written = max(written, own.epoch if own is not None else FIRST)
         self._parts.takeovers.own_life.step(now, written)
         self._epoch = self._usable_epoch()
         if self._recovery.check_registration():

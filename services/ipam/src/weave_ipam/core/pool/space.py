@@ -128,9 +128,12 @@ class Space:
         if not self.is_held(address):
             self.conflicting.add(address)
 
-    def release(self, address: int, until: float) -> None:
-        """Ends the use of an address, and quarantines it until the time `until`."""
+    def release(self, address: int, until: float, former: Workload | None = None) -> None:
+        """Ends the use of an address, and quarantines it until the time `until`. The `former`
+        workload may get it back earlier."""
         del self.used[address]
+        if former is not None:
+            self.former[address] = former
         self.conflicting.discard(address)
         self.quarantined[address] = until
 

@@ -52,8 +52,7 @@ class Allocations:
         for address in allocation.addresses:
             pool = self.pool_of(address)
             if pool is not None:
-                pool.space.release(address.address, until)
-                pool.space.former[address.address] = allocation.workload
+                pool.space.release(address.address, until, allocation.workload)
                 records.append(QuarantineRecord(address, until_wall))
         self._effects.append(Persist(tuple(records)))
         return allocation.addresses

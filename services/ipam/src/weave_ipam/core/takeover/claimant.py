@@ -43,7 +43,6 @@ class Claimant:
         self.done = 0
         # The time of the next `step`. None: no step is needed before the next input.
         self.deadline: float | None = None
-        # The current claim. None: this peer has none.
         self.round: Round | None = None
         self.ring = pool.ring
         self._space = pool.space
@@ -92,10 +91,8 @@ class Claimant:
         lives, current = self._lives, self.round
         if current is None or current.returns is None or lives.before(peer) == FIRST:
             return
-        if lives.repair(peer, fence, self._peers.me) or fence is None or not lives.has_read(fence):
-            current.restart()
-        else:
-            current.fenced.add(peer)
+        is_lost = lives.repair(peer, fence, self._peers.me)
+        current.fence_read(peer, is_old=not is_lost and fence is not None and lives.has_read(fence))
 
     def missing(self) -> list[PeerName]:
         """Returns the peers whose answer the claim needs. Without a claim: the other claimants."""

@@ -49,11 +49,8 @@ class Round:
 
     def contested(self, own: Iterable[Prefix]) -> list[Prefix]:
         """Returns the addresses that pods of two peers use, as far as these peers know. `own` are
-        the addresses that pods of this peer use.
-
-        One of the pods may have ended, but this peer cannot know which one. So no peer gets these
-        addresses before one of the two has released them.
-        """
+        those of this peer's pods. One of the pods may have ended, but this peer cannot know which
+        one. So no peer gets these addresses before one of the two has released them."""
         used = list(own)
         contested: list[Prefix] = []
         for answer in self.answers.values():
@@ -65,6 +62,13 @@ class Round:
         """Takes the registered lives, if they were read for this claim."""
         if number == self.claim.number:
             self.returns, self.asked_at = lives, -1.0
+
+    def fence_read(self, peer: PeerName, *, is_old: bool) -> None:
+        """Confirms a fence that was there before the claim. Otherwise the claim begins again."""
+        if is_old:
+            self.fenced.add(peer)
+        else:
+            self.restart()
 
     def restart(self) -> None:
         """Makes the next `step` begin the claim again."""

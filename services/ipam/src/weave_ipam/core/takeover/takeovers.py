@@ -6,6 +6,7 @@ import random
 from collections.abc import Mapping
 from dataclasses import replace
 
+from weave_ipam.core.clock import earlier
 from weave_ipam.core.documents import Acknowledgement, ClaimQuestion
 from weave_ipam.core.effects import Effect, SendMessage
 from weave_ipam.core.peers import Peers
@@ -60,11 +61,10 @@ class Takeovers:
 
     def deadline(self) -> float | None:
         """Returns the time of the next `step`. None: no step is needed before the next input."""
-        deadlines = [self.own_life.deadline]
-        if self._is_claiming:
-            deadlines += [each.deadline for each in self.claimants.values()]
-            deadlines.append(self.fence_check.deadline)
-        return min((when for when in deadlines if when is not None), default=None)
+        first = self.fence_check.deadline
+        for claimant in self.claimants.values():
+            first = earlier(first, claimant.deadline)
+        return earlier(self.own_life.deadline, first if self._is_claiming else None)
 
     def asked(self, source: PeerName, question: ClaimQuestion) -> None:
         """Another peer asks about its claim. This peer answers only if it knows its own life.
@@ -110,7 +110,6 @@ def acknowledge(
     if claimant.round is not None:
         owned += claimant.round.rival(claim.prefixes, wins=pool.me < source)
     owned = intersect(claim.prefixes, owned)
-    if len(owned) > MAX_OWNED:
-        owned = list(claim.prefixes)
+    named = claim.prefixes if len(owned) > MAX_OWNED else tuple(owned)
     used = intersect(claim.prefixes, pool.space.conflicting_prefixes())
-    return Acknowledgement(question.within, claim.number, epoch, tuple(owned), tuple(used))
+    return Acknowledgement(question.within, claim.number, epoch, named, tuple(used))
