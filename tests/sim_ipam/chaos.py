@@ -10,7 +10,12 @@ Some histories are left out. docs/operations.md warns of them:
 - Coordination loses its records, and the peers have not written them again yet. Then a removed node
   starts with its old disk, or a new node starts that reaches no other.
 - A copy of a machine starts where it does not reach the original, or the original is the only peer.
-- Coordination loses its records while a node does not reach it that was removed by mistake.
+- Coordination loses its records while a node does not reach it, or before all running nodes have a
+  ring. Or a node loses its connection to it before it has registered again.
+- All files of a node are deleted while it does not reach Coordination.
+- The others need more than 1.5 s to notice a peer that comes back.
+- After a crash, gossip delivers a document that is older than one it has delivered before.
+- A machine goes back to a snapshot, or a cluster has neither Kubernetes nor Redis.
 - All files of a node are deleted, and it reboots before ipam has seen the addresses in use. Or it
   starts where it reaches no peer that has its documents, and Coordination loses its records.
   Or ipam loses its store again before it has recovered, and no pod runs any more.
@@ -59,6 +64,8 @@ SWARM = 90_000_000
 FULL_SHELL = 91_000_000
 # From this seed on, the machine with a copied disk has booted.
 BOOTS = 97_000_000
+# From this seed on, ipam tells its core when the clock is set, as the real service does.
+SET_CLOCKS = 99_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
@@ -83,6 +90,7 @@ class Chaos:
             is_newest=seed >= NEWEST,
             is_swarm=seed >= SWARM,
             knows_boots=seed >= BOOTS,
+            reports_clocks=seed >= SET_CLOCKS,
             are_records_losable=self.rng.random() < LOSES_RECORDS,
         )
         self.world.coordination.shows_returns = self.stage.is_newest

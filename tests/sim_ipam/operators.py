@@ -1,6 +1,6 @@
 """What operators of a random cluster do, mistakes included.
 
-They keep the rules of docs/operations.md, and no others.
+They keep the rules of docs/operations.md. `chaos` lists the histories that they leave out.
 """
 
 from __future__ import annotations

@@ -25,6 +25,8 @@ class Stage:
     is_swarm: bool = False
     # Whether a copy of a disk starts with a new boot id, and only a boot hides a loss of files.
     knows_boots: bool = False
+    # Whether the core learns that the clock was set. Otherwise a step forward shortens its waits.
+    reports_clocks: bool = False
     # Whether Coordination may lose its records. Afterwards no node may start behind a partition.
     are_records_losable: bool = False
     # Whether Coordination has lost its records. From then on only the other peers know them.

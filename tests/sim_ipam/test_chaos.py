@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.chaos import FULL_SHELL, Chaos
+from tests.sim_ipam.chaos import SET_CLOCKS, Chaos
 
 pytestmark = pytest.mark.sim
 
@@ -53,6 +53,9 @@ FOUND = {
     (96002574, 1000): "a removed peer got blocks before it had registered its next life",
     (97008461, 1000): "the copy of a disk that knew no other peer did not wait for the original",
     (98001752, 1000): "a peer without files and pods ignored the registration of its later life",
+    (99021210, 1000): "the simulation set a clock forward, and did not tell the core",
+    (882020, 1000): "the former takeover gave an address twice; the seed has another history now",
+    (882991, 1000): "the same",
 }
 
 
@@ -62,4 +65,4 @@ def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
-    Chaos(FULL_SHELL + sim_seed, 500).run()
+    Chaos(SET_CLOCKS + sim_seed, 500).run()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from tests.sim_ipam.chaos import NEWER, NEWEST, Chaos
+from tests.sim_ipam.chaos import SET_CLOCKS, Chaos
 from tests.sim_ipam.clusters import cluster, dead, twins
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
@@ -65,7 +65,7 @@ def removed_peers_keep_their_space(patch: pytest.MonkeyPatch) -> None:
 def no_quarantine(patch: pytest.MonkeyPatch) -> None:
     """A released address has no quarantine."""
     release = Space.release
-    patch.setattr(Space, "release", lambda self, address, until: release(self, address, 0.0))
+    patch.setattr(Space, "release", lambda self, at, _, *former: release(self, at, 0.0, *former))
 
 
 def allocation_is_not_durable(patch: pytest.MonkeyPatch) -> None:
@@ -131,28 +131,28 @@ def election_of_three(seed: int) -> None:
 @pytest.mark.parametrize(
     ("plant", "find", "seed"),
     [
-        (donor_keeps, chaos, 1),
-        (nothing_is_adopted, chaos, 1),
-        (claims_wait_for_no_peer, chaos, 1),
+        (donor_keeps, chaos, SET_CLOCKS),
+        (nothing_is_adopted, chaos, SET_CLOCKS),
+        (claims_wait_for_no_peer, chaos, SET_CLOCKS),
         (rivals_both_claim, removals_at_once, 1),
-        (removed_peers_keep_their_space, chaos, 1),
-        (no_quarantine, chaos, 1),
-        (allocation_is_not_durable, chaos, 1),
-        (containers_keep_lost_addresses, chaos, NEWER + 1),
-        (lost_state_ends_no_life, chaos, NEWEST + 54),
+        (removed_peers_keep_their_space, chaos, SET_CLOCKS),
+        (no_quarantine, chaos, SET_CLOCKS),
+        (allocation_is_not_durable, chaos, SET_CLOCKS),
+        (containers_keep_lost_addresses, chaos, SET_CLOCKS),
+        (lost_state_ends_no_life, chaos, SET_CLOCKS),
         (any_voter_is_a_quorum, election_of_three, 1),
     ],
 )
 def test_a_planted_defect_breaks_a_seed(
     plant: Plant, find: Callable[[int], None], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Usually the given seed breaks. If the order of random numbers has changed, one of the next
-    does.
-    """
+    """One of the next seeds breaks an invariant. A crash of the defective core does not count."""
     plant(monkeypatch)
     for number in range(seed, seed + MORE_SEEDS):
         try:
             find(number)
         except AssertionError:
             return
+        except KeyError:
+            continue
     raise AssertionError(f"{plant.__doc__} No seed from {seed} to {number} breaks.")
