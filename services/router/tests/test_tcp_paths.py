@@ -103,6 +103,33 @@ async def test_packets_go_back_to_udp_when_it_is_open(
         assert path_statuses(router.node)[0].is_encrypted
 
 
+async def test_slow_peer_does_not_delay_the_path_of_another_one(world: World) -> None:
+    """gossip has ended the other path already, so packets are lost until the router knows it."""
+    slow = NAMES[-1]
+
+    class Dialling(PlayedGossip):
+        async def FindTcpPath(  # noqa: N802
+            self, request: gossip_pb2.FindTcpPathRequest, timeout: float
+        ) -> gossip_pb2.FindTcpPathResponse:
+            if request.peer == str(slow):
+                await asyncio.Event().wait()
+            return await super().FindTcpPath(request, timeout)
+
+    gossip: Any = Dialling(is_udp_open=True)
+    async with world.router() as router:
+        node = router.node
+        node.mesh.learn_present([PEER, slow])
+        node.encryption.tcp.learn_needs(used=[Need(PEER, 0)], unreached=[Need(slow, 0)])
+        keeping = asyncio.create_task(TcpPathKeeper(node, gossip).run())
+        try:
+            await eventually(lambda: node.encryption.tcp.paths)
+        finally:
+            keeping.cancel()
+            await asyncio.wait([keeping])
+
+        assert node.encryption.tcp.paths == {Need(PEER, 0): TcpPath(0, is_udp_open=True)}
+
+
 async def test_broken_path_gets_a_successor(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tcp_path_keeper, "_PERIOD_S", 0.01)
     gossip = PlayedGossip()

@@ -60,12 +60,21 @@ class TcpPathKeeper:
             now = asyncio.get_running_loop().time()
             self._note_absent(now)
             self._note_lost(now)
-            needs = list(filter(self._is_useful, self._facts.needs))
-            found = await asyncio.gather(*map(self._ask, needs))
-            paths = {need: path for need, path in zip(needs, found, strict=True) if path}
-            if self._facts.learn_paths(paths):
-                self._node.on_change()
+            needs = set(filter(self._is_useful, self._facts.needs))
+            self._learn({need: path for need, path in self._facts.paths.items() if need in needs})
+            await asyncio.gather(*map(self._follow, needs))
             await is_set_within(self._wake, _PERIOD_S if self._facts.needs else None)
+
+    async def _follow(self, need: Need) -> None:
+        """Each answer counts at once. A path may have ended with it, and another peer may need
+        seconds."""
+        path = await self._ask(need)
+        others = {each: known for each, known in self._facts.paths.items() if each != need}
+        self._learn(others if path is None else {**others, need: path})
+
+    def _learn(self, paths: dict[Need, TcpPath]) -> None:
+        if self._facts.learn_paths(paths):
+            self._node.on_change()
 
     def _note_absent(self, now: float) -> None:
         present = self._node.mesh.present
