@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 # Fixtures.
 __all__ = ["made", "nodes", "root"]
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
 
 def facts_of(node: Node, other: Node, mode: Mode) -> Facts:

@@ -25,7 +25,7 @@ from weave_model.prefix import format_address
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
 IPV4_AND_ICMP_BYTES = 28
 

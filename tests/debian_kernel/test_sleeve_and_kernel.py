@@ -14,7 +14,7 @@ from tests.kernel.cluster import Cluster
 from tests.kernel.test_user_space_wireguard import IPV4_AND_ICMP_BYTES, transferred
 from tests.sleeve.nodes import Carriers, encrypting_nodes
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["IPv4", "IPv6"])

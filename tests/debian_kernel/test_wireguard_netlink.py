@@ -20,6 +20,8 @@ from weave_netlink.wireguard import (
     WireGuard,
 )
 
+pytestmark = pytest.mark.kernel_wireguard
+
 DEVICE = "wg-test"
 PORT = 6785
 UNDERLAY = {"left": "192.0.2.1", "right": "192.0.2.2"}
