@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from weave_lab import Lab, LabSpec, Node, traffic
+from weave_lab.cni import CniError
 from weave_lab.services import SERVICES
 
 pytestmark = pytest.mark.lab
@@ -81,6 +82,8 @@ def test_neither_node_adds_pods_while_both_have_one_identity(lab: Lab) -> None:
     for node in (original, copy):
         until_told(node, "another machine uses")
         assert node.not_ready_reason() is not None
+        with pytest.raises(CniError, match="another machine uses"):
+            node.add_pod("during")
 
     # The remedy of docs/operations.md.
     copy.kill()
