@@ -14,7 +14,7 @@ from services.gossip.tests.tcp_path.nodes import local_socket
 from tests.debian_kernel.encrypted_nodes import arrange
 from tests.debian_kernel.pings import PATIENCE_S
 from tests.kernel.cluster import Node
-from weave_gossip.tcp_path.orders import write_order
+from weave_gossip.tcp_path.orders import Order, write_order
 from weave_model.prefix import Family, format_address
 from weave_router.core.planner.underlay_search import SILENCE_S, TcpPath
 from weave_router.core.planner.wireguard import Tunnel
@@ -40,7 +40,7 @@ def tcp_path(near: Node, far: Node) -> Iterator[int]:
             stack.callback(process.wait, PATIENCE_S)
             # The process exits when its input does.
             stack.enter_context(ours)
-            write_order(ours, 1, b"", tcp.fileno(), local.fileno())
+            write_order(ours, Order(1), tcp.fileno(), local.fileno())
         yield ports[0]
 
 

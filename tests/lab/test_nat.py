@@ -34,6 +34,14 @@ table ip nat {
     }
 }
 """
+NO_UDP = """
+table ip firewall {
+    chain forward {
+        type filter hook forward priority filter
+        meta l4proto udp drop
+    }
+}
+"""
 
 
 def run(*argv: str, text: str | None = None) -> None:
@@ -54,9 +62,13 @@ def put_behind_gateways(lab: Lab) -> None:
         for device in ("inside", "outside"):
             run(*inside, "link", "set", device, "up")
         run(*inside, "route", "add", lab.node(name).layout.address, "dev", "inside")
-        enter = ("nsenter", f"--net={NETNS_ROOT / gateway}", "--")
+        enter = entering(gateway)
         run(*enter, "sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv4.conf.inside.proxy_arp=1")
         run(*enter, "nft", "-f", "-", text=RULES)
+
+
+def entering(netns: str) -> tuple[str, ...]:
+    return "nsenter", f"--net={NETNS_ROOT / netns}", "--"
 
 
 def gateway_netns(lab: str, node: str) -> str:
@@ -88,3 +100,16 @@ def test_pods_reach_each_other_through_gateways(lab: Lab) -> None:
     with flowing(pairs, interval_s=1.0, late_s=10.0) as stop:
         time.sleep(25)
         assert [each.lost for each in stop()] == [0] * len(pairs)
+
+
+def test_packets_take_tcp_if_a_gateway_blocks_udp(lab: Lab) -> None:
+    """No node knows the address of the gateway. This test is the last one: the way back needs a
+    handshake, which can take two minutes."""
+    n1, n2, n3 = (node.pod("a") for node in lab.nodes())
+    until(partial(is_lost, n1, n3))
+
+    run(*entering(gateway_netns(lab.layout.name, "n1")), "nft", "-f", "-", text=NO_UDP)
+
+    assert is_lost(n1, n3)
+    for source, target in permutations((n1, n2, n3), 2):
+        until(partial(is_lost, source, target))

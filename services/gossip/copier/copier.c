@@ -22,10 +22,11 @@ enum {
 	 * that is always ready would keep all behind it waiting. */
 	MOST_EVENTS = 1,
 	BEGIN = 148, /* the first message of a handshake */
+	ANSWER = 92, /* the second one */
 };
 
 /* Why `copier_run` returns. */
-enum reason { TIME_IS_OVER, OTHER_DESCRIPTOR, PATH_ENDED, HANDSHAKE_BEGINS };
+enum reason { TIME_IS_OVER, OTHER_DESCRIPTOR, PATH_ENDED, HANDSHAKE };
 
 struct path {
 	int connection, local;
@@ -44,7 +45,7 @@ struct copier {
 	/* Python sees the first message of a handshake before the other node does. These bytes of the buffer wait so long. */
 	struct path *held;
 	size_t held_length;
-	uint8_t begin[BEGIN];
+	uint8_t handshake[BEGIN];
 	uint8_t buffer[BUFFER];
 };
 
@@ -167,6 +168,11 @@ static bool put(const struct copier *copier, struct path *path, const uint8_t *b
 	return true;
 }
 
+static bool is_handshake(const uint8_t *datagram, size_t length)
+{
+	return (length == BEGIN && !memcmp(datagram, "\1\0\0\0", 4)) || (length == ANSWER && !memcmp(datagram, "\2\0\0\0", 4));
+}
+
 /* From WireGuard to the other node. */
 static enum reason send_datagrams(struct copier *copier, struct path *path)
 {
@@ -180,11 +186,11 @@ static enum reason send_datagrams(struct copier *copier, struct path *path)
 		if (length <= 0)
 			continue;
 		used += (size_t)length;
-		if (length == LENGTH_BYTES + BEGIN && !memcmp(next + LENGTH_BYTES, "\1\0\0\0", 4)) {
-			memcpy(copier->begin, next + LENGTH_BYTES, BEGIN);
+		if (is_handshake(next + LENGTH_BYTES, (size_t)length - LENGTH_BYTES)) {
+			memcpy(copier->handshake, next + LENGTH_BYTES, (size_t)length - LENGTH_BYTES);
 			copier->held = path;
 			copier->held_length = used;
-			return HANDSHAKE_BEGINS;
+			return HANDSHAKE;
 		}
 	}
 	return !used || put(copier, path, copier->buffer, used) ? TIME_IS_OVER : PATH_ENDED;
@@ -215,8 +221,8 @@ static enum reason serve(struct copier *copier, struct path *path, int descripto
 }
 
 /* Copies until Python has to do something, or `until`. `descriptor`: the one it concerns; that of the connection for a path.
- * `begin`: gets the first message of a handshake. */
-int copier_run(struct copier *copier, int64_t until, int *descriptor, uint8_t *begin)
+ * `handshake`: gets a message of a handshake. */
+int copier_run(struct copier *copier, int64_t until, int *descriptor, uint8_t *handshake)
 {
 	struct epoll_event events[MOST_EVENTS];
 	struct path *held = copier->held;
@@ -241,7 +247,7 @@ int copier_run(struct copier *copier, int64_t until, int *descriptor, uint8_t *b
 			if (reason == TIME_IS_OVER)
 				continue;
 			*descriptor = path->connection;
-			memcpy(begin, copier->begin, BEGIN);
+			memcpy(handshake, copier->handshake, BEGIN);
 			return reason;
 		}
 	}

@@ -126,7 +126,7 @@ class TcpNetwork:
         try:
             greeted = await greet(plain, self, outbound=False)
             if greeted.datagram_port:
-                await self._tcp_paths.accept(plain, _host(address).strip("[]"), greeted)
+                await self._tcp_paths.accept(plain, self, _host(address).strip("[]"), greeted)
                 return
             agreed = await agree(plain, self, greeted, outbound=False)
         except LinkError as error:
@@ -148,7 +148,7 @@ class TcpNetwork:
         addresses = self._driver.ask(lambda mesh: mesh.queries.addresses(peer))
         targets = [parse_target(address, self._default_port) for address in addresses]
         return await self._tcp_paths.find(
-            self if may_dial else None, targets, port, is_udp_open=is_udp_open
+            self if may_dial else None, peer, targets, port, is_udp_open=is_udp_open
         )
 
     async def shut_down(self) -> None:

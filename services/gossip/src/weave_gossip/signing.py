@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from weave_gossip.core.messages import Hello
 from weave_gossip.ed25519 import PrivateKey, is_signed
+from weave_model.peer import PeerName
 
 _HELLO_LABEL = b"weave hello 1\0"
+_PATH_LABEL = b"weave path 1\0"
 
 
 class Ed25519Signer:
@@ -29,3 +31,8 @@ class Ed25519Signer:
 def hello_bytes(hello: Hello, greeting_digest: bytes) -> bytes:
     """The signed bytes of the proof in a Hello. The greetings have nonces, so it fits one link."""
     return _HELLO_LABEL + greeting_digest + hello.name + hello.instance
+
+
+def path_bytes(dialler: PeerName, listener: PeerName, greeting_digest: bytes) -> bytes:
+    """The signed bytes of a PathProof. The listener cannot pass it on to another peer."""
+    return _PATH_LABEL + greeting_digest + dialler + listener

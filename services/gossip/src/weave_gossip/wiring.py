@@ -123,7 +123,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         known_hosts = KnownHosts(
             views.peers.items, lambda: driver.ask(lambda mesh: mesh.queries.targets()), now
         )
-        tcp_paths = TcpPaths(known_hosts)
+        tcp_paths = TcpPaths(known_hosts, lambda p: driver.ask(lambda mesh: mesh.queries.key(p)))
         stack.push_async_callback(tcp_paths.close)
         network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths)
         stack.push_async_callback(network.shut_down)

@@ -19,7 +19,7 @@ from weave_gossip.core.messages import Refusal
 from weave_gossip.link.framing import read_message
 from weave_gossip.link.handshake import Greeted, greet
 from weave_gossip.tcp_path import paths
-from weave_gossip.tcp_path.orders import Event
+from weave_gossip.tcp_path.orders import Event, Order
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
 from weave_model.errors import Absent
 from weave_model.target import Target
@@ -115,7 +115,7 @@ async def ask(
 
     async def accept() -> None:
         greeted: Greeted = await greet(there, sides[1], outbound=False)
-        await tcp_paths.accept(there, HOST, greeted)
+        await tcp_paths.accept(there, sides[1], HOST, greeted)
 
     answer, _ = await asyncio.gather(dial(), accept(), return_exceptions=True)
     if isinstance(answer, BaseException):
@@ -132,7 +132,7 @@ async def test_refused_host_learns_the_reason(
 ) -> None:
     sides = make_side(1, "a"), make_side(2, "a")
 
-    refusal = await ask(await make_streams(), sides, TcpPaths(known), port)
+    refusal = await ask(await make_streams(), sides, TcpPaths(known, lambda _: None), port)
 
     assert refusal is not None
     assert reason in refusal.reason
@@ -145,12 +145,10 @@ class PlayedProcess:
         self.tell = on_event
         self.running: list[int] = []
 
-    async def carry(
-        self, number: int, _: bytes, connection: socket.socket, local: socket.socket
-    ) -> None:
+    async def carry(self, order: Order, connection: socket.socket, local: socket.socket) -> None:
         connection.close()
         local.close()
-        self.running.append(number)
+        self.running.append(order.number)
 
     def end(self, number: int) -> None:
         self.running.remove(number)
@@ -166,14 +164,14 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
         return played[0]
 
     monkeypatch.setattr(paths, "Process", make)
-    tcp_paths = TcpPaths([HOST])
+    tcp_paths = TcpPaths([HOST], lambda _: None)
     sides = make_side(1, "a"), make_side(2, "a")
     for _ in range(2):
         assert await ask(await make_streams(), sides, tcp_paths, 6785) is None
     (process,) = played
 
     async def known() -> TcpPath:
-        return await tcp_paths.find(None, [Target(HOST, 6783)], 6785)
+        return await tcp_paths.find(None, sides[0].name, [Target(HOST, 6783)], 6785)
 
     assert not (await known()).is_udp_open
     process.tell(process.running[0], Event.UDP_PASSES)

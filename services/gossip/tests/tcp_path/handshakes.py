@@ -11,3 +11,8 @@ def begin(index: bytes) -> bytes:
 def answer(index: bytes) -> bytes:
     """The answer to it."""
     return b"\2\0\0\0" + b"mine" + index + bytes(80)
+
+
+def packet(index: bytes, kind: int = 4) -> bytes:
+    """An empty packet in the session with this index."""
+    return bytes([kind, 0, 0, 0]) + index + bytes(24)

@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import write_order
+from weave_gossip.tcp_path.orders import Order, write_order
 
 Address = tuple[str, int]
 HERE, THERE = "127.0.0.1", "127.0.0.2"
@@ -49,8 +49,8 @@ class End:
 
 
 @contextmanager
-def joined(*wireguards: Address) -> Iterator[list[End]]:
-    """A path between these two."""
+def joined(*wireguards: Address, is_behind_nat: bool = False) -> Iterator[list[End]]:
+    """A path between these two. `is_behind_nat` is about the first one."""
     hosts = (host for host, _ in wireguards)
     with ExitStack() as stack:
         ends = []
@@ -59,7 +59,8 @@ def joined(*wireguards: Address) -> Iterator[list[End]]:
             stack.enter_context(theirs)
             ours.settimeout(PATIENCE_S)
             with tcp, local_socket(target) as local:
-                write_order(ours, 1, b"", tcp.fileno(), local.fileno())
+                order = Order(1, is_behind_nat=is_behind_nat and not ends)
+                write_order(ours, order, tcp.fileno(), local.fileno())
                 path = local.getsockname()
             forwarder = threading.Thread(target=Forwarder(theirs).run)
             forwarder.start()

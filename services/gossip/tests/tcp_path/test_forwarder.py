@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from services.gossip.tests.tcp_path.handshakes import answer, begin
+from services.gossip.tests.tcp_path.handshakes import answer, begin, packet
 from services.gossip.tests.tcp_path.nodes import (
     HERE,
     PATIENCE_S,
@@ -26,7 +26,7 @@ from services.gossip.tests.tcp_path.nodes import (
 )
 from weave_gossip.tcp_path import trial
 from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import Event, read_event, write_order
+from weave_gossip.tcp_path.orders import Event, Order, read_event, write_order
 
 _LARGEST = 65535
 _UDP_SEGMENT = 103
@@ -49,7 +49,7 @@ def ordered(device: socket.socket) -> Iterator[tuple[socket.socket, socket.socke
     near, far = connection()
     with ours, theirs, far:
         with near, local_socket(device.getsockname()) as local:
-            write_order(ours, 1, b"", near.fileno(), local.fileno())
+            write_order(ours, Order(1), near.fileno(), local.fileno())
         yield ours, theirs, far
 
 
@@ -79,6 +79,22 @@ def test_answer_by_udp_reaches_wireguard_and_gossip(
         there.sendto(answer(b"here"), outside)
 
         assert here.recv(_LARGEST) == answer(b"here")
+        assert read_event(near.orders) == (1, Event.UDP_PASSES)
+
+
+def test_node_behind_nat_finds_udp_although_the_other_one_begins_all_handshakes(
+    devices: Devices, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(trial, "PAUSE_S", 0.0)
+    here, there = devices
+    with joined(here.getsockname(), there.getsockname(), is_behind_nat=True) as (near, far):
+        here.sendto(answer(b"else"), near.path)
+        (copy, outside), by_tcp = (there.recvfrom(_LARGEST) for _ in range(2))
+        assert (copy, by_tcp) == (answer(b"else"), (answer(b"else"), far.path))
+
+        there.sendto(packet(b"mine"), outside)
+
+        assert here.recv(_LARGEST) == packet(b"mine")
         assert read_event(near.orders) == (1, Event.UDP_PASSES)
 
 

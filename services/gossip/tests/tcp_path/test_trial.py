@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from services.gossip.tests.tcp_path.handshakes import answer, begin
+from services.gossip.tests.tcp_path.handshakes import answer, begin, packet
 from weave_gossip.tcp_path.trial import PAUSE_S, Trial
 
 DATA = b"\4\0\0\0" + bytes(144)
@@ -31,6 +31,35 @@ def test_only_the_answer_to_the_copy_shows_that_udp_passes(datagram: bytes, expe
     assert not trial.is_passed(datagram)
 
     trial.includes(begin(b"here"), PAUSE_S)
+
+    assert trial.is_passed(datagram) is expected
+    assert not trial.is_passed(datagram)
+
+
+@pytest.mark.parametrize("is_behind_nat", [False, True])
+def test_only_a_node_behind_nat_copies_its_answers(is_behind_nat: bool) -> None:
+    trial = Trial(0, is_behind_nat=is_behind_nat)
+
+    assert trial.includes(answer(b"else"), PAUSE_S) is is_behind_nat
+
+
+@pytest.mark.parametrize(
+    ("datagram", "expected"),
+    [
+        (packet(b"mine"), True),
+        (packet(b"mine", kind=6), True),
+        (packet(b"else"), False),
+        (begin(b"mine"), False),
+        (b"", False),
+    ],
+)
+def test_first_packet_of_the_session_confirms_a_copied_answer(
+    datagram: bytes, expected: bool
+) -> None:
+    trial = Trial(0, is_behind_nat=True)
+    assert not trial.is_passed(datagram)
+
+    trial.includes(answer(b"else"), PAUSE_S)
 
     assert trial.is_passed(datagram) is expected
     assert not trial.is_passed(datagram)

@@ -59,6 +59,10 @@ class _RefusalCodeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RefusalCo
     REFUSAL_CODE_SHED: _RefusalCode.ValueType  # 16
     """The peer has too many links and closes this one. Try another peer."""
     REFUSAL_CODE_TIMEOUT: _RefusalCode.ValueType  # 17
+    REFUSAL_CODE_UNKNOWN_HOST: _RefusalCode.ValueType  # 18
+    """A TCP path was asked for from an address that no peer has. The dialling side may send a
+    PathProof. Then it gets a second Verdict, which is the last one.
+    """
 
 class RefusalCode(_RefusalCode, metaclass=_RefusalCodeEnumTypeWrapper): ...
 
@@ -84,6 +88,10 @@ REFUSAL_CODE_SHUTDOWN: RefusalCode.ValueType  # 15
 REFUSAL_CODE_SHED: RefusalCode.ValueType  # 16
 """The peer has too many links and closes this one. Try another peer."""
 REFUSAL_CODE_TIMEOUT: RefusalCode.ValueType  # 17
+REFUSAL_CODE_UNKNOWN_HOST: RefusalCode.ValueType  # 18
+"""A TCP path was asked for from an address that no peer has. The dialling side may send a
+PathProof. Then it gets a second Verdict, which is the last one.
+"""
 Global___RefusalCode: _TypeAlias = RefusalCode  # noqa: Y015
 
 @_typing.final
@@ -249,6 +257,33 @@ class Verdict(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Verdict: _TypeAlias = Verdict  # noqa: Y015
+
+@_typing.final
+class PathProof(_message.Message):
+    """Names the peer that asks for a TCP path through a gateway. See REFUSAL_CODE_UNKNOWN_HOST."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SIGNATURE_FIELD_NUMBER: _builtins.int
+    name: _builtins.bytes
+    signature: _builtins.bytes
+    """A signature with the peer's key over "weave path 1", a zero byte, the digest of the greetings,
+    name, and the name of the listening peer.
+    """
+    def __init__(
+        self,
+        *,
+        name: _builtins.bytes = ...,
+        signature: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "signature", b"signature"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PathProof: _TypeAlias = PathProof  # noqa: Y015
 
 @_typing.final
 class Refusal(_message.Message):

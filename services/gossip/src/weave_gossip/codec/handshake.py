@@ -1,11 +1,11 @@
-"""Converts Greeting, Hello, Verdict and Refusal to bytes and back.
+"""Converts Greeting, Hello, Verdict, PathProof and Refusal to bytes and back.
 
 Each `decode_` function raises ValueError for bytes that are not such a message.
 """
 
 from __future__ import annotations
 
-from google.protobuf.message import DecodeError
+from google.protobuf.message import DecodeError, Message
 
 from weave.mesh.v1 import mesh_pb2
 from weave_gossip.codec.identity import check_identity, read_universes
@@ -115,6 +115,18 @@ def decode_verdict(data: bytes) -> Refusal | None:
     return refusal_from_proto(message.refusal)
 
 
+def encode_path_proof(peer: PeerName, signature: bytes) -> bytes:
+    """The proof that this peer asks for a TCP path."""
+    return mesh_pb2.PathProof(name=peer, signature=signature).SerializeToString()
+
+
+def decode_path_proof(data: bytes) -> tuple[PeerName, bytes]:
+    """The peer and its signature, which is not checked yet."""
+    message = mesh_pb2.PathProof()
+    _parse(message, data)
+    return PeerName(message.name), message.signature
+
+
 def encode_refusal(refusal: Refusal) -> bytes:
     """A refusal that is sent instead of a Hello."""
     return refusal_to_proto(refusal).SerializeToString()
@@ -148,9 +160,7 @@ def _refusal_in_place_of(data: bytes) -> Refusal | None:
     return refusal_from_proto(message) if message.code or message.reason else None
 
 
-def _parse(
-    message: mesh_pb2.Greeting | mesh_pb2.Hello | mesh_pb2.Verdict | mesh_pb2.Refusal, data: bytes
-) -> None:
+def _parse(message: Message, data: bytes) -> None:
     try:
         message.ParseFromString(data)
     except DecodeError as error:

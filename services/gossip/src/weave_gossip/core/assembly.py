@@ -36,6 +36,7 @@ class Parts:
     outbox: Sender
     membership: Membership
     links: Links
+    keyring: Keyring
     exchange: Exchange
     publisher: Publisher
     own_links: OwnLinks
@@ -76,6 +77,7 @@ def assemble(
         outbox=outbox,
         membership=membership,
         links=links,
+        keyring=keyring,
         exchange=exchange,
         publisher=publisher,
         own_links=own_links,

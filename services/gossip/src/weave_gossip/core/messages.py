@@ -34,6 +34,7 @@ class RefusalCode(IntEnum):
     SHUTDOWN = 15
     SHED = 16
     TIMEOUT = 17
+    UNKNOWN_HOST = 18
 
 
 # A retry cannot help until an operator changes something.

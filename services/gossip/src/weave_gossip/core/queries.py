@@ -27,6 +27,7 @@ class Queries:
         self._options = parts.options
         self._clock = parts.clock
         self._links = parts.links
+        self._keyring = parts.keyring
         self._membership = parts.membership
         self._directory = parts.membership.directory
         self._topology = parts.membership.topology
@@ -39,6 +40,10 @@ class Queries:
     def addresses(self, peer: PeerName) -> tuple[str, ...]:
         """Where the peer listens, preferred first. Empty for an unknown peer."""
         return self._directory.addresses(peer)
+
+    def key(self, peer: PeerName) -> bytes | None:
+        """The public key of another peer. None: it is no member of the mesh."""
+        return self._keyring.key_of_peer(peer) if peer in self._directory.names() else None
 
     def peers(self) -> list[PeerView]:
         """All known peers, this one included, sorted by name."""

@@ -10,7 +10,7 @@ from ctypes import c_char_p, c_int, c_int64, c_size_t, c_void_p
 from dataclasses import dataclass
 from pathlib import Path
 
-from weave_gossip.tcp_path.trial import BEGIN_BYTES
+from weave_gossip.tcp_path.trial import HANDSHAKE_BYTES
 
 _INSTALLED = Path("/usr/libexec/weave/copier.so")
 _BUILT = Path(__file__).resolve().parents[3] / "copier" / "build" / "copier.so"
@@ -23,17 +23,17 @@ class Reason(enum.IntEnum):
     TIME_IS_OVER = 0
     OTHER_DESCRIPTOR = 1
     PATH_ENDED = 2
-    HANDSHAKE_BEGINS = 3
+    HANDSHAKE = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """`descriptor`: the one that can be read, or the connection of a path. `begin`: the first
+    """`descriptor`: the one that can be read, or the connection of a path. `handshake`: a
     message of a handshake, which WireGuard has sent. The connection gets it with the next `run`."""
 
     reason: Reason
     descriptor: int
-    begin: bytes
+    handshake: bytes
 
 
 class Copier:
@@ -75,10 +75,11 @@ class Copier:
 
     def run(self, seconds: float) -> Stop:
         """Copies until something else has to be done, or for this time."""
-        descriptor, begin = c_int(), ctypes.create_string_buffer(BEGIN_BYTES)
+        descriptor, message = c_int(), ctypes.create_string_buffer(max(HANDSHAKE_BYTES.values()))
         until = time.monotonic_ns() + int(seconds * _NS)
-        reason = self._library.copier_run(self._copier, until, ctypes.byref(descriptor), begin)
-        return Stop(Reason(reason), descriptor.value, begin.raw)
+        reason = self._library.copier_run(self._copier, until, ctypes.byref(descriptor), message)
+        length = HANDSHAKE_BYTES.get(message.raw[:4], 0)
+        return Stop(Reason(reason), descriptor.value, message.raw[:length])
 
     def close(self) -> None:
         """Frees its memory. Closes no descriptor of a path."""

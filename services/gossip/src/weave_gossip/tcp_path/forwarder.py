@@ -7,8 +7,9 @@ import socket
 import time
 
 from weave_gossip.tcp_path.copier import Copier, Reason, Stop
-from weave_gossip.tcp_path.orders import Event, read_order, write_event
+from weave_gossip.tcp_path.orders import Event, Order, read_order, write_event
 from weave_gossip.tcp_path.path import Path
+from weave_gossip.tcp_path.trial import Trial
 
 # WireGuard sends a packet every 25 seconds as long as it uses the path.
 _IDLE_S = 90.0
@@ -50,19 +51,20 @@ class Forwarder:
         path = self._paths[number]
         if stop.reason is Reason.PATH_ENDED:
             self._end(number)
-        elif stop.reason is Reason.HANDSHAKE_BEGINS:
-            path.try_udp(stop.begin, time.monotonic())
+        elif stop.reason is Reason.HANDSHAKE:
+            path.try_udp(stop.handshake, time.monotonic())
         elif path.receive_by_udp():
             write_event(self._orders, number, Event.UDP_PASSES)
 
     def _take_order(self) -> None:
-        number, is_end, began, sockets = read_order(self._orders)
-        if is_end:
+        order, sockets = read_order(self._orders)
+        number = order.number
+        if order.is_end:
             if number in self._paths:
                 self._end(number)
             return
         try:
-            path = self._open(sockets, began)
+            path = self._open(sockets, order)
         except (OSError, ValueError):
             for each in sockets:
                 each.close()
@@ -73,14 +75,14 @@ class Forwarder:
         for each in (path.connection, path.outside):
             self._numbers[each.fileno()] = number
 
-    def _open(self, sockets: list[socket.socket], began: bytes) -> Path:
+    def _open(self, sockets: list[socket.socket], order: Order) -> Path:
         """Raises OSError if the connection has broken, and ValueError if a socket is missing or the
         other node has sent nonsense."""
         # The kernel leaves sockets out if the process has too many.
         connection, local = sockets
-        path = Path(connection, local, time.monotonic())
+        path = Path(connection, local, Trial(time.monotonic(), is_behind_nat=order.is_behind_nat))
         try:
-            self._copier.add(connection.fileno(), local.fileno(), began)
+            self._copier.add(connection.fileno(), local.fileno(), order.began)
         except ValueError:
             path.close()
             raise

@@ -5,8 +5,9 @@ from __future__ import annotations
 import enum
 import socket
 import struct
+from typing import NamedTuple
 
-_ORDER = struct.Struct("!Q?")
+_ORDER = struct.Struct("!Q??")
 _EVENT = struct.Struct("!QB")
 _LARGEST = 1 << 18
 
@@ -19,27 +20,36 @@ class Event(enum.IntEnum):
     UDP_PASSES = 2
 
 
-def write_order(
-    orders: socket.socket, number: int, began: bytes, connection: int, local: int
-) -> None:
+class Order(NamedTuple):
+    """Begins or ends a path. `began`: the first bytes of the other node."""
+
+    number: int
+    began: bytes = b""
+    # The other node cannot send to this one over UDP, except in answer.
+    is_behind_nat: bool = False
+    is_end: bool = False
+
+
+def write_order(orders: socket.socket, order: Order, connection: int, local: int) -> None:
     """Gives a path to the process, with the descriptors of its sockets. Raises OSError."""
-    socket.send_fds(orders, [_ORDER.pack(number, False), began], [connection, local])
+    header = _ORDER.pack(order.number, order.is_behind_nat, order.is_end)
+    socket.send_fds(orders, [header, order.began], [connection, local])
 
 
 def write_end(orders: socket.socket, number: int) -> None:
     """Tells the process to end a path. Raises OSError."""
-    orders.send(_ORDER.pack(number, True))
+    orders.send(_ORDER.pack(number, False, True))
 
 
-def read_order(orders: socket.socket) -> tuple[int, bool, bytes, list[socket.socket]]:
-    """The number of a path, whether it is to end, the first bytes of the other node, and the
-    sockets: the connection and the local one. Raises EOFError after the end of gossip."""
+def read_order(orders: socket.socket) -> tuple[Order, list[socket.socket]]:
+    """The next order and its sockets: the connection and the local one. Raises EOFError after the
+    end of gossip."""
     content, descriptors, _, _ = socket.recv_fds(orders, _LARGEST, 2)
     if not content:
         raise EOFError
-    number, is_end = _ORDER.unpack_from(content)
+    number, is_behind_nat, is_end = _ORDER.unpack_from(content)
     sockets = [socket.socket(fileno=each) for each in descriptors]
-    return number, is_end, content[_ORDER.size :], sockets
+    return Order(number, content[_ORDER.size :], is_behind_nat, is_end), sockets
 
 
 def write_event(orders: socket.socket, number: int, event: Event) -> None:

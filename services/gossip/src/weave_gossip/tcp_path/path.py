@@ -26,7 +26,7 @@ class Path:
     reaches WireGuard of the other node, if UDP is open.
     """
 
-    def __init__(self, connection: socket.socket, local: socket.socket, now: float) -> None:
+    def __init__(self, connection: socket.socket, local: socket.socket, trial: Trial) -> None:
         """Raises OSError."""
         self.connection = connection
         self.local = local
@@ -37,13 +37,13 @@ class Path:
         self.outside = socket.socket(connection.family, socket.SOCK_DGRAM)
         self.outside.setblocking(False)
         self.outside.connect((host, port))
-        self._trial = Trial(now)
+        self._trial = trial
 
-    def try_udp(self, begin: bytes, now: float) -> None:
-        """WireGuard has sent this first message of a handshake. The other node answers only the
-        copy that arrives first, so this one must leave before the other."""
-        if self._trial.includes(begin, now):
-            _send(self.outside, begin)
+    def try_udp(self, handshake: bytes, now: float) -> None:
+        """WireGuard has sent this message of a handshake. The other node takes only the copy that
+        arrives first, so this one must leave before the other."""
+        if self._trial.includes(handshake, now):
+            _send(self.outside, handshake)
 
     def receive_by_udp(self) -> bool:
         """Gives WireGuard what came over UDP. Returns whether it shows that UDP passes."""

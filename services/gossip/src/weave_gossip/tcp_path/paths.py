@@ -20,9 +20,11 @@ from weave_gossip.link.framing import (
     read_message,
 )
 from weave_gossip.link.handshake import Greeted, Side, greet, step, tell
-from weave_gossip.tcp_path.orders import Event
+from weave_gossip.tcp_path.orders import Event, Order
 from weave_gossip.tcp_path.process import Process
+from weave_gossip.tcp_path.proof import KeyOf, ask_for_proof, prove
 from weave_model.errors import Absent, Invalid
+from weave_model.peer import PeerName
 from weave_model.target import Target
 
 log = logging.getLogger(__name__)
@@ -45,31 +47,45 @@ class TcpPath:
 
     host: str
     port: int
-    local_port: int
+    local_port: int = 0
     # UDP would carry its datagrams, too.
     is_udp_open: bool = False
+    # The peer behind `host`, if that is a gateway. Several peers may have the same gateway.
+    peer: PeerName | None = None
+
+    @property
+    def end(self) -> PeerName | str:
+        """What identifies the other node."""
+        return self.peer or self.host
 
 
 class TcpPaths:
     """Opens and accepts paths. A path ends when WireGuard does not use it any more."""
 
-    def __init__(self, known_hosts: Container[str]) -> None:
-        """Only `known_hosts` may open a path to this node."""
+    def __init__(self, known_hosts: Container[str], key_of: KeyOf) -> None:
+        """Only `known_hosts` may open a path to this node, and peers that prove their key."""
+        self._key_of = key_of
         self._known_hosts = known_hosts
         self._paths: dict[int, TcpPath] = {}
         self._numbers = itertools.count(1)
         self._process = Process(self._on_event, self._paths.clear)
 
     async def find(
-        self, side: Side | None, targets: Iterable[Target], port: int, *, is_udp_open: bool = False
+        self,
+        side: Side | None,
+        peer: PeerName,
+        targets: Iterable[Target],
+        port: int,
+        *,
+        is_udp_open: bool = False,
     ) -> TcpPath:
-        """The path to one of these addresses. If there is none, `side` opens one. A path ends here
-        if UDP is open, which the caller may know first. Raises Absent, NoTcpPath, Invalid."""
+        """The path to a peer with these addresses. If there is none, `side` opens one. A path ends
+        here if UDP is open, which the caller may know first. Raises Absent, NoTcpPath, Invalid."""
         if port not in WIREGUARD_PORTS:
             raise Invalid(f"WireGuard has no port {port}")
         targets = list(targets)
-        hosts = {target.host for target in targets}
-        known = {n: p for n, p in self._paths.items() if p.port == port and p.host in hosts}
+        ends = {peer, *(target.host for target in targets)}
+        known = {n: p for n, p in self._paths.items() if p.port == port and p.end in ends}
         if known and (is_udp_open or any(path.is_udp_open for path in known.values())):
             # All of them end: WireGuard would follow the peer back to one that brings a packet.
             for number in known:
@@ -80,73 +96,86 @@ class TcpPaths:
             return known[max(known)]
         if side is None:
             raise Absent("there is no such connection")
-        reason = "the peer has no address"
+        reasons = []
         for target in targets:
             try:
-                return await self._dial(side, target, port)
+                return await self._dial(side, peer, target, port)
             except LinkError as error:
-                reason = f"{target}: {error}"
-        raise NoTcpPath(reason)
+                reasons.append(f"{target}: {error}")
+        raise NoTcpPath("; ".join(reasons) or "the peer has no address")
 
-    async def accept(self, plain: PlainStream, host: str, greeted: Greeted) -> None:
+    async def accept(self, plain: PlainStream, side: Side, host: str, greeted: Greeted) -> None:
         """Accepts the path that `host` asks for. Raises LinkError after it has told the reason."""
-        refusal = self._judge(host, greeted)
-        if refusal is not None:
-            await tell(plain, encode_verdict(refusal))
-            raise LinkError(refusal)
+        path = await self._judge(plain, side, host, greeted)
+        if isinstance(path, Refusal):
+            await tell(plain, encode_verdict(path))
+            raise LinkError(path)
         plain.write(encode_message(encode_verdict(None)))
-        await self._add(plain, host, greeted.datagram_port)
+        await self._add(plain, path)
         log.info("<-[%s] TCP path for packets of pods accepted", host)
 
     async def close(self) -> None:
         """Ends all paths. Idempotent."""
         await self._process.close()
 
-    def _judge(self, host: str, greeted: Greeted) -> Refusal | None:
+    async def _judge(
+        self, plain: PlainStream, side: Side, host: str, greeted: Greeted
+    ) -> TcpPath | Refusal:
         if greeted.agreement.key_id is None:
             return _NO_SECRET
         if greeted.datagram_port not in WIREGUARD_PORTS:
             reason = f"WireGuard has no port {greeted.datagram_port}"
             return Refusal(RefusalCode.MALFORMED, reason)
+        path = TcpPath(host, greeted.datagram_port)
         if host not in self._known_hosts:
-            return Refusal(RefusalCode.UNSPECIFIED, f"no peer is known to have the address {host}")
-        if sum(path.host == host for path in self._paths.values()) >= _MOST_FROM_HOST:
+            proven = await ask_for_proof(plain, side, greeted, host, self._key_of)
+            if isinstance(proven, Refusal):
+                return proven
+            path.peer = proven
+        if sum(other.end == path.end for other in self._paths.values()) >= _MOST_FROM_HOST:
             return Refusal(
                 RefusalCode.LIMIT, f"this host already has {_MOST_FROM_HOST} such connections"
             )
-        return None
+        return path
 
-    async def _dial(self, side: Side, target: Target, port: int) -> TcpPath:
+    async def _dial(self, side: Side, peer: PeerName, target: Target, port: int) -> TcpPath:
         plain = await reach(target.host, target.port)
         try:
             greeted = await greet(plain, side, outbound=True, datagram_port=port)
             if greeted.agreement.key_id is None:
                 raise LinkError(_NO_SECRET)
-            async with step("answer"):
-                await _read_verdict(plain)
-            path = await self._add(plain, target.host, port)
+            refusal = await _read_verdict(plain)
+            is_behind_nat = refusal is not None and refusal.code is RefusalCode.UNKNOWN_HOST
+            if is_behind_nat:
+                prove(plain, side, greeted, peer)
+                refusal = await _read_verdict(plain)
+            if refusal is not None:
+                raise LinkError(refusal, told_by_peer=True)
+            path = await self._add(plain, TcpPath(target.host, port), is_behind_nat=is_behind_nat)
         except BaseException:
             plain.abort()
             raise
         log.info("->[%s] TCP path for packets of pods opened", target)
         return path
 
-    async def _add(self, plain: PlainStream, host: str, port: int) -> TcpPath:
-        """Leaves the connection to the process."""
+    async def _add(
+        self, plain: PlainStream, path: TcpPath, *, is_behind_nat: bool = False
+    ) -> TcpPath:
+        """Leaves the connection to the process. Returns the path with its local port."""
         connection, began = await plain.give_away()
         local = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
             local.bind((_LOOPBACK, 0))
-            local.connect((_LOOPBACK, port))
-            path = TcpPath(host, port, local.getsockname()[1])
-            number = next(self._numbers)
-            await self._process.carry(number, began, connection, local)
+            local.connect((_LOOPBACK, path.port))
+            path = replace(path, local_port=local.getsockname()[1])
+            order = Order(next(self._numbers), began, is_behind_nat)
+            await self._process.carry(order, connection, local)
         except OSError as error:
             raise LinkError(network_refusal(error)) from error
         finally:
             connection.close()
             local.close()
-        self._paths[number] = path
+        self._paths[order.number] = path
         return path
 
     def _on_event(self, number: int, event: Event) -> None:
@@ -160,10 +189,9 @@ class TcpPaths:
             del self._paths[number]
 
 
-async def _read_verdict(plain: PlainStream) -> None:
+async def _read_verdict(plain: PlainStream) -> Refusal | None:
     try:
-        refusal = decode_verdict(await read_message(plain, MAX_GREETING_BYTES))
+        async with step("answer"):
+            return decode_verdict(await read_message(plain, MAX_GREETING_BYTES))
     except ValueError as error:
         raise LinkError(Refusal(RefusalCode.MALFORMED, f"malformed verdict: {error}")) from error
-    if refusal is not None:
-        raise LinkError(refusal, told_by_peer=True)

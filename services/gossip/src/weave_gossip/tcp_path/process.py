@@ -9,7 +9,7 @@ import socket
 import sys
 from collections.abc import Callable
 
-from weave_gossip.tcp_path.orders import Event, read_event, write_end, write_order
+from weave_gossip.tcp_path.orders import Event, Order, read_event, write_end, write_order
 
 
 class Process:
@@ -23,14 +23,12 @@ class Process:
         self._starting = asyncio.Lock()
         self._reaping: set[asyncio.Task[int]] = set()
 
-    async def carry(
-        self, number: int, began: bytes, connection: socket.socket, local: socket.socket
-    ) -> None:
+    async def carry(self, order: Order, connection: socket.socket, local: socket.socket) -> None:
         """Gives a path to the process, and closes the sockets here. Raises OSError."""
         with connection, local:
             async with self._starting:
                 orders = self._orders or await self._start()
-            write_order(orders, number, began, connection.fileno(), local.fileno())
+            write_order(orders, order, connection.fileno(), local.fileno())
 
     def end(self, number: int) -> None:
         """Ends a path. It brings WireGuard no packet any more."""

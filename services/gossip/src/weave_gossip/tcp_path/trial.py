@@ -3,6 +3,10 @@
 WireGuard makes a handshake every two minutes. A copy of its first message goes over UDP. If the
 answer comes over UDP, packets pass in both directions, through the port that WireGuard uses. The
 other node needs to do nothing for it: it ignores the second copy.
+
+The node that began a handshake also begins the next one. If that is the other node, its copies do
+not reach a node behind NAT. So such a node also copies its answers. The other node confirms an
+answer with its first packet, which then comes over UDP.
 """
 
 from __future__ import annotations
@@ -11,34 +15,45 @@ from __future__ import annotations
 # That attempt must not go over UDP.
 PAUSE_S = 60.0
 
-# The messages of the handshake begin with their type. The answer repeats the index that the first
-# message has. An attacker who does not see the first message cannot know it.
-_BEGIN, BEGIN_BYTES, _INDEX = b"\1\0\0\0", 148, slice(4, 8)
-_ANSWER, _ANSWER_BYTES, _REPEATED = b"\2\0\0\0", 92, slice(8, 12)
+# Each message begins with its type. The reply repeats the index of the sender. An attacker who does
+# not see the copy cannot know it.
+_BEGIN, _ANSWER, _TYPE = b"\1\0\0\0", b"\2\0\0\0", slice(0, 4)
+HANDSHAKE_BYTES = {_BEGIN: 148, _ANSWER: 92}
+_INDEX, _REPEATED_IN_ANSWER = slice(4, 8), slice(8, 12)
+# Packets have this type, or a higher one between two processes of sleeve.
+_PACKET = 4
 
 
 class Trial:
     """Decides which datagrams also go over UDP. One for each connection."""
 
-    def __init__(self, now: float) -> None:
+    def __init__(self, now: float, *, is_behind_nat: bool = False) -> None:
         """WireGuard has just tried UDP in vain."""
         self._next = now + PAUSE_S
-        self._index = b""
+        # If UDP passes in one direction only, a copy can cost packets. So one of the nodes copies.
+        self._types = (_BEGIN, _ANSWER) if is_behind_nat else (_BEGIN,)
+        self._copy = b""
 
     def includes(self, datagram: bytes, now: float) -> bool:
         """Whether a copy of this datagram goes over UDP."""
-        is_begin = len(datagram) == BEGIN_BYTES and datagram.startswith(_BEGIN)
-        if not is_begin or now < self._next:
+        if not any(_is(kind, datagram) for kind in self._types) or now < self._next:
             return False
         self._next = now + PAUSE_S
-        self._index = datagram[_INDEX]
+        self._copy = datagram
         return True
 
     def is_passed(self, datagram: bytes) -> bool:
-        """Whether a datagram that came over UDP answers the copy."""
-        is_answer = len(datagram) == _ANSWER_BYTES and datagram.startswith(_ANSWER)
-        if not is_answer or datagram[_REPEATED] != self._index:
+        """Whether a datagram that came over UDP replies to the copy."""
+        if _is(_BEGIN, self._copy):
+            is_reply, repeated = _is(_ANSWER, datagram), datagram[_REPEATED_IN_ANSWER]
+        else:
+            is_reply, repeated = datagram[:1] >= bytes([_PACKET]), datagram[_INDEX]
+        if not (self._copy and is_reply and repeated == self._copy[_INDEX]):
             return False
-        # Repeated answers say nothing new.
-        self._index = b""
+        # Repeated replies say nothing new.
+        self._copy = b""
         return True
+
+
+def _is(kind: bytes, datagram: bytes) -> bool:
+    return datagram[_TYPE] == kind and len(datagram) == HANDSHAKE_BYTES[kind]

@@ -63,6 +63,10 @@ class Keyring:
     def own_key(self) -> bytes:
         return self._signer.key
 
+    def key_of_peer(self, peer: PeerName) -> bytes | None:
+        """The valid key of another peer. None: the peer is unknown."""
+        return self._pinned.get(peer)
+
     def sign(self, document: Document) -> Document:
         """Our document with its signature."""
         return signed(document, self._signer)
