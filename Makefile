@@ -158,7 +158,7 @@ sim-ipam: setup ## Random operations on the address rings of small clusters: SEE
 		--seed $(or $(SEED),94000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
 		--workers $(WORKERS) $(if $(STATE),--state $(abspath $(STATE))) $(ARGS)
 
-explore-ipam: setup ## Visit all states of the address ring of very small clusters, with the real core: MINUTES=3
+explore-ipam: setup ## Visit the states of the address ring of very small clusters, with the real core: MINUTES=3
 	$(BIN)/python -m tests.explore_ipam --minutes $(or $(MINUTES),3)
 
 test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
@@ -175,7 +175,7 @@ compare-fast-path: build ## Compare the fast path with the normal path: 100,000 
 
 model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=50 visits more
 	mkdir -p build
-	rustc --edition 2021 -O -o build/model tests/model_ipam/main.rs
+	rustc --edition 2021 -O -C codegen-units=1 -o build/model tests/model_ipam/main.rs
 	build/model $(MILLIONS)
 
 $(DOCS_TOOLS)/.installed: private PIP_TARGET := --python $(DOCS_TOOLS)/bin/python

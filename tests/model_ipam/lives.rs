@@ -1,0 +1,116 @@
+//! How the life of a peer ends, and how its next one begins.
+//!
+//! A peer may be removed while it runs. It continues as before until it reads its fence, or gets a
+//! document that names its life as over. Then it stops, registers its next life, and begins it.
+
+use crate::protocol::Protocol;
+use crate::scopes::Defect;
+use crate::state::{write, Document, Peer, Record, State, Victim};
+
+impl Protocol {
+    /// Is there a life of the peer that no fence has ended?
+    pub fn lives(&self, state: &State, i: usize) -> bool {
+        state.peers[i].documents[i].epoch >= state.removed[i]
+    }
+
+    /// Writes the fence of `victim`, or reads it if another peer has written it.
+    pub fn remove(&self, state: &mut State, by: usize, victim: usize) {
+        if self.lives(state, victim) {
+            state.left.removals -= 1;
+            let epoch = state.peers[victim].documents[victim].epoch + 1;
+            state.removed[victim] = epoch;
+        }
+        let epoch = state.removed[victim];
+        state.records[victim] = Record { epoch, registered: 0 };
+        write(&mut state.peers[by], by, |own| own.ended[victim] = epoch);
+        self.settle(&mut state.peers[by], by);
+    }
+
+    /// The real peer removes only a peer that it does not reach. In the model that may be any peer.
+    pub fn remove_running(&self, state: &mut State, by: usize, victim: usize, fate: Victim) {
+        match fate {
+            Victim::CutOff => state.left.cut_off -= 1,
+            _ => state.left.running -= 1,
+        }
+        state.peers[victim].victim = fate;
+        self.remove(state, by, victim);
+    }
+
+    pub fn read_fence(&self, state: &mut State, i: usize) {
+        let peer = &mut state.peers[i];
+        (peer.victim, peer.ended[i]) = (Victim::Watching, state.records[i].epoch);
+    }
+
+    /// Has the peer read its fence, or a document that names its life as over?
+    pub fn knows_its_end(&self, peer: &Peer, i: usize) -> bool {
+        !self.counts(peer, i)
+    }
+
+    /// A peer that knows of its removal allocates no address until its next life has begun.
+    pub fn has_stopped(&self, peer: &Peer, i: usize) -> bool {
+        let ignores = peer.victim == Victim::CutOff && self.defect == Defect::Deaf;
+        peer.victim != Victim::No && self.knows_its_end(peer, i) && !ignores
+    }
+
+    /// A peer that has stopped begins its next life. If it had a claim, that begins again.
+    pub fn come_back(&self, state: &mut State, i: usize) {
+        let peer = &mut state.peers[i];
+        let (claim, epoch) = (peer.documents[i].claim, self.ended(peer, i));
+        peer.victim = Victim::No;
+        begin_life(peer, i, epoch);
+        if claim != 0 {
+            self.begin_claim(peer, i, claim);
+        }
+        self.settle(peer, i);
+        self.register(state, i);
+    }
+
+    /// A peer reads its record before anything else. If it was removed, its next life begins
+    /// without space.
+    pub fn restart(&self, state: &mut State, i: usize) {
+        let record = state.records[i];
+        let peer = &mut state.peers[i];
+        peer.is_up = true;
+        let own = peer.documents[i];
+        if record.epoch > own.epoch && self.defect != Defect::Revenant {
+            begin_life(peer, i, record.epoch);
+        } else if own.claim != 0 {
+            self.end_claim(peer, i, 0);
+        }
+        self.register(state, i);
+        self.settle(&mut state.peers[i], i);
+    }
+
+    pub fn register(&self, state: &mut State, i: usize) {
+        if self.defect != Defect::Unregistered {
+            let record = &mut state.records[i];
+            record.registered = record.registered.max(state.peers[i].documents[i].epoch + 1);
+        }
+    }
+
+    /// The peer forgets all documents, and begins a life after the registered one. The real peer
+    /// keeps the addresses of its pods. It cannot have granted those, and the model has no pods.
+    pub fn lose_state(&self, state: &mut State, i: usize, from: usize) {
+        state.left.lost_states -= 1;
+        let (lost, restored) = (state.peers[i].documents[i], state.peers[from].documents[i]);
+        let mut peer = Peer { is_up: true, ..Peer::default() };
+        peer.documents[0].blocks = self.universe;
+        let mut own = Document { epoch: state.records[i].registered, ..Document::default() };
+        own.ended[i] = own.epoch;
+        if self.defect == Defect::Trusting {
+            own = Document { claim: 0, ..restored };
+        }
+        peer.documents[i] = Document { version: lost.version + 1, claims: lost.claims, ..own };
+        state.peers[i] = peer;
+        self.register(state, i);
+    }
+}
+
+/// Writes the first document of the life `epoch`, without blocks, grants or a claim.
+fn begin_life(peer: &mut Peer, i: usize, epoch: u8) {
+    write(peer, i, |own| {
+        let Document { version, received, claims, ended, .. } = *own;
+        *own = Document { version, epoch, received, claims, ended, ..Document::default() };
+        own.ended[i] = epoch;
+    });
+}

@@ -1,0 +1,193 @@
+//! The events of the model, and when each of them may happen.
+
+use crate::protocol::Protocol;
+use crate::scopes::Defect;
+use crate::state::{bits, Addresses, Image, State, Victim};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    Crash(usize),
+    Restart(usize),
+    Receive {
+        to: usize,
+        writer: usize,
+        from: usize,
+    },
+    Grant {
+        from: usize,
+        to: usize,
+        address: Addresses,
+    },
+    Remove {
+        by: usize,
+        victim: usize,
+    },
+    RemoveRunning {
+        by: usize,
+        victim: usize,
+        fate: Victim,
+    },
+    /// A removed peer that runs reads its fence. If it was cut off, it reaches Coordination again.
+    ReadFence(usize),
+    /// A running peer that knows of its removal registers its next life, and begins it.
+    Return(usize),
+    Claim(usize),
+    /// An acknowledgement that arrives at once, and only once.
+    Acknowledge {
+        from: usize,
+        to: usize,
+    },
+    /// An acknowledgement goes into the network.
+    Send {
+        from: usize,
+        to: usize,
+    },
+    /// The acknowledgement at this place of `State::sent` arrives.
+    Deliver(usize),
+    Complete(usize),
+    /// The peer starts without files, and gets its document from another one.
+    LoseState {
+        peer: usize,
+        from: usize,
+    },
+    LoseRecords,
+    Register(usize),
+    WriteAgain {
+        by: usize,
+        victim: usize,
+    },
+    CopyDisk(usize),
+    StartCopy(usize),
+    /// The other peers lose one of two machines with this name, and reach the other one.
+    Switch(usize),
+    StopCopy(usize),
+}
+
+impl Protocol {
+    /// All that may happen next.
+    pub fn steps(&self, state: &State, found: &mut Vec<Step>) {
+        found.clear();
+        let is_in_first_life = |i: usize| state.peers[i].documents[i].epoch == 0;
+        let is_running =
+            |i: usize| state.peers[i].is_up || is_in_first_life(i) || !self.lives(state, i);
+        // Without a fence or a later life, the records hold nothing that a step depends on.
+        let matters = state.records.iter().any(|record| record.epoch > 0 || record.registered > 1);
+        if state.left.lost_records > 0 && matters && (0..self.peers).all(is_running) {
+            found.push(Step::LoseRecords);
+        }
+        for (place, message) in state.sent.iter().enumerate() {
+            if message.map_or(false, |message| state.peers[message.to as usize].is_up) {
+                found.push(Step::Deliver(place));
+            }
+        }
+        for i in 0..self.peers {
+            if state.peers[i].is_up {
+                self.steps_of(state, i, found);
+            } else if self.lives(state, i) || state.records[i].epoch >= state.removed[i] {
+                found.push(Step::Restart(i));
+            }
+        }
+    }
+
+    /// All that may happen to a peer that runs.
+    fn steps_of(&self, state: &State, i: usize, found: &mut Vec<Step>) {
+        let (peer, left) = (&state.peers[i], &state.left);
+        let others = (0..self.peers).filter(|&k| k != i);
+        if left.copies > 0 {
+            found.push(Step::CopyDisk(i));
+        } else if state.image == Image::Stored(i as u8) {
+            found.push(Step::StartCopy(i));
+        } else if state.collides(i) {
+            found.extend([Step::Switch(i), Step::StopCopy(i)]);
+        }
+        others.clone().for_each(|k| self.arrivals(state, i, k, found));
+        let is_registered = state.records[i].registered > 0;
+        let forgets = self.defect == Defect::Unregistered;
+        let is_known = peer.documents[i].epoch == 0 || is_registered || forgets;
+        if left.crashes > 0 && !state.collides(i) && (is_known || peer.victim != Victim::No) {
+            found.push(Step::Crash(i));
+        }
+        if self.has_stopped(peer, i) {
+            found.push(Step::Return(i));
+        } else if peer.victim != Victim::No && state.records[i].epoch > peer.documents[i].epoch {
+            found.push(Step::ReadFence(i));
+        }
+        if self.stands_still(state, i) {
+            return;
+        }
+        if !is_registered && !forgets && peer.victim == Victim::No {
+            found.push(Step::Register(i));
+        }
+        for k in others {
+            if left.lost_states > 0 && state.peers[k].is_up && is_registered {
+                found.push(Step::LoseState { peer: i, from: k });
+            }
+            if peer.victim != Victim::CutOff {
+                self.fences(state, i, k, found);
+            }
+            if self.can_acknowledge(state, k, i) {
+                found.push(Step::Acknowledge { from: k, to: i });
+            }
+            // The question may be late or repeated, too. So the claim may be over by now.
+            if left.messages > 0 && peer.documents[k].claim != 0 {
+                found.push(Step::Send { from: i, to: k });
+            }
+            if left.grants > 0 && self.counts(peer, k) {
+                let addresses = bits(peer.documents[i].blocks & distinct(state));
+                found.extend(addresses.map(|address| Step::Grant { from: i, to: k, address }));
+            }
+        }
+        if left.claims > 0 && peer.documents[i].claim == 0 && self.unowned(peer, i) != 0 {
+            found.push(Step::Claim(i));
+        }
+        let may_take = peer.documents[i].claim != 0 && peer.victim != Victim::CutOff;
+        if may_take && self.is_acknowledged(state, i) && self.has_waited(state, i) {
+            found.push(Step::Complete(i));
+        }
+    }
+
+    /// The fences of `victim` that `by` may write.
+    fn fences(&self, state: &State, by: usize, victim: usize, found: &mut Vec<Step>) {
+        let (known, left) = (self.ended(&state.peers[by], victim), &state.left);
+        if known > state.records[victim].epoch {
+            found.push(Step::WriteAgain { by, victim });
+        }
+        if !self.lives(state, victim) {
+            // A second removal matters only if `by` does not know of the first one.
+            if known < state.removed[victim] {
+                found.push(Step::Remove { by, victim });
+            }
+        } else if left.removals > 0 && !state.peers[victim].is_up {
+            found.push(Step::Remove { by, victim });
+        } else if left.removals > 0 {
+            for (count, fate) in [(left.running, Victim::Watching), (left.cut_off, Victim::CutOff)]
+            {
+                if count > 0 {
+                    found.push(Step::RemoveRunning { by, victim, fate });
+                }
+            }
+        }
+    }
+
+    /// Documents that `i` may receive of `writer`: from it, or from a peer that holds an older one.
+    fn arrivals(&self, state: &State, i: usize, writer: usize, found: &mut Vec<Step>) {
+        let held = state.peers[i].documents[writer].version;
+        for from in (0..self.peers).filter(|&k| k != i && state.peers[k].is_up) {
+            let version = state.peers[from].documents[writer].version;
+            let is_offered = (0..from).any(|k| {
+                k != i
+                    && state.peers[k].is_up
+                    && state.peers[k].documents[writer].version == version
+            });
+            if version > held && !is_offered {
+                found.push(Step::Receive { to: i, writer, from });
+            }
+        }
+    }
+}
+
+/// The addresses that were granted before, and one more. No step tells the others apart, so a grant
+/// of any of them leads to the same states with other names.
+fn distinct(state: &State) -> Addresses {
+    state.granted | (state.granted + 1)
+}
