@@ -1,6 +1,6 @@
-"""`python -m tests.explore_ipam --minutes 3`: visits all states of small clusters of the real core,
-breadth first. Before that it leaves a rule out of the core, and must find an address that two peers
-give.
+"""`python -m tests.explore_ipam --minutes 3`: visits the states of small clusters of the real core,
+breadth first, until the time is over. Before that it leaves a rule out of the core, and must find
+an address that two peers give.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """A small cluster whose steps come in any order: documents, messages, time, crashes, removals.
 
 Not modelled: gossip drops the documents of a removed peer, which then count for nothing anyway.
-Coordination answers at once, so a removed peer that is alive knows of it at once.
+Coordination answers at once and loses nothing. Only a peer that is down is removed. A message
+arrives late or never, but not twice. No machine reboots, and no disk is copied.
 """
 
 from __future__ import annotations

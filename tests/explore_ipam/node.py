@@ -2,6 +2,8 @@
 
 What a core does depends on its own state and the input alone. So each pair is computed once,
 whatever the other peers did meanwhile.
+
+The core is interpreted. pickle cannot load the classes that `scripts/compile-cores` builds.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from tests.explore_ipam.key import key_of
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.effects import Effect, Persist
 from weave_ipam.core.options import Options
@@ -57,7 +60,7 @@ class Snapshot(NamedTuple):
     document: RingDocument | None
     # The blocks from which the peer may allocate now.
     held: tuple[Prefix, ...]
-    # All state that a later step can depend on, except the time.
+    # The state of the core and of its store, without times and random numbers (`key.py`).
     key: int
 
 
@@ -100,7 +103,7 @@ class Nodes:
             now = max(now, deadline)
             core.tick(now)
             effects = core.take_effects()
-            if effects or self.number(self._key(core)) != node.key:
+            if effects or self.number(key_of(core, state)) != node.key:
                 return self._put(core, state, now, effects)
         return node, ()
 
@@ -129,28 +132,6 @@ class Nodes:
         ring = core._pools[Family.IPV4].ring
         gives = core._progress.obstacle() is None
         snapshot = Snapshot(
-            index, ring.own, tuple(ring.held()) if gives else (), self.number(self._key(core))
+            index, ring.own, tuple(ring.held()) if gives else (), self.number(key_of(core, state))
         )
         return snapshot, tuple(effects)
-
-    def _key(self, core: Allocator) -> str:
-        pool = core._pools[Family.IPV4]
-        claimant = core._takeovers.claimants[Family.IPV4]
-        claim = claimant.round
-        answers = None
-        if claim is not None:
-            known = sorted((peer, each.epoch) for peer, each in claim.answers.items())
-            answers = (claim.free, known, claim.returns is None, claim.lives)
-        return repr(
-            (
-                sorted(pool.ring.replicas.documents.items()),
-                sorted(core._takeovers.removals._removals),
-                sorted(core._peers.reachable),
-                sorted(pool.space.used),
-                pool.block_requests._wants.keys(),
-                [want.asked for want in pool.block_requests._wants.values()],
-                core._progress.obstacle(),
-                sorted(core._takeovers._lives.ended.items()),
-                answers,
-            )
-        )
