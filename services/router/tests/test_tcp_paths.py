@@ -103,8 +103,11 @@ async def test_packets_go_back_to_udp_when_it_is_open(
         assert path_statuses(router.node)[0].is_encrypted
 
 
-async def test_slow_peer_does_not_delay_the_path_of_another_one(world: World) -> None:
+async def test_slow_peer_does_not_delay_the_path_of_another_one(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """gossip has ended the other path already, so packets are lost until the router knows it."""
+    monkeypatch.setattr(tcp_path_keeper, "_PERIOD_S", 0.01)
     slow = NAMES[-1]
 
     class Dialling(PlayedGossip):
@@ -122,7 +125,7 @@ async def test_slow_peer_does_not_delay_the_path_of_another_one(world: World) ->
         node.encryption.tcp.learn_needs(used=[Need(PEER, 0)], unreached=[Need(slow, 0)])
         keeping = asyncio.create_task(TcpPathKeeper(node, gossip).run())
         try:
-            await eventually(lambda: node.encryption.tcp.paths)
+            await eventually(lambda: len(gossip.asked) > 2)
         finally:
             keeping.cancel()
             await asyncio.wait([keeping])

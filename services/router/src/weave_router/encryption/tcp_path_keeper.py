@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from weave.gossip.v1 import gossip_pb2
@@ -48,6 +49,9 @@ class TcpPathKeeper:
         self._away_at: dict[PeerName, float] = {}
         # Since when a peer answers neither over UDP nor by a TCP path.
         self._lost_at: dict[Need, float] = {}
+        # The needs that get a path, and those whose question has no answer yet.
+        self._useful: set[Need] = set()
+        self._asking: set[Need] = set()
 
     def refresh(self) -> None:
         """The needs have changed. Never blocks."""
@@ -55,25 +59,29 @@ class TcpPathKeeper:
 
     async def run(self) -> None:
         """Follows the needs forever."""
-        while True:
-            self._wake.clear()
-            now = asyncio.get_running_loop().time()
-            self._note_absent(now)
-            self._note_lost(now)
-            needs = set(filter(self._is_useful, self._facts.needs))
-            self._learn({need: path for need, path in self._facts.paths.items() if need in needs})
-            await asyncio.gather(*map(self._follow, needs))
-            await is_set_within(self._wake, _PERIOD_S if self._facts.needs else None)
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._wake.clear()
+                now = asyncio.get_running_loop().time()
+                self._note_absent(now)
+                self._note_lost(now)
+                self._useful = set(filter(self._is_useful, self._facts.needs))
+                self._learn(self._facts.paths)
+                # An unreachable peer needs seconds. The questions about the others must not wait.
+                for need in self._useful - self._asking:
+                    self._asking.add(need)
+                    tasks.create_task(self._follow(need))
+                await is_set_within(self._wake, _PERIOD_S if self._facts.needs else None)
 
     async def _follow(self, need: Need) -> None:
-        """Each answer counts at once. A path may have ended with it, and another peer may need
-        seconds."""
+        """Each answer counts at once, because a path may have ended with it."""
         path = await self._ask(need)
+        self._asking.remove(need)
         others = {each: known for each, known in self._facts.paths.items() if each != need}
         self._learn(others if path is None else {**others, need: path})
 
-    def _learn(self, paths: dict[Need, TcpPath]) -> None:
-        if self._facts.learn_paths(paths):
+    def _learn(self, paths: Mapping[Need, TcpPath]) -> None:
+        if self._facts.learn_paths({n: path for n, path in paths.items() if n in self._useful}):
             self._node.on_change()
 
     def _note_absent(self, now: float) -> None:
