@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from weave_lab import Lab, LabSpec, Node, traffic
-from weave_lab.cni import CniError
+from weave_lab.errors import LabError
 from weave_lab.services import SERVICES
 
 pytestmark = pytest.mark.lab
@@ -82,7 +82,8 @@ def test_neither_node_adds_pods_while_both_have_one_identity(lab: Lab) -> None:
     for node in (original, copy):
         until_told(node, "another machine uses")
         assert node.not_ready_reason() is not None
-        with pytest.raises(CniError, match="another machine uses"):
+        # A node that is not ready may also remove its network configuration.
+        with pytest.raises(LabError, match=r"another machine uses|has no network configuration"):
             node.add_pod("during")
 
     # The remedy of docs/operations.md.
