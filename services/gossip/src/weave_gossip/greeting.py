@@ -11,6 +11,7 @@ import hashlib
 from dataclasses import dataclass
 
 from weave_gossip.core.messages import Refusal, RefusalCode
+from weave_model.peer import PeerName
 
 MAGIC = 0x57454156
 # The protocol versions of this release.
@@ -35,6 +36,8 @@ class Greeting:
     secret_optional: bool = False
     # The dialler wants no link, but a TCP path to this UDP port of the other node. 0: a link.
     datagram_port: int = 0
+    # The peer that asks for this path. None: it has an earlier release.
+    datagram_peer: PeerName | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,12 +22,19 @@ from weave_gossip.link.handshake import Agreed, agree, greet
 from weave_gossip.link.link import EstablishedLink
 from weave_gossip.link.tls import TlsContexts
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
+from weave_gossip.tcp_path.proof import Member
 from weave_model.peer import PeerName
 from weave_model.target import parse_target
 from weave_runtime.logs import once_per
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
+
+
+def find_member(driver: Driver, peer: PeerName) -> Member | None:
+    """What the mesh knows of a peer that asks for a TCP path. None: it is unknown."""
+    key, addresses = driver.ask(lambda mesh: (mesh.queries.key(peer), mesh.queries.addresses(peer)))
+    return Member(key, {parse_target(each, 1).host for each in addresses}) if key else None
 
 
 class TcpNetwork:

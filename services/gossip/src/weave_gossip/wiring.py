@@ -9,6 +9,7 @@ import os
 import socket
 import time
 from collections.abc import AsyncIterator, Iterable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,7 +27,7 @@ from weave_gossip.link.gate import Lane
 from weave_gossip.link.listener import Listener, bind
 from weave_gossip.link.tls import make_contexts
 from weave_gossip.local_effects import LocalEffects
-from weave_gossip.network import TcpNetwork
+from weave_gossip.network import TcpNetwork, find_member
 from weave_gossip.own_addresses import OwnFacts, follow_underlay
 from weave_gossip.secret_service import SecretService
 from weave_gossip.service import CoordinationService, GossipService
@@ -123,7 +124,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         known_hosts = KnownHosts(
             views.peers.items, lambda: driver.ask(lambda mesh: mesh.queries.targets()), now
         )
-        tcp_paths = TcpPaths(known_hosts, lambda p: driver.ask(lambda mesh: mesh.queries.key(p)))
+        tcp_paths = TcpPaths(known_hosts, partial(find_member, driver))
         stack.push_async_callback(tcp_paths.close)
         network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths)
         stack.push_async_callback(network.shut_down)

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from services.gossip.tests.shell.handshakes import MakeSide
-from weave_gossip.codec.handshake import decode_verdict
+from weave_gossip.codec.handshake import decode_verdict, encode_greeting
 from weave_gossip.errors import LinkError, NoTcpPath
 from weave_gossip.link.dialler import reach
 from weave_gossip.link.framing import PlainStream, encode_message, read_message
@@ -20,7 +20,7 @@ from weave_gossip.link.handshake import greet
 from weave_gossip.tcp_path import paths
 from weave_gossip.tcp_path.orders import Order
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
-from weave_gossip.tcp_path.proof import prove
+from weave_gossip.tcp_path.proof import Member, prove
 from weave_model.errors import Absent
 from weave_model.target import Target
 
@@ -50,7 +50,8 @@ async def mesh(make_side: MakeSide, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
 
     monkeypatch.setattr(paths.Process, "carry", carry)  # type: ignore[attr-defined]
     side, *peers = (make_side(number, "a") for number in (1, 2, 3))
-    accepted = TcpPaths((), {peer.name: peer.signer.key for peer in peers}.get)
+    # The gateway is also the address of a node.
+    accepted = TcpPaths([GATEWAY], {peer.name: Member(peer.signer.key, ()) for peer in peers}.get)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         plain = PlainStream(reader, writer)
@@ -88,8 +89,31 @@ async def test_each_peer_behind_a_gateway_has_its_own_limit(mesh: Mesh) -> None:
     await mesh.dial(neighbour)
 
 
+async def test_paths_through_gateways_have_a_common_limit(
+    mesh: Mesh, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(paths, "_MOST_THROUGH_GATEWAYS", 1)
+    await mesh.dial(mesh.peers[0])
+
+    with pytest.raises(NoTcpPath, match="already come through gateways"):
+        await mesh.dial(mesh.peers[1])
+
+
+async def test_peer_of_an_earlier_release_needs_only_a_known_address(mesh: Mesh) -> None:
+    plain = await reach(mesh.target.host, mesh.target.port)
+    plain.write(
+        encode_message(
+            encode_greeting(replace(mesh.peers[0].greeting, datagram_port=PORT, nonce=bytes(16)))
+        )
+    )
+    await read_message(plain)
+
+    assert decode_verdict(await read_message(plain)) is None
+    plain.abort()
+
+
 async def test_unknown_peer_gets_no_path(mesh: Mesh, make_side: MakeSide) -> None:
-    with pytest.raises(NoTcpPath, match=f"02:00:00:00:00:09 at {GATEWAY} is not known"):
+    with pytest.raises(NoTcpPath, match=f"the peer at {GATEWAY} is not known"):
         await mesh.dial(make_side(9, "a"))
 
 
@@ -117,7 +141,7 @@ async def test_proof_fits_only_its_listener_and_its_connection(
     elif fault == "connection":
         prove(plain, peer, replace(greeted, digest=bytes(32)), mesh.side.name)
     else:
-        plain.write(encode_message(b"\n\1x"))
+        plain.write(encode_message(b"\n\7x"))
     refusal = decode_verdict(await read_message(plain))
     plain.abort()
 

@@ -21,6 +21,7 @@ from weave_gossip.link.handshake import Greeted, greet
 from weave_gossip.tcp_path import paths
 from weave_gossip.tcp_path.orders import Event, Order
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
+from weave_gossip.tcp_path.proof import Member
 from weave_model.errors import Absent
 from weave_model.target import Target
 
@@ -124,15 +125,15 @@ async def ask(
 
 
 @pytest.mark.parametrize(
-    ("known", "port", "reason"),
-    [((), 6785, "no peer is known to have the address"), ((HOST,), 53, "WireGuard has no port 53")],
+    ("port", "reason"),
+    [(6785, f"the peer at {HOST} is not known"), (53, "WireGuard has no port 53")],
 )
 async def test_refused_host_learns_the_reason(
-    make_streams: MakeStreams, make_side: MakeSide, known: tuple[str, ...], port: int, reason: str
+    make_streams: MakeStreams, make_side: MakeSide, port: int, reason: str
 ) -> None:
     sides = make_side(1, "a"), make_side(2, "a")
 
-    refusal = await ask(await make_streams(), sides, TcpPaths(known, lambda _: None), port)
+    refusal = await ask(await make_streams(), sides, TcpPaths([HOST], lambda _: None), port)
 
     assert refusal is not None
     assert reason in refusal.reason
@@ -164,7 +165,7 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
         return played[0]
 
     monkeypatch.setattr(paths, "Process", make)
-    tcp_paths = TcpPaths([HOST], lambda _: None)
+    tcp_paths = TcpPaths((), lambda _: Member(b"", [HOST]))
     sides = make_side(1, "a"), make_side(2, "a")
     for _ in range(2):
         assert await ask(await make_streams(), sides, tcp_paths, 6785) is None

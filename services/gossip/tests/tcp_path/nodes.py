@@ -53,7 +53,7 @@ def joined(*wireguards: Address, is_behind_nat: bool = False) -> Iterator[list[E
     """A path between these two. `is_behind_nat` is about the first one."""
     hosts = (host for host, _ in wireguards)
     with ExitStack() as stack:
-        ends = []
+        ends: list[End] = []
         for target, tcp in zip(wireguards, connection(*hosts), strict=True):
             ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             stack.enter_context(theirs)

@@ -60,8 +60,8 @@ class _RefusalCodeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RefusalCo
     """The peer has too many links and closes this one. Try another peer."""
     REFUSAL_CODE_TIMEOUT: _RefusalCode.ValueType  # 17
     REFUSAL_CODE_UNKNOWN_HOST: _RefusalCode.ValueType  # 18
-    """A TCP path was asked for from an address that no peer has. The dialling side may send a
-    PathProof. Then it gets a second Verdict, which is the last one.
+    """A TCP path was asked for from another address than the peer's own. If the greeting has named
+    the peer, a PathProof follows. Then it gets a second Verdict, which is the last one.
     """
 
 class RefusalCode(_RefusalCode, metaclass=_RefusalCodeEnumTypeWrapper): ...
@@ -89,8 +89,8 @@ REFUSAL_CODE_SHED: RefusalCode.ValueType  # 16
 """The peer has too many links and closes this one. Try another peer."""
 REFUSAL_CODE_TIMEOUT: RefusalCode.ValueType  # 17
 REFUSAL_CODE_UNKNOWN_HOST: RefusalCode.ValueType  # 18
-"""A TCP path was asked for from an address that no peer has. The dialling side may send a
-PathProof. Then it gets a second Verdict, which is the last one.
+"""A TCP path was asked for from another address than the peer's own. If the greeting has named
+the peer, a PathProof follows. Then it gets a second Verdict, which is the last one.
 """
 Global___RefusalCode: _TypeAlias = RefusalCode  # noqa: Y015
 
@@ -110,6 +110,7 @@ class Greeting(_message.Message):
     NONCE_FIELD_NUMBER: _builtins.int
     SECRET_OPTIONAL_FIELD_NUMBER: _builtins.int
     DATAGRAM_PORT_FIELD_NUMBER: _builtins.int
+    DATAGRAM_PEER_FIELD_NUMBER: _builtins.int
     magic: _builtins.int
     """0x57454156 ("WEAV"). With any other value the sender is not a peer."""
     min_protocol: _builtins.int
@@ -128,6 +129,10 @@ class Greeting(_message.Message):
     answers with a Verdict. Then both send datagrams until the connection ends. Each has two bytes
     with its length before it, big-endian. 0: a link.
     """
+    datagram_peer: _builtins.bytes
+    """The name of the peer that asks for this path. If the connection comes from none of its
+    addresses, it must prove the name (PathProof). Earlier releases send none.
+    """
     @_builtins.property
     def key_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """One for each secret that this peer accepts: the current one, then the previous one while the
@@ -145,10 +150,11 @@ class Greeting(_message.Message):
         nonce: _builtins.bytes = ...,
         secret_optional: _builtins.bool = ...,
         datagram_port: _builtins.int = ...,
+        datagram_peer: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "datagram_port", b"datagram_port", "key_ids", b"key_ids", "magic", b"magic", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "nonce", b"nonce", "secret_optional", b"secret_optional"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "datagram_peer", b"datagram_peer", "datagram_port", b"datagram_port", "key_ids", b"key_ids", "magic", b"magic", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "nonce", b"nonce", "secret_optional", b"secret_optional"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -260,26 +266,23 @@ Global___Verdict: _TypeAlias = Verdict  # noqa: Y015
 
 @_typing.final
 class PathProof(_message.Message):
-    """Names the peer that asks for a TCP path through a gateway. See REFUSAL_CODE_UNKNOWN_HOST."""
+    """Proves the name of a peer that asks for a TCP path through a gateway."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    NAME_FIELD_NUMBER: _builtins.int
     SIGNATURE_FIELD_NUMBER: _builtins.int
-    name: _builtins.bytes
     signature: _builtins.bytes
     """A signature with the peer's key over "weave path 1", a zero byte, the digest of the greetings,
-    name, and the name of the listening peer.
+    its name, and the name of the listening peer.
     """
     def __init__(
         self,
         *,
-        name: _builtins.bytes = ...,
         signature: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "signature", b"signature"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["signature", b"signature"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -31,6 +31,7 @@ def encode_greeting(greeting: Greeting) -> bytes:
         nonce=greeting.nonce,
         secret_optional=greeting.secret_optional,
         datagram_port=greeting.datagram_port,
+        datagram_peer=greeting.datagram_peer or b"",
     ).SerializeToString()
 
 
@@ -47,6 +48,7 @@ def decode_greeting(data: bytes) -> Greeting:
         nonce=message.nonce,
         secret_optional=message.secret_optional,
         datagram_port=message.datagram_port,
+        datagram_peer=PeerName(message.datagram_peer) if message.datagram_peer else None,
     )
 
 
@@ -115,16 +117,16 @@ def decode_verdict(data: bytes) -> Refusal | None:
     return refusal_from_proto(message.refusal)
 
 
-def encode_path_proof(peer: PeerName, signature: bytes) -> bytes:
+def encode_path_proof(signature: bytes) -> bytes:
     """The proof that this peer asks for a TCP path."""
-    return mesh_pb2.PathProof(name=peer, signature=signature).SerializeToString()
+    return mesh_pb2.PathProof(signature=signature).SerializeToString()
 
 
-def decode_path_proof(data: bytes) -> tuple[PeerName, bytes]:
-    """The peer and its signature, which is not checked yet."""
+def decode_path_proof(data: bytes) -> bytes:
+    """The signature, which is not checked yet."""
     message = mesh_pb2.PathProof()
     _parse(message, data)
-    return PeerName(message.name), message.signature
+    return message.signature
 
 
 def encode_refusal(refusal: Refusal) -> bytes:

@@ -41,6 +41,7 @@ from weave_gossip.link.framing import (
 )
 from weave_gossip.link.tls import TlsContexts, TlsStream
 from weave_gossip.signing import hello_bytes
+from weave_model.peer import PeerName
 
 # ADR 0001. Enough for two round trips of a second each on a busy machine.
 STEP_S = 5.0
@@ -86,11 +87,12 @@ class Agreed:
 
 @dataclass(frozen=True, slots=True)
 class Greeted:
-    """The result of the greetings. `datagram_port`: see Greeting."""
+    """The result of the greetings. The last two fields are those of the other greeting."""
 
     agreement: Agreement
     digest: bytes
     datagram_port: int
+    datagram_peer: PeerName | None
 
 
 async def set_up(plain: PlainStream, side: Side, *, outbound: bool, epoch: int = 0) -> Agreed:
@@ -142,6 +144,8 @@ async def greet(
 ) -> Greeted:
     """Exchanges the greetings. See `set_up`."""
     mine = replace(side.greeting, nonce=os.urandom(NONCE_BYTES), datagram_port=datagram_port)
+    if datagram_port:
+        mine = replace(mine, datagram_peer=side.own_hello(0).name)
     my_bytes = encode_greeting(mine)
     async with step("greeting"):
         plain.write(encode_message(my_bytes))
@@ -160,7 +164,7 @@ async def greet(
             await tell(plain, encode_refusal(outcome))
         raise LinkError(outcome)
     both = (my_bytes, their_bytes) if outbound else (their_bytes, my_bytes)
-    return Greeted(outcome, greeting_digest(*both), theirs.datagram_port)
+    return Greeted(outcome, greeting_digest(*both), theirs.datagram_port, theirs.datagram_peer)
 
 
 async def _read_hello(stream: ByteStream) -> tuple[Hello, bytes]:

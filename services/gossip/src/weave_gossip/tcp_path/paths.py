@@ -22,7 +22,7 @@ from weave_gossip.link.framing import (
 from weave_gossip.link.handshake import Greeted, Side, greet, step, tell
 from weave_gossip.tcp_path.orders import Event, Order
 from weave_gossip.tcp_path.process import Process
-from weave_gossip.tcp_path.proof import KeyOf, ask_for_proof, prove
+from weave_gossip.tcp_path.proof import Members, check_proof, prove
 from weave_model.errors import Absent, Invalid
 from weave_model.peer import PeerName
 from weave_model.target import Target
@@ -34,6 +34,8 @@ WIREGUARD_PORTS = frozenset({6785, 6786})
 _LOOPBACK = "127.0.0.1"
 # A connection that has broken unnoticed stays for a few seconds, and both nodes may connect.
 _MOST_FROM_HOST = 8
+# A member can invent peers, and each path takes two UDP ports of this host.
+_MOST_THROUGH_GATEWAYS = 2048
 _NO_SECRET = Refusal(
     RefusalCode.SECRET_MISSING,
     "only encrypted packets take TCP, and there is no secret",
@@ -62,9 +64,10 @@ class TcpPath:
 class TcpPaths:
     """Opens and accepts paths. A path ends when WireGuard does not use it any more."""
 
-    def __init__(self, known_hosts: Container[str], key_of: KeyOf) -> None:
-        """Only `known_hosts` may open a path to this node, and peers that prove their key."""
-        self._key_of = key_of
+    def __init__(self, known_hosts: Container[str], members: Members) -> None:
+        """Only `members` may open a path to this node. A peer of an earlier release does not tell
+        its name, so it must be at one of the `known_hosts`."""
+        self._members = members
         self._known_hosts = known_hosts
         self._paths: dict[int, TcpPath] = {}
         self._numbers = itertools.count(1)
@@ -126,17 +129,26 @@ class TcpPaths:
         if greeted.datagram_port not in WIREGUARD_PORTS:
             reason = f"WireGuard has no port {greeted.datagram_port}"
             return Refusal(RefusalCode.MALFORMED, reason)
-        path = TcpPath(host, greeted.datagram_port)
-        if host not in self._known_hosts:
-            proven = await ask_for_proof(plain, side, greeted, host, self._key_of)
-            if isinstance(proven, Refusal):
-                return proven
-            path.peer = proven
-        if sum(other.end == path.end for other in self._paths.values()) >= _MOST_FROM_HOST:
-            return Refusal(
-                RefusalCode.LIMIT, f"this host already has {_MOST_FROM_HOST} such connections"
-            )
-        return path
+        path, peer = TcpPath(host, greeted.datagram_port), greeted.datagram_peer
+        member = self._members(peer) if peer is not None else None
+        if member is None and (peer is not None or host not in self._known_hosts):
+            # Any host can choose the name, so it stays out of the log.
+            return Refusal(RefusalCode.UNSPECIFIED, f"the peer at {host} is not known")
+        if member is not None and host not in member.hosts:
+            if refusal := await check_proof(plain, side, greeted, member.key):
+                return refusal
+            path.peer = peer
+        return self._limit(path) or path
+
+    def _limit(self, path: TcpPath) -> Refusal | None:
+        others = self._paths.values()
+        if sum(other.end == path.end for other in others) >= _MOST_FROM_HOST:
+            reason = f"this host already has {_MOST_FROM_HOST} such connections"
+        elif path.peer and sum(bool(other.peer) for other in others) >= _MOST_THROUGH_GATEWAYS:
+            reason = f"{_MOST_THROUGH_GATEWAYS} such connections already come through gateways"
+        else:
+            return None
+        return Refusal(RefusalCode.LIMIT, reason)
 
     async def _dial(self, side: Side, peer: PeerName, target: Target, port: int) -> TcpPath:
         plain = await reach(target.host, target.port)
