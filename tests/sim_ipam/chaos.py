@@ -5,8 +5,8 @@ Some histories are left out. docs/operations.md warns of them:
 - A machine is removed that runs on without the mesh and without Coordination, or without ipam.
   Or it is only suspended.
 - A peer is removed before all running peers have learned of each other, and Coordination has lost
-  their registrations. Earlier seeds never remove a peer before all others have learned of each
-  other.
+  their registrations. Or before they have learned of an owner that is off. Earlier seeds never
+  remove a peer before all others have learned of each other.
 - Coordination loses its records, and the peers have not written them again yet. Then a removed node
   starts with its old disk, or a new node starts that reaches no other.
 - A copy of a machine starts where it does not reach the original, or the original is the only peer.
@@ -43,6 +43,7 @@ from tests.sim_ipam.operators import Operators
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, World, peer_name
+from weave_ipam.core.listening import SEARCH_S
 from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Seeded
 from weave_ipam.core.results import Reclaimed
 from weave_model.errors import Absent
@@ -70,6 +71,7 @@ SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
 LACKS_RING = "waiting for the ring: this peer has lost its state"
+SEARCHES = "waiting for contact with another peer"
 
 
 class Chaos:
@@ -90,7 +92,7 @@ class Chaos:
             is_newest=seed >= NEWEST,
             is_swarm=seed >= SWARM,
             knows_boots=seed >= BOOTS,
-            reports_clocks=seed >= SET_CLOCKS,
+            is_current=seed >= SET_CLOCKS,
             are_records_losable=self.rng.random() < LOSES_RECORDS,
         )
         self.world.coordination.shows_returns = self.stage.is_newest
@@ -242,13 +244,17 @@ class Chaos:
         docs/operations.md has these steps."""
         if not isinstance(self.stage.late, Observer):
             return
-        for number in self.stage.staying():
-            allocator = self.world.peers[number].allocator
-            if allocator is not None and allocator.status().reason.startswith(LACKS_RING):
-                self.stage.note("seed", f"{number}")
-                self.faults.crash(number)
-                self.world.restart_with(number, Seeded(Genesis((peer_name(number),))))
-                return
+        if self.stage.is_current and self._waiting(SEARCHES):
+            self.world.run(SEARCH_S)
+        for number in self._waiting(LACKS_RING)[:1]:
+            self.stage.note("seed", f"{number}")
+            self.faults.crash(number)
+            self.world.restart_with(number, Seeded(Genesis((peer_name(number),))))
+
+    def _waiting(self, reason: str) -> list[int]:
+        """The nodes whose status begins with this reason."""
+        allocators = {number: self.world.peers[number].allocator for number in self.stage.staying()}
+        return [n for n, a in allocators.items() if a and a.status().reason.startswith(reason)]
 
     def _remove(self, dead: list[int]) -> None:
         """Removes all dead peers at once, because one would wait for the other. Any live peer can

@@ -163,7 +163,7 @@ class Faults:
         jump = self._world.rng.choice((-3600.0, -10.0, 10.0, 3600.0))
         self._stage.note("clock", f"{number} {jump}")
         peer.clock_offset += jump
-        if self._stage.reports_clocks and peer.allocator is not None:
+        if self._stage.is_current and peer.allocator is not None:
             peer.allocator.clock_set(jump)
         if jump > 0:
             self._books.fates[number].forgot_at = self._world.now

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from tests.sim_ipam.invariants import Books, Fate
 from tests.sim_ipam.world import COPY, World
 from weave_ipam.core.options import Agreed, InitMode, Observer
+from weave_model.peer import PeerName
 
 
 @dataclass(slots=True)
@@ -25,8 +26,8 @@ class Stage:
     is_swarm: bool = False
     # Whether a copy of a disk starts with a new boot id, and only a boot hides a loss of files.
     knows_boots: bool = False
-    # Whether the core learns that the clock was set. Otherwise a step forward shortens its waits.
-    reports_clocks: bool = False
+    # Whether the seed is one from `SET_CLOCKS` on. The core then learns that a clock was set.
+    is_current: bool = False
     # Whether Coordination may lose its records. Afterwards no node may start behind a partition.
     are_records_losable: bool = False
     # Whether Coordination has lost its records. From then on only the other peers know them.
@@ -94,8 +95,21 @@ class Stage:
         """
         coordination = self.world.coordination
         known = {*coordination.returns, *coordination.fences}
+        if self.is_current and self._has_unknown_owner(known):
+            return False
         return self.world.mesh.are_acquainted() or (
             self.is_newer and all(peer.name in known for peer in self.world.peers.values())
+        )
+
+    def _has_unknown_owner(self, registered: set[PeerName]) -> bool:
+        """Whether Coordination has lost a peer with blocks, and a running peer has never heard of
+        it. A peer can get blocks by a takeover, without any contact."""
+        running = [self.world.peers[number] for number in self.books.up()]
+        return any(
+            any(document.blocks for document in peer.state.documents.values())
+            and any(peer.name not in (other.name, *other.replica.heard_of) for other in running)
+            for peer in self.world.peers.values()
+            if peer.name not in registered and peer.name not in self.world.coordination.removed
         )
 
     def count(self, what: str) -> None:

@@ -54,6 +54,8 @@ FOUND = {
     (97008461, 1000): "the copy of a disk that knew no other peer did not wait for the original",
     (98001752, 1000): "a peer without files and pods ignored the registration of its later life",
     (99021210, 1000): "the simulation set a clock forward, and did not tell the core",
+    (100012851, 1000): "the simulation looked for a lost ring while the node still searched peers",
+    (100013310, 1000): "left out now: the only owner was off, unknown, and no longer registered",
     (882020, 1000): "the former takeover gave an address twice; the seed has another history now",
     (882991, 1000): "the same",
 }
