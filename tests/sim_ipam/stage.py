@@ -107,7 +107,7 @@ class Stage:
         running = [self.world.peers[number] for number in self.books.up()]
         return any(
             any(document.blocks for document in peer.state.documents.values())
-            and any(peer.name not in (other.name, *other.replica.heard_of) for other in running)
+            and any(peer.name not in {other.name} | other.replica.heard_of for other in running)
             for peer in self.world.peers.values()
             if peer.name not in registered and peer.name not in self.world.coordination.removed
         )
