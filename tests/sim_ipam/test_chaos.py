@@ -56,6 +56,7 @@ FOUND = {
     (99021210, 1000): "the simulation set a clock forward, and did not tell the core",
     (100012851, 1000): "the simulation looked for a lost ring while the node still searched peers",
     (100013310, 1000): "left out now: the only owner was off, unknown, and no longer registered",
+    (101007914, 1000): "a leaving peer registered the two receivers of its families without end",
     (882020, 1000): "the former takeover gave an address twice; the seed has another history now",
     (882991, 1000): "the same",
 }

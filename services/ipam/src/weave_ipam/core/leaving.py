@@ -11,6 +11,7 @@ from weave_ipam.core.results import Left
 from weave_ipam.core.ring.own_life import OwnLife
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
+from weave_model.prefix import Family
 from weave_model.ring import FIRST, Grant
 
 # A restart of a peer is shorter than this time.
@@ -33,8 +34,8 @@ class Leaving:
         self._handed = 0
         # The last peer that got blocks. None: there was none.
         self._last_receiver: PeerName | None = None
-        # The last receiver that this peer has tried to register in Coordination.
-        self._introduced: PeerName | None = None
+        # For each family, the last receiver that this peer has tried to register in Coordination.
+        self._introduced: dict[Family, PeerName] = {}
         # The time at which the requests fail, because all receivers of the blocks are unreachable.
         # None: a receiver is reachable, or there is no receiver.
         self.deadline: float | None = None
@@ -47,7 +48,7 @@ class Leaving:
     def ask(self, request: RequestId) -> None:
         """Adds a request. All requests wait for the same end."""
         self._requests.append(request)
-        self._introduced = None
+        self._introduced.clear()
 
     def decide(self) -> bool:
         """Begins to leave, or refuses the requests. Returns whether this peer leaves.
@@ -81,8 +82,9 @@ class Leaving:
             return f"peers {', '.join(receivers)} to take over the addresses"
         if self._life.has_left:
             return "Coordination to record that this peer has left"
-        if self._introduced is not None and self._introduced not in self._peers.registered:
-            return f"Coordination to register {self._peers.label(self._introduced)}"
+        for receiver in self._introduced.values():
+            if receiver not in self._peers.registered:
+                return f"Coordination to register {self._peers.label(receiver)}"
         return "a reachable peer that takes over the addresses"
 
     def step(self, now: float, *, may_grant: bool) -> bool:
@@ -110,9 +112,10 @@ class Leaving:
         is_new = receiver not in ring.owners and ring.replicas.epoch_of(receiver) == FIRST
         if not is_new or receiver in self._peers.registered:
             return True
-        if receiver != self._introduced:
-            self._introduced = receiver
+        # Each family may have another receiver.
+        if receiver not in self._introduced.values():
             self._life.register()
+        self._introduced[pool.family] = receiver
         return False
 
     def _end(self) -> bool:
