@@ -111,7 +111,7 @@ async def test_slow_peer_does_not_delay_the_path_of_another_one(
     slow = NAMES[-1]
 
     class Dialling(PlayedGossip):
-        async def FindTcpPath(  # noqa: N802
+        async def FindTcpPath(  # noqa: N802 - the name of the RPC
             self, request: gossip_pb2.FindTcpPathRequest, timeout: float
         ) -> gossip_pb2.FindTcpPathResponse:
             if request.peer == str(slow):

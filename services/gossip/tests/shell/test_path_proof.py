@@ -20,6 +20,7 @@ from weave_gossip.link.handshake import greet
 from weave_gossip.tcp_path import paths
 from weave_gossip.tcp_path.orders import Order
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
+from weave_gossip.tcp_path.process import Process
 from weave_gossip.tcp_path.proof import Member, prove
 from weave_model.errors import Absent
 from weave_model.target import Target
@@ -48,7 +49,7 @@ async def mesh(make_side: MakeSide, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
     async def carry(_: object, order: Order, *__: socket.socket) -> None:
         orders.append(order)
 
-    monkeypatch.setattr(paths.Process, "carry", carry)  # type: ignore[attr-defined]
+    monkeypatch.setattr(Process, "carry", carry)
     side, *peers = (make_side(number, "a") for number in (1, 2, 3))
     # The gateway is also the address of a node.
     accepted = TcpPaths([GATEWAY], {peer.name: Member(peer.signer.key, ()) for peer in peers}.get)
