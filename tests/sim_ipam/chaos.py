@@ -5,8 +5,8 @@ Some histories are left out. docs/operations.md warns of them:
 - A machine is removed that runs on without the mesh and without Coordination, or without ipam.
   Or it is only suspended.
 - A peer is removed before all running peers have learned of each other, and Coordination has lost
-  their registrations. Or before they have learned of an owner that is off. Earlier seeds never
-  remove a peer before all others have learned of each other.
+  their registrations, or loses them before the takeover ends. Or before they have learned of an
+  owner that is off. Earlier seeds never remove a peer before all others know each other.
 - Coordination loses its records, and the peers have not written them again yet. Then a removed node
   starts with its old disk, or a new node starts that reaches no other.
 - A copy of a machine starts where it does not reach the original, or the original is the only peer.
@@ -210,8 +210,11 @@ class Chaos:
         self._seed_ring()
         # While they may take the other machine for alive, they take over nothing.
         self.world.run(COLLISION_S + 20.0)
+        # Until now, a collision may have hidden the other reasons in a status.
+        self._seed_ring()
         for number, fate in self.books.fates.items():
             if fate.left and not fate.dead:
+                self.books.check_left(number)
                 self.faults.crash(number)
                 self.world.kill_node(number)
                 fate.dead = True

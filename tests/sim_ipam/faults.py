@@ -35,7 +35,7 @@ class Faults:
             self._world.heal()
         peer.start()
         if needs_others:
-            self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
+            self._world.settle(lambda: self._stage.has_rings(number), 10.0)
         if not lose_state:
             self._books.check_durability(number)
 
@@ -66,7 +66,7 @@ class Faults:
         Here a container must stand for it.
         """
         number = self._stage.any_staying()
-        if number is None or not self._world.owners(number):
+        if number is None or not self._stage.has_rings(number):
             return
         is_cut_off = peer_name(number) in self._world.coordination.cut_off
         if is_cut_off or not self._world.peers[number].containers:
@@ -150,7 +150,7 @@ class Faults:
         self._world.start_node(number)
         self._books.check_durability(number)
         if needs_others:
-            self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
+            self._world.settle(lambda: self._stage.has_rings(number), 10.0)
         if self._stage.is_newer:
             self._callers.start_some_again(number)
             self._callers.rush()
@@ -177,11 +177,19 @@ class Faults:
         name, coordination = peer_name(number), self._world.coordination
         if name in coordination.cut_off:
             coordination.join(name)
-        elif self._stage.is_newer and name not in coordination.returns:
+        elif self._stage.is_newer and not self._is_registered(number):
             return  # Coordination has lost its registration, and only this node can write it again.
         elif self.knows_its_removal(number) and not self._is_being_removed(number):
             # A machine that runs without Coordination must not be removed (docs/operations.md).
             coordination.cut(name)
+
+    def _is_registered(self, number: int) -> bool:
+        """Restored records may have only an earlier life. Earlier seeds do not ask for that."""
+        found = self._world.coordination.returns.get(peer_name(number))
+        documents = self._world.peers[number].state.documents.values()
+        return found is not None and not (
+            self._stage.is_current and any(document.epoch > found for document in documents)
+        )
 
     def knows_its_removal(self, number: int) -> bool:
         """Whether the node was never removed, or has begun its next life since."""

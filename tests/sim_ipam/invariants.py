@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from tests.sim_ipam.broken import Broken
+from tests.sim_ipam.call import Call
 from tests.sim_ipam.world import World
 from weave_model.attachment import AttachmentKey
 from weave_model.prefix import Prefix
@@ -19,6 +20,8 @@ class Fate:
 
     dead: bool = False
     left: bool = False
+    # The request to leave, if there was one.
+    leaving: Call | None = None
     # A machine with a copy of another one's disk.
     is_copy: bool = False
     # The last time when its quarantines became unreliable, by a loss of state or a jump of the
@@ -79,6 +82,14 @@ class Books:
         for key, in_use in peer.containers.items():
             if known.get(key) != in_use.addresses:
                 raise Broken(f"{number} forgot {in_use}: it knows {known.get(key)}")
+
+    def check_left(self, number: int) -> None:
+        """Checks that a request to leave has its answer, unless it lacks a receiver or a ring."""
+        call, allocator = self.fates[number].leaving, self.world.peers[number].allocator
+        if call is not None and call.outcome is None and allocator is not None:
+            reason = allocator.why_pending(call.request)
+            if not reason.startswith(("waiting for a reachable peer", "waiting for the ring")):
+                raise Broken(f"{number} never leaves: {reason}")
 
     def check_agreement(self) -> None:
         """Checks that all peers see the same ring, and that each address in use belongs to its

@@ -106,7 +106,7 @@ class Operators:
             self._world.heal()
         self._stage.join(self._stage.late)
         if self._stage.lacks_ring:
-            self._world.settle(lambda: bool(self._world.owners(number)), 10.0)
+            self._world.settle(lambda: self._stage.has_rings(number), 10.0)
 
     def leave(self) -> None:
         number = self._stage.any_staying()
@@ -119,7 +119,7 @@ class Operators:
         self._books.fates[number].left = True
         for key in list(peer.containers):
             self._callers.stop(number, key)
-        self._world.leave(number)
+        self._books.fates[number].leaving = self._world.leave(number)
 
     def _lacks_ring(self) -> bool:
         """Whether a running node has no ring of a family."""
@@ -160,8 +160,7 @@ class Operators:
 
     def lose_records(self) -> None:
         """Coordination is deleted."""
-        rings = [self._world.owners(number) for number in self._books.up()]
-        if not self._stage.are_records_losable or not all(rings) or self._is_one_cut_off:
+        if not self._may_lose_records:
             return
         self._stage.note("lose records")
         self._stage.has_lost_records = True
@@ -169,8 +168,7 @@ class Operators:
 
     def restore_records(self) -> None:
         """Makes a backup of Coordination, or restores the last one."""
-        rings = [self._world.owners(number) for number in self._books.up()]
-        if not self._stage.are_records_losable or not all(rings) or self._is_one_cut_off:
+        if not self._may_lose_records:
             return
         if self._backup is None:
             self._backup = self._world.coordination.copy()
@@ -179,6 +177,13 @@ class Operators:
         self._stage.has_lost_records = True
         self._world.coordination.restore(self._backup)
         self._backup = None
+
+    @property
+    def _may_lose_records(self) -> bool:
+        stage = self._stage
+        if not stage.are_records_losable or not all(map(stage.has_rings, self._books.up())):
+            return False
+        return not (self._is_one_cut_off or stage.needs_registrations)
 
     @property
     def _is_one_cut_off(self) -> bool:

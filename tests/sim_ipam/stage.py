@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from tests.sim_ipam.invariants import Books, Fate
+from tests.sim_ipam.peer import Peer
 from tests.sim_ipam.world import COPY, World
 from weave_ipam.core.options import Agreed, InitMode, Observer
 from weave_model.peer import PeerName
+from weave_model.ring import FIRST
 
 
 @dataclass(slots=True)
@@ -109,8 +111,23 @@ class Stage:
             any(document.blocks for document in peer.state.documents.values())
             and any(peer.name not in {other.name} | other.replica.heard_of for other in running)
             for peer in self.world.peers.values()
-            if peer.name not in registered and peer.name not in self.world.coordination.removed
+            if peer.name not in registered and not self._is_over(peer)
         )
+
+    def _is_over(self, peer: Peer) -> bool:
+        """Whether a fence has ended the life that wrote the documents of this peer."""
+        removed = self.world.coordination.removed.get(peer.name, FIRST)
+        return all(document.epoch < removed for document in peer.state.documents.values())
+
+    @property
+    def needs_registrations(self) -> bool:
+        """Whether a takeover may run, and only Coordination tells its claimant of an owner."""
+        return self.is_current and "remove" in self.counts and self._has_unknown_owner(set())
+
+    def has_rings(self, number: int) -> bool:
+        """Whether a node knows the ring of each family. Earlier seeds ask only for the first."""
+        universes = self.world.universes[: None if self.is_current else 1]
+        return all(self.world.owners(number, universe.family) for universe in universes)
 
     def count(self, what: str) -> None:
         """Counts an operation for the summary of many seeds."""
