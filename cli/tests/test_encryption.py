@@ -128,3 +128,17 @@ def test_status_names_trusted_peers_and_why_the_others_are_not() -> None:
     ]
     assert "pod packets encrypted to 1 peers only (1 of 2 peers in trusted subnets)" in summary
     assert "TrustedSubnets: 10.0.1.0/24" in summary
+
+
+def test_status_names_the_unreachable_peer_that_keeps_the_cluster_from_off() -> None:
+    asked = answers(peer_sends_clear=False)
+    assert asked.router is not None
+    assert asked.gossip is not None
+    asked.router.chosen_encryption = documents_pb2.ENCRYPTION_OFF
+    asked.router.paths[0].peer_encryption = documents_pb2.ENCRYPTION_ON
+    peer = asked.gossip.peers.add(name="x", nickname="n2", reachable=True)
+    assert "waits for" not in encryption(asked)
+
+    peer.reachable = False
+
+    assert "It waits for x(n2), which is unreachable." in encryption(asked)

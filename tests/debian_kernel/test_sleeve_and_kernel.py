@@ -7,12 +7,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.debian_kernel.encrypted_nodes import arrange, mtu
+from tests.debian_kernel.encrypted_nodes import arrange, mtu, set_mode
 from tests.debian_kernel.pings import pinging, reaches
 from tests.debian_kernel.underlay import count, counted
-from tests.kernel.cluster import Cluster
+from tests.kernel.cluster import Cluster, cluster
 from tests.kernel.test_user_space_wireguard import IPV4_AND_ICMP_BYTES, transferred
 from tests.sleeve.nodes import Carriers, encrypting_nodes
+from weave_netlink import tun
+from weave_router.core import naming
+from weave_router.core.encryption import Mode
 
 pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
@@ -50,3 +53,28 @@ def test_next_process_continues_the_session_with_the_kernel(made: tuple[Cluster,
         carriers.start(a.number)
         assert reaches(a.pods[0], b.pods[0].ip)
         assert stop().lost == 0
+
+
+def test_next_keys_keep_the_kind_of_device(made: tuple[Cluster, Carriers]) -> None:
+    """The first node has a TUN device although its kernel has the module by now."""
+    names = naming.wireguard(0), naming.wireguard(1)
+    kinds = []
+    for node in made[0].nodes:
+        node.options(wireguards=names)
+        kinds.append("tun" in node.netns.run("ip", "-d", "link", "show", names[1]).split())
+        node.options(wireguards=names[:1])
+
+    assert kinds == [True, False]
+
+
+def test_kernel_takes_over_when_sleeve_is_not_configured_any_more() -> None:
+    with cluster(1, pods=0) as nodes:
+        (node,) = nodes.nodes
+        node.netns.call(lambda: tun.create(naming.wireguard(0)))
+        set_mode(node, Mode.ON)
+
+        with pytest.raises(OSError, match="needed sleeve"):
+            arrange(node)
+        node.reconcile()
+
+        assert arrange(node).key

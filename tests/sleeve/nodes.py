@@ -9,7 +9,6 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from unittest import mock
 
 from tests.debian_kernel.encrypted_nodes import arrange, encrypt, exchange_keys, set_mode
 from tests.debian_kernel.pings import reaches
@@ -57,10 +56,7 @@ def encrypting_nodes(
     with_process = (1,) if is_mixed else (1, 2)
     has_module = WireguardDevices.is_possible()
     subprocess.run(["make", "-s", "-C", PACKETS], check=True)
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        mock.patch.object(WireguardDevices, "is_possible", return_value=False),
-    ):
+    with tempfile.TemporaryDirectory() as folder:
         carriers = Carriers(Path(folder))
 
         def kernel(number: int) -> LinuxKernel:

@@ -19,6 +19,7 @@ from tests.waiting import wait_until
 from weave_model.prefix import Prefix
 from weave_router.core.planner.wireguard import Found, Tunnel
 from weave_router.core.shared_keys import MeshSecret
+from weave_router.kernel.host import sleeve
 from weave_router.kernel.host.sleeve import Sleeves
 from weave_router.kernel.host.wireguard import WireguardDevices
 
@@ -144,6 +145,20 @@ def test_killed_process_gets_its_device_again(nodes: tuple[Node, Node]) -> None:
     b.start_process()
 
     assert passes(a, b, b"there")
+
+
+def test_device_is_of_no_use_while_no_process_comes_back(
+    nodes: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sleeve, "ABSENT_S", 0.0)
+    node, _ = nodes
+    wait_until(lambda: node.arrange() is not None)
+
+    node.kill()
+    wait_until(lambda: node.arrange() is None)
+
+    node.start_process()
+    wait_until(lambda: node.arrange() is not None)
 
 
 def test_new_router_takes_the_device_over(nodes: tuple[Node, Node]) -> None:

@@ -15,6 +15,7 @@ _MODES = {
     documents_pb2.ENCRYPTION_PERMISSIVE: "permissive",
     documents_pb2.ENCRYPTION_ON: "on",
 }
+_ACCEPTS_CLEAR = (documents_pb2.ENCRYPTION_OFF, documents_pb2.ENCRYPTION_PERMISSIVE)
 CHOICES = ("off", "permissive", "on")
 
 
@@ -63,6 +64,7 @@ def encryption(answers: Answers) -> str:
     elif router.chosen_encryption != router.encryption:
         chosen = _MODES.get(router.chosen_encryption, "?")
         lines.append(f"This node changes to `{chosen}` as soon as that loses no packet.")
+        lines += _awaited(router, answers)
     changing = router.changes_keys + sum(path.peer_changes_keys for path in router.paths)
     if changing:
         lines.append(f"{changing} of {len(router.paths) + 1} nodes are changing their keys.")
@@ -78,6 +80,20 @@ def encryption(answers: Answers) -> str:
     else:
         lines.append("All nodes encrypt their packets to other nodes.")
     return "\n".join(lines)
+
+
+def _awaited(router: router_pb2.GetStatusResponse, answers: Answers) -> Iterator[str]:
+    """The unreachable peers whose last document keeps this node from the chosen mode."""
+    peers = answers.gossip.peers if answers.gossip is not None else ()
+    unreachable = {peer.name: peer.nickname for peer in peers if not peer.reachable}
+    for path in router.paths:
+        if router.chosen_encryption == documents_pb2.ENCRYPTION_OFF:
+            is_awaited = path.peer_encryption not in _ACCEPTS_CLEAR
+        else:
+            is_awaited = path.peer_sends_clear
+        if is_awaited and path.peer in unreachable:
+            name = _name(path, unreachable)
+            yield f"It waits for {name}, which is unreachable. Start it, or use `weave rmpeer`."
 
 
 def _trust(router: router_pb2.GetStatusResponse, nicknames: Mapping[str, str]) -> Iterator[str]:

@@ -177,6 +177,15 @@ def test_packets_leave_tcp_when_a_blocked_port_opens(opened: Finding) -> None:
     assert leaves_tcp(Finding.NOWHERE, Finding.NOWHERE, opened) == [False, False, True]
 
 
+@pytest.mark.parametrize("finding", list(Finding))
+def test_gossip_learns_whether_udp_is_still_blocked(finding: Finding) -> None:
+    ways = {PEER: Way(ENCRYPTED, is_on_spare=False, is_by_tcp=True)}
+
+    choice = PortChooser().choose(ways, {PEER: finding}, NONE, 0)
+
+    assert (PEER in choice.udp_blocked) is (finding is Finding.NOWHERE)
+
+
 def test_packets_stay_on_tcp_if_a_firewall_passes_trials_but_not_wireguard() -> None:
     """The router of the peer restarts in between."""
     assert leaves_tcp(Finding.USUAL, Finding.NOWHERE, Finding.USUAL) == [False, False, False]

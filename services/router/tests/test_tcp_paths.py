@@ -141,7 +141,7 @@ async def test_broken_path_gets_a_successor(world: World, monkeypatch: pytest.Mo
     async with encrypting(world, gossip) as router:
         await eventually(lambda: gossip.asked and gossip.asked[-1].only_existing)
 
-        router.node.paths.learn_verdicts({PEER: Verdict(State.DOWN)})
+        router.node.paths.learn_verdicts({PEER: Verdict(State.DOWN, is_in_doubt=True)})
 
         await eventually(lambda: not gossip.asked[-1].only_existing)
 

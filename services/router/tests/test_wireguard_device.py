@@ -174,3 +174,18 @@ def test_address_that_the_router_chose_is_no_source_before_the_next_handshake() 
     assert device.arrange("weave-wg", [tunnel], 1011).sources == {}
     played.peers[KEY] = replace(played.peers[KEY], handshake_at=1012)
     assert device.arrange("weave-wg", [tunnel], 1013).sources == {KEY: own}
+
+
+def test_ranges_are_replaced_only_if_one_goes_away() -> None:
+    """The kernel drops packets of the peer in the meantime."""
+    played: Any = PlayedClient()
+    device = WireguardDevices(played)
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), secret=OLD)
+    more = replace(tunnel, blocks=(Prefix.parse("10.40.0.0/16"),))
+
+    kept = []
+    for each in (tunnel, replace(tunnel, secret=NEW), more, tunnel):
+        device.arrange("weave-wg", [each], 1000)
+        kept.append(played.peers[KEY].keeps_ranges)
+
+    assert kept == [False, True, True, False]

@@ -68,6 +68,9 @@ class Peer:
     shared_key: bytes | None = field(default=NO_SHARED_KEY, repr=False)
     # Unix time of the last handshake; 0: none yet. Only ever read.
     handshake_at: int = field(default=0, compare=False)
+    # The kernel keeps the ranges that the peer has. Otherwise it first removes them all, and drops
+    # the peer's packets until it has added these. Only ever written.
+    keeps_ranges: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +167,8 @@ def _encode_peer(peer: Peer) -> Iterator[bytes]:
     """The entries for a peer, in the order in which the kernel must get them."""
     ranges = [wire.nested(0, _encode_range(each)) for each in sorted(peer.ranges)]
     key = wire.attribute(_PEER_KEY, peer.key)
-    first = wire.u32(_PEER_FLAGS, _REPLACE_RANGES) + wire.u16(_KEEPALIVE, peer.keepalive_s)
+    flags = 0 if peer.keeps_ranges else _REPLACE_RANGES
+    first = wire.u32(_PEER_FLAGS, flags) + wire.u16(_KEEPALIVE, peer.keepalive_s)
     if peer.endpoint is not None:
         first += wire.attribute(_ENDPOINT, _encode_endpoint(peer.endpoint))
     if peer.shared_key is not None:

@@ -21,7 +21,7 @@ from weave_gossip.link.framing import PlainStream
 from weave_gossip.link.handshake import Agreed, agree, greet
 from weave_gossip.link.link import EstablishedLink
 from weave_gossip.link.tls import TlsContexts
-from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
+from weave_gossip.tcp_path.paths import TcpPath, TcpPaths, Udp
 from weave_gossip.tcp_path.proof import Member
 from weave_model.peer import PeerName
 from weave_model.target import parse_target
@@ -148,15 +148,11 @@ class TcpNetwork:
             raise
         self._add(agreed, outbound=False, address=address)
 
-    async def find_tcp_path(
-        self, peer: PeerName, port: int, may_dial: bool, *, is_udp_open: bool
-    ) -> TcpPath:
+    async def find_tcp_path(self, peer: PeerName, port: int, may_dial: bool, udp: Udp) -> TcpPath:
         """The TCP path to WireGuard at this port of a peer. Raises DomainError."""
         addresses = self._driver.ask(lambda mesh: mesh.queries.addresses(peer))
         targets = [parse_target(address, self._default_port) for address in addresses]
-        return await self._tcp_paths.find(
-            self if may_dial else None, peer, targets, port, is_udp_open=is_udp_open
-        )
+        return await self._tcp_paths.find(self if may_dial else None, peer, targets, port, udp)
 
     async def shut_down(self) -> None:
         """Tells all peers that this one stops, and cancels running dials."""

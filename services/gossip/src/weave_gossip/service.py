@@ -16,6 +16,7 @@ from weave_gossip.driver import Driver
 from weave_gossip.greeting import MAX_PROTOCOL, MIN_PROTOCOL
 from weave_gossip.network import TcpNetwork
 from weave_gossip.settings import Settings
+from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
 from weave_runtime.watch import Upsert
@@ -152,9 +153,8 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         self, request: gossip_pb2.FindTcpPathRequest, context: Context
     ) -> gossip_pb2.FindTcpPathResponse:
         peer = rpc.peer_name_from_text(request.peer)
-        path = await self._network.find_tcp_path(
-            peer, request.port, not request.only_existing, is_udp_open=request.udp_open
-        )
+        udp = Udp.OPEN if request.udp_open else Udp.BLOCKED if request.udp_blocked else Udp.UNKNOWN
+        path = await self._network.find_tcp_path(peer, request.port, not request.only_existing, udp)
         if path.is_udp_open:
             return gossip_pb2.FindTcpPathResponse(udp_open=True)
         return gossip_pb2.FindTcpPathResponse(local_port=path.local_port)

@@ -20,9 +20,10 @@ from weave_gossip.link.framing import read_message
 from weave_gossip.link.handshake import Greeted, greet
 from weave_gossip.tcp_path import paths
 from weave_gossip.tcp_path.orders import Event, Order
-from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
+from weave_gossip.tcp_path.paths import TcpPath, TcpPaths, Udp
 from weave_gossip.tcp_path.proof import Member
 from weave_model.errors import Absent
+from weave_model.peer import PeerName
 from weave_model.target import Target
 
 HOST, LARGEST, SECRET = "10.99.0.1", 65535, "sphinx-of-black-quartz"
@@ -171,9 +172,12 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
         assert await ask(await make_streams(), sides, tcp_paths, 6785) is None
     (process,) = played
 
-    async def known() -> TcpPath:
-        return await tcp_paths.find(None, sides[0].name, [Target(HOST, 6783)], 6785)
+    async def known(udp: Udp = Udp.UNKNOWN) -> TcpPath:
+        return await tcp_paths.find(None, sides[0].name, [Target(HOST, 6783)], 6785, udp)
 
+    # A firewall blocks one direction, and the answer to the copy of a handshake has passed it.
+    process.tell(process.running[0], Event.UDP_PASSES)
+    assert not (await known(Udp.BLOCKED)).is_udp_open
     assert not (await known()).is_udp_open
     process.tell(process.running[0], Event.UDP_PASSES)
 
@@ -181,3 +185,12 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
     assert process.running == []
     with pytest.raises(Absent):
         await known()
+
+
+@pytest.mark.parametrize("gateway", [{"is_behind_nat": True}, {"peer": PeerName(b"abcdef")}])
+def test_only_a_handshake_counts_through_a_gateway(gateway: dict[str, Any]) -> None:
+    path = TcpPath(HOST, 6785, is_udp_open=True, **gateway)
+
+    path.learn(Udp.BLOCKED)
+
+    assert path.is_udp_open

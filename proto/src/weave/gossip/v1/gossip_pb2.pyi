@@ -662,6 +662,7 @@ class FindTcpPathRequest(_message.Message):
     PORT_FIELD_NUMBER: _builtins.int
     ONLY_EXISTING_FIELD_NUMBER: _builtins.int
     UDP_OPEN_FIELD_NUMBER: _builtins.int
+    UDP_BLOCKED_FIELD_NUMBER: _builtins.int
     peer: _builtins.str
     port: _builtins.int
     """Of WireGuard on the peer and on this node: 6785 or 6786."""
@@ -669,6 +670,10 @@ class FindTcpPathRequest(_message.Message):
     """Returns only a connection that exists."""
     udp_open: _builtins.bool
     """The caller has found an open UDP port of the peer. So an existing connection ends."""
+    udp_blocked: _builtins.bool
+    """The caller has found all UDP ports of the peer blocked. Then a handshake over UDP ends only a
+    connection through a gateway. A handshake can pass a firewall that blocks one direction.
+    """
     def __init__(
         self,
         *,
@@ -676,10 +681,11 @@ class FindTcpPathRequest(_message.Message):
         port: _builtins.int = ...,
         only_existing: _builtins.bool = ...,
         udp_open: _builtins.bool = ...,
+        udp_blocked: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["only_existing", b"only_existing", "peer", b"peer", "port", b"port", "udp_open", b"udp_open"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["only_existing", b"only_existing", "peer", b"peer", "port", b"port", "udp_blocked", b"udp_blocked", "udp_open", b"udp_open"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

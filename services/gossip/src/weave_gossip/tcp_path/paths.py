@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import itertools
 import logging
 import socket
@@ -42,6 +43,14 @@ _NO_SECRET = Refusal(
 )
 
 
+class Udp(enum.Enum):
+    """What the router's trials of the UDP ports of a peer have found."""
+
+    UNKNOWN = enum.auto()
+    OPEN = enum.auto()
+    BLOCKED = enum.auto()
+
+
 @dataclass(slots=True)
 class TcpPath:
     """A path to a host. WireGuard of this node reaches it at `local_port` of the loopback device,
@@ -54,11 +63,22 @@ class TcpPath:
     is_udp_open: bool = False
     # The peer behind `host`, if that is a gateway. Several peers may have the same gateway.
     peer: PeerName | None = None
+    # This node is behind a gateway.
+    is_behind_nat: bool = False
 
     @property
     def end(self) -> PeerName | str:
         """What identifies the other node."""
         return self.peer or self.host
+
+    def learn(self, udp: Udp) -> None:
+        """Takes the result of trials. They never pass a gateway, so they say nothing about one.
+
+        The copy of a handshake has another source port. So its answer may pass where no packet to
+        WireGuard's own port does."""
+        if udp is Udp.BLOCKED and not (self.peer or self.is_behind_nat):
+            self.is_udp_open = False
+        self.is_udp_open |= udp is Udp.OPEN
 
 
 class TcpPaths:
@@ -79,8 +99,7 @@ class TcpPaths:
         peer: PeerName,
         targets: Iterable[Target],
         port: int,
-        *,
-        is_udp_open: bool = False,
+        udp: Udp = Udp.UNKNOWN,
     ) -> TcpPath:
         """The path to a peer with these addresses. If there is none, `side` opens one. A path ends
         here if UDP is open, which the caller may know first. Raises Absent, NoTcpPath, Invalid."""
@@ -89,7 +108,9 @@ class TcpPaths:
         targets = list(targets)
         ends = {peer, *(target.host for target in targets)}
         known = {n: p for n, p in self._paths.items() if p.port == port and p.end in ends}
-        if known and (is_udp_open or any(path.is_udp_open for path in known.values())):
+        for path in known.values():
+            path.learn(udp)
+        if any(path.is_udp_open for path in known.values()):
             # All of them end: WireGuard would follow the peer back to one that brings a packet.
             for number in known:
                 self._process.end(number)
@@ -163,16 +184,14 @@ class TcpPaths:
                 refusal = await _read_verdict(plain)
             if refusal is not None:
                 raise LinkError(refusal, told_by_peer=True)
-            path = await self._add(plain, TcpPath(target.host, port), is_behind_nat=is_behind_nat)
+            path = await self._add(plain, TcpPath(target.host, port, is_behind_nat=is_behind_nat))
         except BaseException:
             plain.abort()
             raise
         log.info("->[%s] TCP path for packets of pods opened", target)
         return path
 
-    async def _add(
-        self, plain: PlainStream, path: TcpPath, *, is_behind_nat: bool = False
-    ) -> TcpPath:
+    async def _add(self, plain: PlainStream, path: TcpPath) -> TcpPath:
         """Leaves the connection to the process. Returns the path with its local port."""
         connection, began = await plain.give_away()
         local = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -180,7 +199,7 @@ class TcpPaths:
             local.bind((_LOOPBACK, 0))
             local.connect((_LOOPBACK, path.port))
             path = replace(path, local_port=local.getsockname()[1])
-            order = Order(next(self._numbers), began, is_behind_nat)
+            order = Order(next(self._numbers), began, path.is_behind_nat)
             await self._process.carry(order, connection, local)
         except OSError as error:
             raise LinkError(network_refusal(error)) from error

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Collection, Sequence
 
+from weave_model.prefix import Family, Prefix
 from weave_router.core.encryption import Mode, Offer
+from weave_router.core.mtu import MIN_IPV6_MTU
 
 
 class Reason(enum.Enum):
@@ -38,3 +41,23 @@ def why_not_with_peer(offer: Offer | None, *, has_secret: bool, has_session: boo
     if has_session:
         return Reason.CHANGING
     return Reason.NO_ANSWER if has_secret else Reason.STRANGER
+
+
+def why_no_tunnels(underlay: Sequence[Prefix], ranges: Collection[Family], mtu: int) -> str:
+    """Why encrypted tunnels to a node would carry no packets. Empty: they would.
+
+    `underlay`: its addresses. Tunnels use the family of the first one, and inside WireGuard they
+    end at an overlay address of this family. `mtu`: the smallest one of encrypted tunnels.
+    """
+    if underlay and ranges and underlay[0].family not in ranges:
+        family = "IPv6" if underlay[0].family is Family.IPV6 else "IPv4"
+        return (
+            f"encrypted tunnels over {family} need an {family} range: add one, or make an address "
+            "of the other family the first one of this node"
+        )
+    if Family.IPV6 in ranges and mtu < MIN_IPV6_MTU:
+        return (
+            f"encryption leaves an MTU of {mtu}, and IPv6 needs {MIN_IPV6_MTU}: raise the MTU "
+            f"of the underlay by {MIN_IPV6_MTU - mtu} bytes, or remove the IPv6 range"
+        )
+    return ""

@@ -13,7 +13,6 @@ from weave_model.peer import PeerName
 from weave_router.core import naming
 from weave_router.core.chosen_mode import is_outdated
 from weave_router.core.encryption import Mode, Stage, stage
-from weave_router.core.paths.liveness import State
 from weave_router.core.planner import tunnels, wireguard
 from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.planner.wireguard import Tunnel
@@ -22,12 +21,12 @@ from weave_router.core.trust import Trust
 from weave_router.encryption.key_keeper import KeyKeeper
 from weave_router.encryption.mode_keeper import ModeKeeper
 from weave_router.encryption.reason_keeper import ReasonKeeper
+from weave_router.encryption.support_keeper import SupportKeeper
 from weave_router.encryption.trust_keeper import TrustKeeper
 from weave_router.kernel.api import Kernel
 from weave_router.node.encryption import Decisions, Device
 from weave_router.node.node import Node
 from weave_router.node.tcp_facts import Need
-from weave_router.problems import Problem
 from weave_router.reconciler import Reconciler
 from weave_runtime.waits import is_set_within
 
@@ -51,6 +50,7 @@ class Encryptor:
         self.modes = ModeKeeper(node)
         self.keys = KeyKeeper(node)
         self._trust = TrustKeeper(node)
+        self._support = SupportKeeper(node, kernel, executor)
         self._node = node
         self._facts = node.encryption
         self._kernel = kernel
@@ -67,10 +67,12 @@ class Encryptor:
     async def adopt(self, found: KernelState) -> None:
         """Takes over what the router before has encrypted, and looks what the kernel can do."""
         devices = (naming.wireguard_round(link.name) for link in found.links)
-        self._facts.adopt(sorted(each for each in devices if each is not None))
+        rounds = sorted(each for each in devices if each is not None)
+        # A TUN device outlives its process. Without one, the reconciler removes the device.
+        self._facts.adopt(rounds if rounds and await self._support.is_possible() else ())
         self._adopted = wireguard.encrypted_macs(found.fdb, self._node.universes)
         self._trust.adopt(found)
-        await self._look_for_wireguard()
+        await self._support.step()
 
     def refresh(self) -> None:
         """Decides again, because the node's facts have changed. Never blocks."""
@@ -98,8 +100,8 @@ class Encryptor:
         reasons = ReasonKeeper(self._node)
         while True:
             self._wake.clear()
-            if self.modes.step():
-                await self._look_for_wireguard()
+            has_changed = self.modes.step()
+            if await self._support.step() or has_changed:
                 self._node.on_change()
             if self._facts.has_device and not self._node.lacks():
                 await self._arrange()
@@ -148,23 +150,13 @@ class Encryptor:
         if not (awaited or lacks_key) or now - self._began > _OPEN_S:
             facts.open()
 
-    async def _look_for_wireguard(self) -> None:
-        if self._facts.mode is Mode.OFF or self._facts.has_device:
-            return
-        loop = asyncio.get_running_loop()
-        able = await loop.run_in_executor(self._executor, self._kernel.has_wireguard)
-        self._facts.learn_support(has_device=able)
-        self._tell("" if able else "the kernel has no WireGuard: load the module `wireguard`")
-
     async def _arrange(self) -> None:
         if self._facts.secrets is None:
             # The peers keep their keys. No key is published without the ids of the secrets.
             return
         if self._facts.mode is not Mode.OFF and not self._facts.secrets:
-            self._tell("the mesh has no secret: set WEAVE_PASSWORD on all nodes")
-            self._facts.forget_keys()
-            self._decide()
-            self._reconciler.request()
+            self._support.tell("the mesh has no secret: set WEAVE_PASSWORD on all nodes")
+            self._do_without_keys()
             return
         rounds = self._facts.progress.rounds
         are_known = self._tunnels(self._facts.keys.round) is not None
@@ -177,10 +169,9 @@ class Encryptor:
                 await self._reconciler.settled()
                 found = [await self._arranged(each) for each in rounds]
         except OSError as error:
-            # Encrypted packets stay encrypted.
-            self._tell(f"the device {naming.wireguard(rounds[-1])} cannot be used: {error}")
+            self._fail(f"the device {naming.wireguard(rounds[-1])} cannot be used: {error}")
             return
-        self._tell("")
+        self._support.tell("")
         if self._facts.learn_tcp_needs(found):
             self._on_tcp_needs()
         self._trust.learn(found, witnesses)
@@ -190,6 +181,19 @@ class Encryptor:
         moved = {p: at for p, at in found[-1].places.items() if p in self._facts.keys.moved}
         if self._node.paths.ports.learn_places({**found[0].places, **moved}):
             self._on_places()
+
+    def _fail(self, reason: str) -> None:
+        """Encrypted packets stay encrypted. A node that is `off` does not wait for its device."""
+        facts = self._facts
+        is_in_use = any(each.is_encrypted for each in facts.stages.values())
+        self._support.tell(reason, is_in_use=bool(self._adopted) if facts.is_pending else is_in_use)
+        if facts.mode is Mode.OFF and facts.is_pending:
+            self._do_without_keys()
+
+    def _do_without_keys(self) -> None:
+        self._facts.forget_keys()
+        self._decide()
+        self._reconciler.request()
 
     async def _arranged(self, round_: int) -> Device:
         """The key of a device, and the peers that have a session with it."""
@@ -244,8 +248,7 @@ class Encryptor:
 
     def _silent(self) -> set[PeerName]:
         """The peers that have a session but answer no probe."""
-        verdicts = self._node.paths.verdicts.items()
-        down = {peer for peer, verdict in verdicts if verdict.state is State.DOWN}
+        down = (peer for peer, verdict in self._node.paths.verdicts.items() if verdict.is_silent)
         return {peer for peer in down if self._facts.is_encrypted(peer)}
 
     def _decide(self) -> bool:
@@ -278,10 +281,3 @@ class Encryptor:
             has_device=bool(self._facts.keys.public),
             is_answered=peer in self._facts.sessions,
         )
-
-    def _tell(self, reason: str) -> None:
-        is_strict = self._facts.mode is Mode.ON
-        effect = "no packets pass to other nodes" if is_strict else "packets are not encrypted"
-        text = f"{effect}: {reason}"
-        problems = [Problem("not-encrypted", text, stops_pods=is_strict)] if reason else []
-        self._node.problems.tell("encryption", problems)

@@ -48,7 +48,7 @@ class ModeKeeper:
         if mode is not Mode.OFF:
             if self._node.settings.direct:
                 raise Conflict("this node sends packets without a tunnel: turn `direct` off first")
-            if reason := self._node.lacks_room():
+            if reason := self._node.cannot_encrypt():
                 raise Conflict(reason)
             if self._facts.secrets == ():
                 raise Conflict("the mesh has no secret: set WEAVE_PASSWORD on all nodes first")
@@ -92,7 +92,7 @@ class ModeKeeper:
         node = self._node
         is_leaving_off = self._facts.mode is Mode.OFF and chosen is not Mode.OFF
         direct = "this node sends packets without a tunnel: turn `direct` off"
-        reason = (direct if node.may_be_direct else node.lacks_room()) if is_leaving_off else ""
+        reason = (direct if node.may_be_direct else node.cannot_encrypt()) if is_leaving_off else ""
         text = f"the mode of encryption for all nodes is `{chosen}`, but {reason}"
         node.problems.tell("encryption mode", [Problem("not-encrypted", text)] if reason else [])
         return bool(reason) or (is_leaving_off and not node.mtu)

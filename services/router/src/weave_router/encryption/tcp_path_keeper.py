@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from weave.gossip.v1 import gossip_pb2
 from weave_model.errors import Absent, DomainError
 from weave_model.peer import PeerName
-from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Path
 from weave_router.core.planner.underlay_search import TcpPath
@@ -121,6 +120,7 @@ class TcpPathKeeper:
             port=wireguard_port(need.round),
             only_existing=not self._may_open(need),
             udp_open=need.peer in self._node.paths.ports.choice.udp_open,
+            udp_blocked=need.peer in self._node.paths.ports.choice.udp_blocked,
         )
         try:
             with domain_errors():
@@ -136,4 +136,4 @@ class TcpPathKeeper:
         return TcpPath(answer.local_port, is_udp_open=answer.udp_open)
 
     def _is_silent(self, peer: PeerName) -> bool:
-        return self._node.paths.verdicts.get(peer, Verdict()).state is State.DOWN
+        return self._node.paths.verdicts.get(peer, Verdict()).is_silent

@@ -37,12 +37,10 @@ from weave_router.kernel.host.events import (
     RouteEvents,
 )
 from weave_router.kernel.host.ports import own_ports
-from weave_router.kernel.host.sleeve import Sleeves
 from weave_router.kernel.host.state_reader import StateReader, is_pod_link
 from weave_router.kernel.host.state_writer import StateWriter
-from weave_router.kernel.host.tun_devices import TunDevices
 from weave_router.kernel.host.watch import Watch
-from weave_router.kernel.host.wireguard import WireguardDevices
+from weave_router.kernel.host.wireguard_kinds import WireguardKinds
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.kernel.pods import found_pods, namespace
 from weave_router.kernel.pods.pod_links import PodLinks
@@ -72,8 +70,7 @@ class LinuxKernel:
         self.tracking = TrackedConnections(self._own_addresses)
         # Opened when it is needed first: many kernels have none.
         self._flow_cache = HeldPrograms(programs, self._socket, nft)
-        self._sleeve_socket = sleeve_socket
-        self._wireguard: WireguardDevices | None = None
+        self._wireguard = WireguardKinds(self._socket, sleeve_socket)
         self._lock = threading.Lock()
 
     def close(self) -> None:
@@ -83,8 +80,7 @@ class LinuxKernel:
         self._bindings.close()
         self.tracking.close()
         self._flow_cache.close()
-        if self._wireguard is not None:
-            self._wireguard.close()
+        self._wireguard.close()
 
     def found(self, sysctls: Iterable[str]) -> KernelState:
         """See `api.Kernel`."""
@@ -230,21 +226,14 @@ class LinuxKernel:
 
     def has_wireguard(self) -> bool:
         """See `api.Kernel`."""
-        return self._sleeve_socket is not None or WireguardDevices.is_possible()
+        return self._wireguard.is_possible()
 
     def arrange_wireguard(
         self, name: str, tunnels: Collection[Tunnel] | None, now: float
     ) -> WireguardFound:
         """See `api.Kernel`."""
         with self._lock:
-            if self._wireguard is None:
-                self._wireguard = self._wireguard_devices()
             return self._wireguard.arrange(name, tunnels, now)
-
-    def _wireguard_devices(self) -> WireguardDevices:
-        if self._sleeve_socket is None or WireguardDevices.is_possible():
-            return WireguardDevices()
-        return WireguardDevices(Sleeves(self._sleeve_socket, TunDevices()))
 
     def arrange_flow_cache(self, wanted: FlowCache) -> FlowCacheFound:
         """See `api.Kernel`."""

@@ -194,7 +194,7 @@ class Encryption:
         )
 
     def forget_keys(self) -> None:
-        """Without a secret of the mesh, the node publishes no key and waits for none."""
+        """The node publishes no key, and waits for none."""
         self.keys.forget()
         self.is_pending = False
 

@@ -18,6 +18,7 @@ from weave_router.core.planner.inputs import Endpoint, Inputs, Options, Peer
 from weave_router.core.planner.precedence import outranked, table
 from weave_router.core.planner.probe_ends import probe_ends
 from weave_router.core.planner.routes import blocks_by_owner
+from weave_router.core.unencrypted import why_no_tunnels
 from weave_router.node.encryption import Encryption
 from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer, Paths, Settings
 from weave_router.node.mesh import Mesh
@@ -81,15 +82,10 @@ class Node:
     def _encrypted_mtu(self, family: Family) -> int:
         return tunnel_mtu(family, self.host.underlay.mtu(family, self.families), leaves_room=True)
 
-    def lacks_room(self) -> str:
-        """Why encrypted tunnels would be too small for IPv6. Empty: they would not."""
+    def cannot_encrypt(self) -> str:
+        """Why encrypted tunnels would carry no packets. Empty: they would."""
         smallest = min(map(self._encrypted_mtu, self.tunnel_mtus), default=MIN_IPV6_MTU)
-        if Family.IPV6 not in self.families or smallest >= MIN_IPV6_MTU:
-            return ""
-        return (
-            f"encryption leaves an MTU of {smallest}, and IPv6 needs {MIN_IPV6_MTU}: raise the MTU "
-            f"of the underlay by {MIN_IPV6_MTU - smallest} bytes, or remove the IPv6 range"
-        )
+        return why_no_tunnels(self.own.underlay, self.families, smallest)
 
     @property
     def sends_clear(self) -> bool:
@@ -162,7 +158,7 @@ class Node:
             return f"no device has an underlay address of this peer ({addresses})"
         if Family.IPV6 in self.families and not self.host.has_ipv6:
             return "the kernel has no IPv6, which the IPv6 range needs: start it with IPv6"
-        if self.encryption.mode is not Mode.OFF and (reason := self.lacks_room()):
+        if self.encryption.mode is not Mode.OFF and (reason := self.cannot_encrypt()):
             return reason
         smallest = min([self.mtu, *self.tunnel_mtus.values()])
         if Family.IPV6 in self.families and smallest < MIN_IPV6_MTU:

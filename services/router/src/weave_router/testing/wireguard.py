@@ -17,6 +17,8 @@ class FakeWireguard:
     is_possible: bool = True
     # A process does the work of the kernel.
     is_process: bool = False
+    # Why the devices cannot be used. Empty: they can.
+    fault: str = ""
     # The peers of each device, by key.
     tunnels: dict[str, dict[bytes, Tunnel]] = field(default_factory=dict)
     # Keys of the peers that answer.
@@ -32,6 +34,8 @@ class FakeWireguard:
 
     def arrange(self, name: str, tunnels: Collection[Tunnel] | None) -> Found:
         """See `api.Kernel.arrange_wireguard`."""
+        if self.fault or not self.is_possible:
+            raise OSError(self.fault or "the kernel has no WireGuard")
         if tunnels is not None:
             old = self.tunnels.get(name, {})
             listed = (each for each in tunnels if each.secret is not None or each.key in old)

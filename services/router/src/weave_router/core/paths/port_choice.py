@@ -54,6 +54,8 @@ class PortChoice:
     reopened: frozenset[Prefix] = frozenset()
     # Packets to these peers take TCP, but a UDP port has opened since.
     udp_open: frozenset[PeerName] = frozenset()
+    # Packets to these peers take TCP, and trials still find all UDP ports blocked.
+    udp_blocked: frozenset[PeerName] = frozenset()
 
 
 class _Return(NamedTuple):
@@ -102,8 +104,10 @@ class PortChooser:
                 self._return(peer, way.aim.address, now)
         self._returns = {p: r for p, r in self._returns.items() if now < r.until + 2 * MAX_PAUSE_S}
         reopened = (each.address for each in self._returns.values() if now < each.until)
-        self._leave_tcp({p: f for p, f in findings.items() if ways[p].is_by_tcp}, now)
-        return PortChoice(frozenset(moved), blocked, frozenset(reopened), self._leaving)
+        by_tcp = {peer: finding for peer, finding in findings.items() if ways[peer].is_by_tcp}
+        self._leave_tcp(by_tcp, now)
+        closed = frozenset(peer for peer, each in by_tcp.items() if each is Finding.NOWHERE)
+        return PortChoice(frozenset(moved), blocked, frozenset(reopened), self._leaving, closed)
 
     def _leave_tcp(self, findings: Mapping[PeerName, Finding], now: float) -> None:
         first = self._first_by_tcp = {p: self._first_by_tcp.get(p, f) for p, f in findings.items()}

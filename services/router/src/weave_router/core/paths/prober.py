@@ -84,6 +84,11 @@ class Verdict:
     # Only probes that take the way of pods' packets are answered.
     is_by_pod: bool = False
 
+    @property
+    def is_silent(self) -> bool:
+        """Whether the path is down and has not begun to answer again."""
+        return self.state is State.DOWN and self.is_in_doubt
+
 
 @dataclass(slots=True)
 class _Path:

@@ -12,6 +12,7 @@ import os
 import selectors
 import socket
 import threading
+import time
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
@@ -31,6 +32,8 @@ from weave_netlink.wireguard import Device, Endpoint, Peer, Range
 _CHUNK = 65536
 # A process reads at once.
 _PATIENCE_S = 1.0
+# After a kill, the next process takes the device in less time. Packets wait until then.
+ABSENT_S = 5.0
 
 
 class Opener(Protocol):
@@ -66,6 +69,8 @@ class _Held:
     key: bytes = b""
     peers: dict[bytes, WireGuardPeer] = field(default_factory=dict)
     link: socket.socket | None = None
+    # When the last process was gone, on the monotonic clock.
+    left_at: float = 0.0
 
 
 @dataclass(slots=True)
@@ -117,7 +122,8 @@ class Sleeves:
             held = self._present(name)
             if held is None:
                 return Device(b"", 0, {})
-            if not held.key:
+            is_absent = held.link is None and time.monotonic() - held.left_at >= ABSENT_S
+            if is_absent or not held.key:
                 raise OSError(_waits(name))
             peers = {key: _to_netlink(peer) for key, peer in held.peers.items()}
             return Device(held.key, held.port, peers)
@@ -273,7 +279,7 @@ class Sleeves:
         link.close()
         for held in self._devices.values():
             if held.link is link:
-                held.link = None
+                held.link, held.left_at = None, time.monotonic()
 
 
 def _waits(name: str) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 from weave_netlink import tun
 from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Request
+from weave_router.core import naming
 from weave_router.core.changes.diff import Add, Change, LoadRuleset, Operation, Remove, UpdateSets
 from weave_router.core.state import Accept, KernelObject, KernelState, Link, LinkKind, Sysctl
 from weave_router.kernel import sysctl
@@ -95,16 +96,32 @@ class StateWriter:
 
     def _make_link(self, link: Link) -> None:
         found = None
+        if self._follows_tun(link) or not self._create(link):
+            # A process carries the packets.
+            tun.create(link.name)
+            found = links.decode(self._socket.get(links.get(link.name))).link
+        self._socket.execute_all(links.change(link, found))
+        self._indexes.pop(link.name, None)
+
+    def _create(self, link: Link) -> bool:
+        """False: the device needs WireGuard, and the kernel has none."""
         try:
             self._socket.execute_all([links.create(link)])
         except OSError as error:
             if link.kind is not LinkKind.WIREGUARD or error.errno != errno.EOPNOTSUPP:
                 raise
-            # Without WireGuard in the kernel, a process carries the packets.
-            tun.create(link.name)
-            found = links.decode(self._socket.get(links.get(link.name))).link
-        self._socket.execute_all(links.change(link, found))
-        self._indexes.pop(link.name, None)
+            return False
+        return True
+
+    def _follows_tun(self, link: Link) -> bool:
+        """Routes and rules depend on the kind, so the device for the next keys has the same one."""
+        round_ = naming.wireguard_round(link.name)
+        if not round_:
+            return False
+        try:
+            return links.decode(self._socket.get(links.get(naming.wireguard(round_ - 1)))).is_tun
+        except OSError:
+            return False
 
     def _index(self, name: str) -> int:
         index = self._indexes.get(name)

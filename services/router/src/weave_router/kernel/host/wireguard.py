@@ -198,7 +198,8 @@ def _peer(
     ranges = frozenset(map(_range, (*tunnel.underlay, *tunnel.blocks)))
     has_session = found is not None and found.handshake_at > 0
     keepalive_s = _KEEPALIVE_S if may_open or has_session else 0
-    return Peer(tunnel.key, endpoint, ranges, keepalive_s, shared_key)
+    keeps_ranges = found is not None and found.ranges <= ranges
+    return Peer(tunnel.key, endpoint, ranges, keepalive_s, shared_key, keeps_ranges=keeps_ranges)
 
 
 def _range(address: Prefix) -> Range:

@@ -69,6 +69,7 @@ class FoundLink:
     link: Link | None
     group: int = 0
     is_loopback: bool = False
+    is_tun: bool = False
     # The other end of a veth pair: its index there, and the kernel's number of that namespace here.
     peer_index: int = 0
     peer_nsid: int | None = None
@@ -196,7 +197,8 @@ def decode(message: Message) -> FoundLink:
     info = wire.parse_attributes(attributes.get(_IFLA_LINKINFO, b""))
     kind = wire.read_text(info.get(_IFLA_INFO_KIND, b""))
     name = wire.read_text(attributes.get(_IFLA_IFNAME, b""))
-    if kind == _TUN and naming.wireguard_round(name) is not None:
+    is_tun = kind == _TUN
+    if is_tun and naming.wireguard_round(name) is not None:
         # A process does the work of the kernel's WireGuard.
         kind = LinkKind.WIREGUARD
     mac = attributes.get(_IFLA_ADDRESS, b"")
@@ -232,6 +234,7 @@ def decode(message: Message) -> FoundLink:
         link=link,
         group=group,
         is_loopback=bool(flags & _IFF_LOOPBACK),
+        is_tun=is_tun,
         peer_index=wire.read_u32(peer) if peer else 0,
         peer_nsid=wire.read_u32(nsid) if nsid else None,
     )

@@ -1,0 +1,105 @@
+"""WireGuard appears or fails while a router runs, or between two of its starts."""
+
+from __future__ import annotations
+
+import pytest
+
+from services.router.tests.encryption import (
+    INNER,
+    KEY,
+    PEER,
+    UNDERLAY,
+    devices,
+    ends,
+    tell_endpoint,
+)
+from services.router.tests.router_world import World
+from weave_router.core.encryption import Mode
+from weave_router.core.paths.liveness import State
+from weave_router.core.paths.prober import Verdict
+from weave_router.encryption import support_keeper
+from weave_runtime.testing.waiting import eventually
+
+
+async def test_module_is_used_as_soon_as_it_is_loaded(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(support_keeper, "ASK_S", 0.0)
+    world.kernel.wireguard.is_possible = False
+    async with world.router(encryption=Mode.ON) as router:
+        world.kernel.wireguard.is_possible = True
+        world.kernel.wireguard.answering.add(KEY)
+        tell_endpoint(router, Mode.ON)
+
+        await eventually(lambda: ends(world) == {INNER} and not router.not_ready())
+
+
+async def test_missing_module_is_no_problem_after_a_change_to_off(world: World) -> None:
+    world.kernel.wireguard.is_possible = False
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        tell_endpoint(router)
+
+        router.encryptor.modes.choose(Mode.OFF)
+
+        await eventually(lambda: not list(router.node.problems))
+
+
+async def leave_a_device(world: World, mode: Mode) -> None:
+    """A router encrypts, changes to this mode, and ends."""
+    world.kernel.wireguard.answering.add(KEY)
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        tell_endpoint(router)
+        await eventually(lambda: ends(world) == {INNER})
+        router.encryptor.modes.choose(mode)
+        await eventually(lambda: router.node.encryption.applied.mode is mode)
+
+
+async def test_device_of_a_removed_sleeve_does_not_freeze_the_routes(world: World) -> None:
+    await leave_a_device(world, Mode.OFF)
+    world.kernel.wireguard.is_possible = False
+
+    async with world.router() as router:
+        await eventually(lambda: not devices(world))
+
+        assert router.node.inputs().peers is not None
+        assert ends(world) == {UNDERLAY}
+
+
+async def test_node_that_is_off_does_not_wait_for_a_dead_sleeve(world: World) -> None:
+    await leave_a_device(world, Mode.OFF)
+    world.kernel.wireguard.fault = "no process"
+
+    async with world.router() as router:
+        await eventually(lambda: router.node.inputs().peers is not None)
+
+        assert not list(router.node.problems)
+
+
+async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(world: World) -> None:
+    await leave_a_device(world, Mode.PERMISSIVE)
+    world.kernel.wireguard.fault = "no process"
+
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        await eventually(lambda: router.not_ready().startswith("no packets pass to other nodes"))
+        assert ends(world) == {INNER}
+
+        world.kernel.wireguard.fault = ""
+        tell_endpoint(router)
+        await eventually(lambda: not router.not_ready())
+
+
+async def test_search_stays_where_a_path_that_is_down_answers_again(world: World) -> None:
+    """A path that has failed often must answer for up to 12 s before it is up."""
+    world.kernel.wireguard.answering.add(KEY)
+    async with world.router(encryption=Mode.ON) as router:
+        tell_endpoint(router, Mode.ON)
+        await eventually(lambda: router.node.encryption.is_encrypted(PEER))
+        tunnels = world.kernel.wireguard.tunnels
+
+        router.node.paths.verdicts = {PEER: Verdict(State.DOWN, is_in_doubt=True)}
+        router.encryptor.refresh()
+        await eventually(lambda: tunnels["weave-wg"][KEY].is_silent)
+
+        router.node.paths.verdicts = {PEER: Verdict(State.DOWN)}
+        router.encryptor.refresh()
+        await eventually(lambda: not tunnels["weave-wg"][KEY].is_silent)
