@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 import statistics
 import time
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,6 +19,7 @@ from bench.plugin import BenchError
 from bench.throughput import PORT, Way
 from tests.fast_path import changes
 from weave_lab import Lab, LabSpec, Node
+from weave_router.kernel.flow_cache.library import Library
 
 LAB = "bench-fast"
 PROGRAMS = Path(__file__).parents[1] / "services/router/bpf/build/flow_cache.o"
@@ -53,7 +56,26 @@ def rows(
         _add_nat(n2, "prerouting", f"meta l4proto {{ tcp, udp }} {translation}")
         service = replace(between, service=SERVICE)
         found += _compare("through a Service", service, by_hand, (1.25, 0.8), rounds, tell)
-    return found
+    return [*found, _memory()]
+
+
+def _memory() -> Row:
+    """What the kernel charges for the maps. It reserves all their entries at once."""
+    with closing(Library().load(PROGRAMS)):
+        size = sum(map(_map_bytes, Path("/proc/self/fdinfo").iterdir()))
+    mebibytes = size / (1 << 20)
+    return Row("kernel memory of the fast path", f"{mebibytes:.1f} MiB", "", mebibytes, unit=" MiB")
+
+
+def _map_bytes(descriptor: Path) -> int:
+    try:
+        found = re.search(
+            r"^map_type:.*^memlock:\s*(\d+)", descriptor.read_text(), re.MULTILINE | re.DOTALL
+        )
+    except FileNotFoundError:
+        # The descriptor of the folder itself is closed by now.
+        return 0
+    return int(found[1]) if found else 0
 
 
 def on_node(node: Node, name: str) -> Way:

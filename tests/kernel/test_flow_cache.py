@@ -38,6 +38,7 @@ PORTS = (40000, 53)
 ENDS = {4: ("10.0.0.1", "10.0.0.2"), 6: ("2001:db8::1", "2001:db8::2")}
 OTHERS = {4: "10.0.0.3", 6: "2001:db8::3"}
 NO_MAC = bytes(6)
+ETHERNET_BYTES = 14
 CONFIG = Config(is_on=True, address=socket.inet_aton(NODE))
 
 
@@ -77,7 +78,7 @@ def rig() -> Iterator[Rig]:
 
 def between_ends(version: int, device: int) -> Connection:
     source, destination = map(packed, ENDS[version])
-    return Connection(source, destination, PORTS, socket.IPPROTO_UDP, device)
+    return Connection(source, destination, PORTS, socket.IPPROTO_UDP, device, packed(SENDER))
 
 
 def entry(connection: Connection, translation: bytes = b"") -> bytes:
@@ -87,7 +88,7 @@ def entry(connection: Connection, translation: bytes = b"") -> bytes:
 
 def packed(address: str) -> bytes:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    return socket.inet_pton(family, address).ljust(16, b"\0")
+    return socket.inet_pton(family, address)
 
 
 def datagram(version: int, target: str = "") -> bytes:
@@ -97,9 +98,9 @@ def datagram(version: int, target: str = "") -> bytes:
     return frame(NO_MAC, NO_MAC, make(source, target or destination, PORTS[1], b"question"))
 
 
-def tunnelled(inner: bytes) -> bytes:
+def tunnelled(inner: bytes, sender: str = SENDER) -> bytes:
     """A frame from another node."""
-    return frame(NO_MAC, NO_MAC, udp_packet(SENDER, NODE, 6784, vxlan(inner)))
+    return frame(NO_MAC, NO_MAC, udp_packet(sender, NODE, 6784, vxlan(inner)))
 
 
 @pytest.mark.parametrize("version", [4, 6])
@@ -165,6 +166,51 @@ def test_the_address_of_a_peer_counts_only_at_the_device_that_leads_to_it(rig: R
     assert rig.run("weave_from_wire", outer) == REDIRECTED
     rig.loaded.map("weave_peers")[socket.inet_aton(SENDER)] = PEER.pack(1450, LOOPBACK + 1)
     assert rig.run("weave_from_wire", outer) == NORMAL
+
+
+def test_a_connection_from_a_tunnel_counts_only_for_its_peer(rig: Rig) -> None:
+    """The firewall of the host may block the other peer."""
+    other = "192.0.2.3"
+    rig.know(4, 0)
+    rig.loaded.map("weave_peers")[packed(other)] = PEER.pack(1450, LOOPBACK)
+
+    assert rig.run("weave_from_wire", tunnelled(datagram(4))) == REDIRECTED
+    assert rig.run("weave_from_wire", tunnelled(datagram(4), other)) == NORMAL
+
+
+def test_an_ipv6_packet_does_not_fit_an_ipv4_connection(rig: Rig) -> None:
+    rig.know(4, LOOPBACK)
+    ends = (socket.inet_ntop(socket.AF_INET6, packed(each) + bytes(12)) for each in ENDS[4])
+    packet = udp6_packet(next(ends), next(ends), PORTS[1], b"question")
+
+    assert rig.run("weave_from_pod", frame(NO_MAC, NO_MAC, packet)) == NORMAL
+
+
+@pytest.mark.parametrize("wrapped", [False, True])
+@pytest.mark.parametrize(
+    ("place", "value", "expected"),
+    [(1, 0xB8, NORMAL), (8, 255, NORMAL), (1, 2, REDIRECTED)],
+    ids=["DSCP", "TTL", "ECN"],
+)
+def test_another_class_or_ttl_takes_the_normal_path(
+    rig: Rig, place: int, value: int, expected: int, *, wrapped: bool
+) -> None:
+    """A rule may change these values, and has not seen them. ECN varies within a connection."""
+    rig.know(4, 0 if wrapped else LOOPBACK)
+    changed = bytearray(datagram(4))
+    changed[ETHERNET_BYTES + place] = value
+    packet = tunnelled(bytes(changed)) if wrapped else bytes(changed)
+
+    assert rig.run("weave_from_wire" if wrapped else "weave_from_pod", packet) == expected
+
+
+def test_a_mark_of_congestion_outside_takes_the_normal_path(rig: Rig) -> None:
+    """The tunnel device copies it to the inner packet (RFC 6040)."""
+    rig.know(4, 0)
+    outer = bytearray(tunnelled(datagram(4)))
+    outer[ETHERNET_BYTES + 1] = 3
+
+    assert rig.run("weave_from_wire", bytes(outer)) == NORMAL
 
 
 def test_a_late_packet_is_not_taken_for_the_last_one(rig: Rig) -> None:

@@ -191,6 +191,6 @@ def test_the_router_leaves_when_another_program_comes(clsact: Host) -> None:
 def test_a_tunnel_device_of_another_program_is_left_alone(clsact: Host) -> None:
     clsact.tc("qdisc", "add", "dev", TUNNEL, "clsact")
 
-    assert list(clsact.arrange().left_alone) == [TUNNEL]
+    assert clsact.arrange().left_alone.keys() == {TUNNEL, "eth0"}
 
     assert clsact.counts()[TUNNEL] == 0

@@ -13,6 +13,7 @@ from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.test_election import trial
 from tests.sim_ipam.world import World
 from weave_ipam.core.effects import Persist
+from weave_ipam.core.leaving import Leaving
 from weave_ipam.core.pool.space import Space
 from weave_ipam.core.recovery import Recovery
 from weave_ipam.core.requests.allocations import Allocations
@@ -95,6 +96,12 @@ def any_voter_is_a_quorum(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Election, "quorum", property(lambda self: 1))
 
 
+def leave_never_ends(patch: pytest.MonkeyPatch) -> None:
+    """A peer that leaves grants its blocks, but never answers."""
+    patch.setattr(Leaving, "_end", lambda self: False)
+    patch.setattr(Leaving, "waits_for", lambda self, request: "its end")
+
+
 def chaos(seed: int) -> None:
     Chaos(seed, OPERATIONS).run()
 
@@ -140,6 +147,7 @@ def election_of_three(seed: int) -> None:
         (allocation_is_not_durable, chaos, SET_CLOCKS),
         (containers_keep_lost_addresses, chaos, SET_CLOCKS),
         (lost_state_ends_no_life, chaos, SET_CLOCKS),
+        (leave_never_ends, chaos, SET_CLOCKS),
         (any_voter_is_a_quorum, election_of_three, 1),
     ],
 )

@@ -105,15 +105,24 @@ def add_actions(verbs: Any) -> None:
             help=f"name of the interface in the container (default {attaching.INTERFACE})",
         )
     _add_encryption(verbs)
-    fast = add_verb(
-        verbs,
-        "fastpath",
-        lambda n, a: (commands.switch_fast_path(n, on=a.switch == "on"), 0),
-        "turn the fast path on, or off until the router restarts",
-    )
-    fast.add_argument("switch", choices=["on", "off"])
+    _add_fast_path(verbs)
     add_verb(verbs, "expose", lambda n, _: (commands.expose(n), 0), "let the host reach pods")
     add_verb(verbs, "hide", lambda n, _: (commands.hide(n), 0), "keep the host from reaching pods")
+
+
+def _add_fast_path(verbs: Any) -> None:
+    parser = verbs.add_parser("fastpath", help="show the fast path of this node, or switch it")
+    actions = parser.add_subparsers(required=True, metavar="ACTION")
+    shown = add_verb(actions, "status", show_status, "show whether packets use the fast path")
+    shown.set_defaults(what="fastpath")
+    for word, text in (
+        ("on", "turn it on"),
+        ("off", "turn it off until the router restarts"),
+    ):
+        switch = add_verb(
+            actions, word, lambda n, a: (commands.switch_fast_path(n, on=a.on), 0), text
+        )
+        switch.set_defaults(on=word == "on")
 
 
 def _add_encryption(verbs: Any) -> None:

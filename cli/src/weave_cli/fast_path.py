@@ -13,13 +13,14 @@ def fast_path(answers: Answers) -> str:
     found = router.fast_path
     if found.reason:
         return f"No fast path on this node: {found.reason}."
-    normal = found.stale + found.missed
     lines = [
         "Known connections use the fast path. Packets since the router started:",
         f"{found.sent:>14,} to other nodes",
         f"{found.received:>14,} from other nodes",
         f"{found.local:>14,} between pods of this node",
-        f"{normal:>14,} on the normal path, which decides about connections",
+        f"{found.missed:>14,} on the normal path, because their connection was unknown",
+        f"{found.stale:>14,} on the normal path, to check their connection again",
+        f"Connections were stored or renewed {found.learned:,} times.",
     ]
     lines += [f"{device.name}: left alone, {device.reason}" for device in found.left_alone]
     return "\n".join(lines)

@@ -23,9 +23,9 @@ static __always_inline int is_decrypted(struct __sk_buff *skb)
 	return bpf_skb_get_xfrm_state(skb, 0, &state, sizeof(state), 0) == 0;
 }
 
-static __always_inline int is_known(struct key *key, struct flow *flow, struct config *config)
+static __always_inline int is_known(struct key *key, struct flow *flow, struct config *config, __u16 class_and_hops)
 {
-	if (!recall(key, flow))
+	if (!recall(key, flow) || flow->class_and_hops != (class_and_hops & ~ECN_BITS))
 		COUNT(missed);
 	else if (flow->epoch != config->epoch || bpf_ktime_get_ns() > flow->expires_ns)
 		COUNT(stale);
@@ -41,7 +41,8 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 	struct config *config = only(&weave_config);
 	struct key key = {};
 	__u32 headers;
-	if (skb->pkt_type || !config || !config->is_on || !(headers = parse(ethernet, end, skb->len, &key)))
+	/* The kernel has taken a VLAN tag out of the frame, and a device would add it again. */
+	if (skb->pkt_type || skb->vlan_present || !config || !config->is_on || !(headers = parse(ethernet, end, skb->len, &key)))
 		return TC_ACT_UNSPEC;
 	key.origin |= skb->ifindex << 8;
 	if (headers == CONNECTION_ENDS) {
@@ -49,7 +50,8 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	}
 	struct flow flow;
-	if (!is_known(&key, &flow, config)) {
+	__u16 class = class_and_hops(ethernet);
+	if (!is_known(&key, &flow, config, class)) {
 		struct note *note = only(&weave_note);
 		if (note) {
 			note->sent = key;
@@ -57,7 +59,7 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 			note->epoch = config->epoch;
 			/* A rule may hold a packet back until another one is noted. Other packets have the number 0. */
 			skb->tc_index = note->number = bpf_get_prandom_u32() | 1;
-			note->class_and_hops = class_and_hops(ethernet);
+			note->class_and_hops = class;
 			__builtin_memcpy(note->source_mac, ethernet->h_source, 6);
 		}
 		return TC_ACT_UNSPEC;
@@ -65,13 +67,12 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 	if (macs_differ(ethernet->h_source, flow.source_mac))
 		return TC_ACT_UNSPEC;
 	/* The device cuts a large packet into segments of gso_size. Read once: the verifier loses the bounds otherwise. */
-	__u32 segments = skb->gso_segs, segment = skb->gso_size + headers, length = skb->len - ETH_HLEN;
+	__u32 segments = skb->gso_segs, segment = skb->gso_size, length = skb->len - ETH_HLEN;
 	asm volatile("" : "+r"(segments), "+r"(segment), "+r"(length));
-	if ((segments ? segment : length) > flow.mtu || length > MAX_BYTES - OUTER_BYTES)
+	if ((segments && segment ? segment + headers : length) > flow.mtu || length > MAX_BYTES - OUTER_BYTES)
 		return TC_ACT_UNSPEC;
 	int is_ipv6 = ethernet->h_proto == bpf_htons(ETH_P_IPV6);
-	struct iphdr *ip = (void *)(ethernet + 1);
-	__u8 ecn = is_ipv6 ? (((__u8 *)ip)[1] >> 4) & 3 : ip->tos & 3;
+	__u8 ecn = (class & ECN_BITS) >> 8;
 	if (flow.is_local) {
 		forward(skb, ethernet);
 		__builtin_memcpy(ethernet, flow.macs, 12);
@@ -88,11 +89,11 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	data = (void *)(long)skb->data;
 	end = (void *)(long)skb->data_end;
-	if (data + HEADER_BYTES + sizeof(*ip) > end)
+	if (data + HEADER_BYTES + sizeof(struct iphdr) > end)
 		return TC_ACT_SHOT;
 	__builtin_memcpy(data, flow.header, HEADER_BYTES);
 	forward(skb, data + OUTER_BYTES);
-	ip = data + ETH_HLEN;
+	struct iphdr *ip = data + ETH_HLEN;
 	struct udphdr *udp = (void *)(ip + 1);
 	/* The stored checksum lacks the length and ECN (RFC 6040: the outer header has that of the inner one). */
 	__u32 sum = ip->check;
@@ -130,8 +131,10 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	struct config *config = only(&weave_config);
 	if (!config || !config->is_on || *(__u8 *)ip != 0x45 || udp->dest != config->tunnel_port || ip->frag_off & bpf_htons(0x3fff))
 		return TC_ACT_UNSPEC;
-	/* The tunnel device handles congestion marks and checksums. */
-	if (ip->daddr != config->own_address || (ip->tos & 3) == 3 || udp->check)
+	/* Between nodes in one kernel, it still has the number that its sender gave it. */
+	skb->tc_index = 0;
+	/* The tunnel device handles congestion marks and checksums. A packet with a tag belongs to another device. */
+	if (ip->daddr != config->own_address || (ip->tos & 3) == 3 || udp->check || skb->vlan_present)
 		return TC_ACT_UNSPEC;
 	if (vxlan[0] != bpf_htonl(VXLAN_HAS_VNI) || vxlan[1] != config->vni || macs_differ(inner->h_dest, config->tunnel_mac))
 		return TC_ACT_UNSPEC;
@@ -149,14 +152,14 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	}
 	struct flow flow;
-	if (!is_known(&key, &flow, config)) {
+	__u16 class = class_and_hops(inner), arrived = arrival(&key, sender, class);
+	if (!is_known(&key, &flow, config, class) || flow.arrival != arrived) {
 		struct note *note = only(&weave_note);
 		if (note) {
 			note->stage = NOTHING_NOTED;
 			note->epoch = config->epoch;
 		}
-		if (!is_decrypted(skb))
-			skb->tc_index = class_and_hops(inner);
+		skb->tc_index = is_decrypted(skb) ? 0 : arrived | (class & ECN_BITS) >> 8;
 		return TC_ACT_UNSPEC;
 	}
 	forward(skb, inner);
@@ -181,8 +184,7 @@ SEC("tc") int weave_to_tunnel(struct __sk_buff *skb)
 	struct note *note = only(&weave_note);
 	struct key key = {};
 	__u32 is_accepted = skb->mark & ACCEPTED, origin = skb->ingress_ifindex;
-	if (is_accepted)
-		skb->mark &= ~ACCEPTED;
+	skb->mark &= ~ACCEPTED;
 	if (!note)
 		return TC_ACT_UNSPEC;
 	__u32 stage = note->stage;
@@ -223,7 +225,7 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 	peer->device = skb->ifindex;
 	struct flow flow = {
 		.expires_ns = bpf_ktime_get_ns() + config->lease_ns, .epoch = note->epoch, .device = skb->ifindex, .mtu = peer->mtu,
-		.priority = skb->priority, .mark = skb->mark };
+		.class_and_hops = note->class_and_hops & ~ECN_BITS, .priority = skb->priority, .mark = skb->mark };
 	if (compare(&note->sent, &note->left, &flow.translation))
 		return TC_ACT_UNSPEC;
 	__builtin_memcpy(flow.source_mac, note->source_mac, 6);
@@ -256,12 +258,13 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	struct flow flow = {
 		.expires_ns = bpf_ktime_get_ns() + config->lease_ns, .epoch = note->epoch, .device = skb->ifindex, .mtu = MAX_BYTES };
+	__u16 class = class_and_hops(data) + 1;
+	flow.class_and_hops = class & ~ECN_BITS;
 	__builtin_memcpy(flow.macs, data, 12);
 	if (origin != config->tunnel_device) {
 		key.origin |= origin << 8;
 		if (note->stage != SENT_BY_POD || skb->tc_index != note->number || note->sent.origin != key.origin ||
-		    class_and_hops(data) != note->class_and_hops - 1 ||
-		    compare(&note->sent, &key, &flow.translation))
+		    class != note->class_and_hops || compare(&note->sent, &key, &flow.translation))
 			return TC_ACT_UNSPEC;
 		note->stage = NOTHING_NOTED;
 		flow.is_local = 1;
@@ -269,7 +272,9 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 		store(&note->sent, &flow);
 		return TC_ACT_UNSPEC;
 	}
-	if (class_and_hops(data) + 1 != skb->tc_index)
+	/* If a rule has changed more than ECN, no packet will fit the entry. */
+	flow.arrival = skb->tc_index & ~3;
+	if (!flow.arrival || (skb->tc_index & 3) != (class & ECN_BITS) >> 8)
 		return TC_ACT_UNSPEC;
 	/* An answer to a pod that has called a Service: its flow names the address that the answer really comes from. */
 	struct key back = { .source_port = key.destination_port, .destination_port = key.source_port, .origin = key.origin | skb->ifindex << 8 };
@@ -285,7 +290,7 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 		__builtin_memcpy(key.source, other.translation.address, 16);
 	}
 	/* Many packets may be on their way before the first one is stored. */
-	if (recall(&key, &other) && other.epoch == flow.epoch && other.device == flow.device &&
+	if (recall(&key, &other) && other.epoch == flow.epoch && other.device == flow.device && other.arrival == flow.arrival &&
 	    other.expires_ns > flow.expires_ns - config->lease_ns / 2)
 		return TC_ACT_UNSPEC;
 	store(&key, &flow);

@@ -18,7 +18,12 @@
 
 enum { NOT_TRANSLATED, NEW_DESTINATION, NEW_SOURCE };
 
-/* `origin`: device << 8 | protocol. The device is 0 for packets from tunnels. IPv4 addresses have one word. */
+/* A bit that the numbers of TCP and UDP do not have. */
+#define OF_IPV6 0x80
+/* In the result of `class_and_hops`. */
+#define ECN_BITS 0x300
+
+/* `origin`: device << 8 | OF_IPV6 | protocol. The device is 0 for packets from tunnels. IPv4 addresses have one word. */
 struct key {
 	__u32 source[4], destination[4];
 	__u16 source_port, destination_port;
@@ -83,7 +88,7 @@ static __always_inline __u32 parse(struct ethhdr *ethernet, void *end, __u32 len
 		return NORMAL_PATH;
 	key->source_port = tcp->source;
 	key->destination_port = tcp->dest;
-	key->origin = protocol;
+	key->origin = headers == sizeof(*ip6) ? protocol | OF_IPV6 : protocol;
 	if (protocol == IPPROTO_UDP)
 		return bpf_ntohs(udp->len) + headers == length ? headers + sizeof(*udp) : NORMAL_PATH;
 	/* Connection tracking must see these. Afterwards the ports may belong to another connection. */
@@ -126,7 +131,7 @@ static __always_inline void forward(struct __sk_buff *skb, struct ethhdr *ethern
 /* Writes the new address and port into the packet whose Ethernet header is at this offset. */
 static __always_inline int translate(struct __sk_buff *skb, __u32 start, struct translation *to, struct key *key, int is_ipv6)
 {
-	int is_source = to->kind == NEW_SOURCE, is_udp = (key->origin & 0xff) == IPPROTO_UDP;
+	int is_source = to->kind == NEW_SOURCE, is_udp = (key->origin & (OF_IPV6 - 1)) == IPPROTO_UDP;
 	__u32 transport = start + ETH_HLEN + (is_ipv6 ? 40 : 20), checksum = transport + (is_udp ? 6 : 16);
 	__u32 *before = is_source ? key->source : key->destination;
 	__u32 place = start + (is_ipv6 ? (is_source ? 22 : 38) : (is_source ? 26 : 30));

@@ -18,6 +18,7 @@ from weave_router.core.planner.flow_cache import FastPath, FlowCache, wanted
 from weave_router.core.planner.inputs import Inputs, Options, Path, PathKind, Peer
 from weave_router.core.planner.switches import TRACKING
 from weave_router.core.state import Sysctl
+from weave_router.errors import KernelRefused
 from weave_router.paths.path_status import path_statuses
 from weave_router.testing.sandboxes import FakeEvents
 from weave_runtime.testing.waiting import eventually
@@ -148,6 +149,56 @@ async def test_a_router_without_it_removes_what_the_one_before_left(
 
     async with world.router():
         assert_clear(world)
+
+
+async def test_a_setting_that_was_on_before_stays_on(world: World) -> None:
+    """kube-proxy sets it with `tcpBeLiberal`."""
+    world.kernel.apply([Add(Sysctl(TRACKING[0], "1"))])
+    for _ in range(2):
+        async with world.router(fast_path=FastPath.AUTO) as router:
+            await eventually(lambda: not router.node.fast_path.found.reason)
+
+    async with world.router():
+        found = world.kernel.found(TRACKING).sysctls
+
+    assert found == {Sysctl(TRACKING[0], "1"), Sysctl(TRACKING[1], "0")}
+
+
+async def test_a_reset_fails_while_the_programs_stay(world: World) -> None:
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: not router.node.fast_path.found.reason)
+        world.kernel.flow_cache.is_removable = False
+        with pytest.raises(KernelRefused, match="cannot remove the fast path"):
+            await router.reset()
+
+        world.kernel.flow_cache.is_removable = True
+        await router.reset()
+
+        assert_clear(world)
+
+
+async def test_no_program_runs_while_the_status_says_so(world: World) -> None:
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: not router.node.fast_path.found.reason)
+
+        world.kernel.flow_cache.is_possible = False
+        router.fast_path.refresh()
+
+        await eventually(lambda: bool(router.node.fast_path.found.reason))
+        assert_clear(world)
+
+
+async def test_a_kernel_that_refuses_the_programs_causes_no_further_work(world: World) -> None:
+    world.kernel.flow_cache.is_possible = False
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: "Linux 5.14" in router.node.fast_path.found.reason)
+        changes: list[None] = []
+        router.node.on_change = lambda: changes.append(None)
+
+        with pytest.raises(Conflict):
+            await router.fast_path.switch(on=True)
+
+        assert changes == []
 
 
 async def test_a_change_of_another_program_holds_at_once(world: World) -> None:

@@ -61,6 +61,7 @@ class Adoption:
             node.own.learn_overlay(facts.overlay)
         node.own.expose(exposed=not facts.hidden)
         self._modes.restore(facts.encryption)
+        node.fast_path.loosen(facts.loosened)
         return found
 
     def adopt_paths(self) -> None:
@@ -82,6 +83,7 @@ class Adoption:
             overlay=node.own.overlay or (),
             hidden=not node.own.exposed,
             encryption=self._modes.stored,
+            loosened=node.fast_path.loosened,
         )
         if facts != self._facts:
             self._facts = facts

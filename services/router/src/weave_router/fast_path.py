@@ -55,7 +55,7 @@ class FastPathKeeper:
         self._node.fast_path.learn_presence(is_there=True)
         may_encrypt = self._node.encryption.mode is not Mode.OFF
         if may_encrypt or self._node.settings.fast_path is FastPath.OFF:
-            await self.remove()
+            await self._try_to_remove()
 
     def refresh(self) -> None:
         """The node's facts have changed. Never blocks."""
@@ -102,10 +102,12 @@ class FastPathKeeper:
             return Found(wanted)
         new = self._new_among(mtus)
         wanted = replace(wanted, new_pods=new, is_paused=self._is_paused)
+        was_there = node.fast_path.is_there
         try:
             node.fast_path.learn_presence(is_there=True)
             found = await self._arrange(wanted)
             if not node.fast_path.is_possible:
+                await self._note_strict_settings()
                 node.fast_path.learn_support(is_possible=True)
                 await self._reconciler.settled()
                 # The node may have been reset since then.
@@ -113,10 +115,18 @@ class FastPathKeeper:
                     return Found(reason)
                 found = await self._arrange(wanted)
         except (OSError, NftablesError) as error:
-            if not node.fast_path.is_possible:
-                await self._clear()
+            node.fast_path.learn_support(is_possible=False)
+            # A report of a change would begin the next look, again and again.
+            await (self._clear() if was_there else self._try_to_remove())
             return Found(str(error))
         return flow_cache.with_other_mtus(found, mtus, inputs.options.mtu)
+
+    async def _note_strict_settings(self) -> None:
+        """Only these return to 0 later. kube-proxy may have set one of the others, and needs it."""
+        found = await run_in(self._executor, lambda: self._kernel.found(switches.TRACKING))
+        strict = [path for path in switches.TRACKING if Sysctl(path, "1") not in found.sysctls]
+        if self._node.fast_path.loosen(strict):
+            self._node.on_change()
 
     def _new_among(self, links: Iterable[str]) -> frozenset[str]:
         """The ports that other CNI plugins may still configure. After a restart of the router all
@@ -133,25 +143,34 @@ class FastPathKeeper:
     async def _clear(self) -> None:
         """Removes the programs once, also those of a former process. If the kernel refuses it, the
         next call tries again."""
-        if self._node.fast_path.is_there and await self.remove():
+        if self._node.fast_path.is_there and await self._try_to_remove():
             # Other nodes may wait for it before they drop unencrypted packets.
             self._node.on_change()
 
-    async def remove(self) -> bool:
-        """Removes the programs, and makes connection tracking strict again if there were any. The
-        result is False if the kernel refused it."""
-        settings = [Add(Sysctl(path, "0")) for path in switches.TRACKING]
-        kernel, universes = self._kernel, self._node.universes
+    async def _try_to_remove(self) -> bool:
         try:
-            if await run_in(self._executor, kernel.remove_flow_cache):
+            await self.remove()
+        except KernelRefused as error:
+            log.warning("%s", error)
+            return False
+        return True
+
+    async def remove(self) -> None:
+        """Removes the programs, and restores the settings of connection tracking. Raises
+        KernelRefused."""
+        kernel, facts, universes = self._kernel, self._node.fast_path, self._node.universes
+        settings = [Add(Sysctl(path, "0")) for path in sorted(facts.loosened)]
+        try:
+            await run_in(self._executor, kernel.remove_flow_cache)
+            if settings:
                 # Tracking has not seen most of their packets, and would call the next one invalid.
                 await run_in(self._executor, lambda: kernel.tracking.loosen(universes))
-                await run_in(self._executor, lambda: kernel.apply(settings))
+                if failed := await run_in(self._executor, lambda: kernel.apply(settings)):
+                    raise OSError(failed[0].reason)
         except (OSError, KernelRefused) as error:
-            log.warning("cannot remove the fast path: %s", error)
-            return False
-        self._node.fast_path.learn_presence(is_there=False)
-        return True
+            raise KernelRefused(f"cannot remove the fast path: {error}") from error
+        facts.learn_presence(is_there=False)
+        facts.restore()
 
     async def _arrange(self, wanted: FlowCache) -> Found:
         return await run_in(self._executor, lambda: self._kernel.arrange_flow_cache(wanted))

@@ -82,7 +82,7 @@ class RouterCollector(Collector):
         for reason, packets in router.drops.latest().items():
             dropped.add_metric([reason], packets)
         yield dropped
-        yield self._fast_path()
+        yield from self._fast_path()
         for name, text, value in (
             (
                 "weave_router_ended_connections",
@@ -99,9 +99,35 @@ class RouterCollector(Collector):
         ):
             yield CounterMetricFamily(name, text, value=value)
 
-    def _fast_path(self) -> Family:
-        """As of the last look at the programs, which is at most 11 s old."""
-        counters = self._router.node.fast_path.found.counters
+    def _fast_path(self) -> Iterator[Family]:
+        """As of the last look at the programs, which is about a minute old at most."""
+        found = self._router.node.fast_path.found
+        counters = found.counters
+        state = GaugeMetricFamily(
+            "weave_router_fast_path",
+            "1: known connections bypass the firewall. 0: they do not, for this reason.",
+            labels=["reason"],
+        )
+        state.add_metric([found.reason], not found.reason)
+        yield state
+        yield _gauge(
+            "weave_router_fast_path_left_alone",
+            "Devices without the fast path. `weave fastpath status` gives the reasons.",
+            len(found.left_alone),
+        )
+        yield CounterMetricFamily(
+            "weave_router_fast_path_learned",
+            "Connections that were stored or renewed.",
+            value=counters.learned,
+        )
+        checked = CounterMetricFamily(
+            "weave_router_fast_path_checked_packets",
+            "Packets on the normal path, because their connection was too old or unknown.",
+            labels=["reason"],
+        )
+        for reason in ("stale", "missed"):
+            checked.add_metric([reason], getattr(counters, reason))
+        yield checked
         packets = CounterMetricFamily(
             "weave_router_fast_path_packets",
             "Packets of known connections that bypassed the firewall.",
@@ -109,7 +135,7 @@ class RouterCollector(Collector):
         )
         for way in ("sent", "received", "local"):
             packets.add_metric([way], getattr(counters, way))
-        return packets
+        yield packets
 
     def _connections(self) -> Family:
         """Peers by state and path, like the overlay connections of Weave Net."""

@@ -21,6 +21,7 @@ from weave_model.prefix import Prefix
 from weave_router import codec
 from weave_router.core.attach.attachments import Record
 from weave_router.core.chosen_mode import StoredMode
+from weave_router.core.planner.switches import TRACKING
 from weave_runtime.messages import read_address, read_all, write_address
 from weave_runtime.store import Store, StoreError
 from weave_runtime.waits import is_set_within
@@ -45,6 +46,8 @@ class NodeFacts:
     hidden: bool = False
     # None: the router starts here for the first time.
     encryption: StoredMode | None = None
+    # The settings of connection tracking that return to 0 when the fast path ends.
+    loosened: frozenset[str] = frozenset()
 
 
 class Records:
@@ -98,6 +101,7 @@ class Records:
             overlay_addresses=map(write_address, facts.overlay),
             hidden=facts.hidden,
             encryption=codec.write_stored_mode(facts.encryption),
+            loosened_settings=sorted(facts.loosened),
         )
         self._write(_NODE, message.SerializeToString())
 
@@ -166,6 +170,7 @@ def _read_facts(value: bytes) -> NodeFacts:
             overlay=read_all(read_address, message.overlay_addresses, "overlay_addresses"),
             hidden=message.hidden,
             encryption=codec.read_stored_mode(message.encryption),
+            loosened=frozenset(message.loosened_settings).intersection(TRACKING),
         )
     except (DecodeError, Invalid, ValueError) as error:
         log.warning("ignored an unreadable record", extra={"key": _NODE, "reason": str(error)})

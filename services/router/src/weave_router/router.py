@@ -100,7 +100,7 @@ class Router:
 
     async def reset(self) -> list[str]:
         """Removes everything from the kernel and goes idle. Returns the settings
-        of the host that stay."""
+        of the host that stay. Raises KernelRefused if the fast path stays."""
         # A reset that failed is repeated, and then the node is idle already.
         options = None if self.node.lacks_facts() else self.node.options()
         self.node.retire()
@@ -109,6 +109,7 @@ class Router:
         await self.sandboxes.repairs.close()
         self._stop_watching()
         await self.fast_path.remove()
+        self._adoption.store()
         left = await self.host.restore_settings(options) if options is not None else []
         left += await self.reconciler.remove_all()
         self.attacher.forget_all()

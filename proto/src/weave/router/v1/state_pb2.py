@@ -27,7 +27,7 @@ from weave.router.v1 import router_pb2 as weave_dot_router_dot_v1_dot_router__pb
 from weave.types.v1 import types_pb2 as weave_dot_types_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bweave/router/v1/state.proto\x12\x0fweave.router.v1\x1a\x1fweave/router/v1/documents.proto\x1a\x1cweave/router/v1/router.proto\x1a\x1aweave/types/v1/types.proto\"\xf1\x01\n\x10\x41ttachmentRecord\x12/\n\nattachment\x18\x01 \x01(\x0b\x32\x1b.weave.router.v1.Attachment\x12\x16\n\x0ehost_interface\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63tive\x18\x03 \x01(\x08\x12\x0b\n\x03mtu\x18\x04 \x01(\r\x12%\n\x06routes\x18\x05 \x03(\x0b\x32\x15.weave.types.v1.Route\x12\x0b\n\x03mac\x18\x06 \x01(\t\x12\x31\n\x07sandbox\x18\x07 \x01(\x0b\x32 .weave.router.v1.SandboxIdentity\x12\x10\n\x08separate\x18\x08 \x01(\x08\"Q\n\x0fSandboxIdentity\x12\x0f\n\x07\x62oot_id\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x02 \x01(\x04\x12\r\n\x05inode\x18\x03 \x01(\x04\x12\x0e\n\x06\x63ookie\x18\x04 \x01(\x04\"\x98\x01\n\nNodeRecord\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\x1a\n\x12underlay_addresses\x18\x02 \x03(\t\x12\x19\n\x11overlay_addresses\x18\x03 \x03(\t\x12\x0e\n\x06hidden\x18\x04 \x01(\x08\x12\x35\n\nencryption\x18\x05 \x01(\x0b\x32!.weave.router.v1.EncryptionRecord\"\x9d\x01\n\x10\x45ncryptionRecord\x12)\n\x04mode\x18\x01 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12+\n\x06option\x18\x02 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12\x31\n\x06\x63hoice\x18\x03 \x01(\x0b\x32!.weave.router.v1.EncryptionChoiceb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bweave/router/v1/state.proto\x12\x0fweave.router.v1\x1a\x1fweave/router/v1/documents.proto\x1a\x1cweave/router/v1/router.proto\x1a\x1aweave/types/v1/types.proto\"\xf1\x01\n\x10\x41ttachmentRecord\x12/\n\nattachment\x18\x01 \x01(\x0b\x32\x1b.weave.router.v1.Attachment\x12\x16\n\x0ehost_interface\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63tive\x18\x03 \x01(\x08\x12\x0b\n\x03mtu\x18\x04 \x01(\r\x12%\n\x06routes\x18\x05 \x03(\x0b\x32\x15.weave.types.v1.Route\x12\x0b\n\x03mac\x18\x06 \x01(\t\x12\x31\n\x07sandbox\x18\x07 \x01(\x0b\x32 .weave.router.v1.SandboxIdentity\x12\x10\n\x08separate\x18\x08 \x01(\x08\"Q\n\x0fSandboxIdentity\x12\x0f\n\x07\x62oot_id\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x02 \x01(\x04\x12\r\n\x05inode\x18\x03 \x01(\x04\x12\x0e\n\x06\x63ookie\x18\x04 \x01(\x04\"\xb3\x01\n\nNodeRecord\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\x1a\n\x12underlay_addresses\x18\x02 \x03(\t\x12\x19\n\x11overlay_addresses\x18\x03 \x03(\t\x12\x0e\n\x06hidden\x18\x04 \x01(\x08\x12\x35\n\nencryption\x18\x05 \x01(\x0b\x32!.weave.router.v1.EncryptionRecord\x12\x19\n\x11loosened_settings\x18\x06 \x03(\t\"\x9d\x01\n\x10\x45ncryptionRecord\x12)\n\x04mode\x18\x01 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12+\n\x06option\x18\x02 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12\x31\n\x06\x63hoice\x18\x03 \x01(\x0b\x32!.weave.router.v1.EncryptionChoiceb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,7 +39,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SANDBOXIDENTITY']._serialized_start=383
   _globals['_SANDBOXIDENTITY']._serialized_end=464
   _globals['_NODERECORD']._serialized_start=467
-  _globals['_NODERECORD']._serialized_end=619
-  _globals['_ENCRYPTIONRECORD']._serialized_start=622
-  _globals['_ENCRYPTIONRECORD']._serialized_end=779
+  _globals['_NODERECORD']._serialized_end=646
+  _globals['_ENCRYPTIONRECORD']._serialized_start=649
+  _globals['_ENCRYPTIONRECORD']._serialized_end=806
 # @@protoc_insertion_point(module_scope)

@@ -121,6 +121,7 @@ class NodeRecord(_message.Message):
     OVERLAY_ADDRESSES_FIELD_NUMBER: _builtins.int
     HIDDEN_FIELD_NUMBER: _builtins.int
     ENCRYPTION_FIELD_NUMBER: _builtins.int
+    LOOSENED_SETTINGS_FIELD_NUMBER: _builtins.int
     name: _builtins.bytes
     """6 bytes."""
     hidden: _builtins.bool
@@ -135,6 +136,10 @@ class NodeRecord(_message.Message):
     def encryption(self) -> Global___EncryptionRecord:
         """Absent until the router has run once."""
 
+    @_builtins.property
+    def loosened_settings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The settings that the fast path has changed from 0 to 1, as paths below /proc/sys."""
+
     def __init__(
         self,
         *,
@@ -143,10 +148,11 @@ class NodeRecord(_message.Message):
         overlay_addresses: _abc.Iterable[_builtins.str] | None = ...,
         hidden: _builtins.bool = ...,
         encryption: Global___EncryptionRecord | None = ...,
+        loosened_settings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "hidden", b"hidden", "name", b"name", "overlay_addresses", b"overlay_addresses", "underlay_addresses", b"underlay_addresses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "hidden", b"hidden", "loosened_settings", b"loosened_settings", "name", b"name", "overlay_addresses", b"overlay_addresses", "underlay_addresses", b"underlay_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,32 +1,28 @@
-"""Keeps WireGuard's peers, and decides for each one whether its packets are encrypted."""
+"""Decides for each peer whether its packets are encrypted."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Executor
-from dataclasses import replace
 
 from weave_model.peer import PeerName
 from weave_router.core import naming
 from weave_router.core.chosen_mode import is_outdated
 from weave_router.core.encryption import Mode, Stage, stage
-from weave_router.core.planner import tunnels, wireguard
-from weave_router.core.planner.routes import blocks_by_owner
-from weave_router.core.planner.wireguard import Tunnel
+from weave_router.core.planner import wireguard
 from weave_router.core.state import KernelState
 from weave_router.core.trust import Trust
+from weave_router.encryption.device_keeper import DeviceKeeper
 from weave_router.encryption.key_keeper import KeyKeeper
 from weave_router.encryption.mode_keeper import ModeKeeper
 from weave_router.encryption.reason_keeper import ReasonKeeper
 from weave_router.encryption.support_keeper import SupportKeeper
 from weave_router.encryption.trust_keeper import TrustKeeper
 from weave_router.kernel.api import Kernel
-from weave_router.node.encryption import Decisions, Device
+from weave_router.node.encryption import Decisions
 from weave_router.node.node import Node
-from weave_router.node.tcp_facts import Need
 from weave_router.reconciler import Reconciler
 from weave_runtime.waits import is_set_within
 
@@ -53,8 +49,7 @@ class Encryptor:
         self._support = SupportKeeper(node, kernel, executor)
         self._node = node
         self._facts = node.encryption
-        self._kernel = kernel
-        self._executor = executor
+        self._devices = DeviceKeeper(node, kernel, executor)
         self._reconciler = reconciler
         self._wake = asyncio.Event()
         # Peers that got only encrypted packets when this process started, by hardware address.
@@ -113,7 +108,7 @@ class Encryptor:
             awaited = self._awaited()
             self._open(awaited)
             is_trying = (
-                bool(self._silent())
+                bool(self._devices.silent())
                 or Stage.TRY in self._facts.stages.values()
                 or self._facts.keys.is_changing
                 or bool(self._facts.tcp.used)
@@ -159,15 +154,15 @@ class Encryptor:
             self._do_without_keys()
             return
         rounds = self._facts.progress.rounds
-        are_known = self._tunnels(self._facts.keys.round) is not None
+        are_known = self._devices.knows_peers()
         witnesses = self._trust.witnesses()
         try:
             try:
-                found = [await self._arranged(each) for each in rounds]
+                found = [await self._devices.arrange(each) for each in rounds]
             except OSError:
                 # The reconciler makes the devices.
                 await self._reconciler.settled()
-                found = [await self._arranged(each) for each in rounds]
+                found = [await self._devices.arrange(each) for each in rounds]
         except OSError as error:
             self._fail(f"the device {naming.wireguard(rounds[-1])} cannot be used: {error}")
             return
@@ -194,62 +189,6 @@ class Encryptor:
         self._facts.forget_keys()
         self._decide()
         self._reconciler.request()
-
-    async def _arranged(self, round_: int) -> Device:
-        """The key of a device, and the peers that have a session with it."""
-        wanted = self._tunnels(round_)
-        found = await asyncio.get_running_loop().run_in_executor(
-            self._executor,
-            self._kernel.arrange_wireguard,
-            naming.wireguard(round_),
-            None if wanted is None else list(wanted.values()),
-            time.time(),
-        )
-        self._facts.learn_kind(is_process=found.is_process)
-        tunnels = (wanted or {}).items()
-        connected, by_tcp, unreached = (
-            frozenset(peer for peer, tunnel in tunnels if tunnel.key in keys)
-            for keys in (found.answered, found.by_tcp, found.unreached)
-        )
-        sources = {peer: found.sources[t.key] for peer, t in tunnels if t.key in found.sources}
-        places = {peer: found.places[t.key] for peer, t in tunnels if t.key in found.places}
-        return Device(found.key, connected, by_tcp, unreached, sources, places)
-
-    def _tunnels(self, round_: int) -> dict[PeerName, Tunnel] | None:
-        node = self._node
-        if (
-            node.own.name is None
-            or node.mesh.peers is None
-            or node.mesh.rings is None
-            or not node.mesh.knows_endpoints
-        ):
-            return None
-        others = node.others
-        blocks = blocks_by_owner(node.mesh.rings)
-        owners = tunnels.owners(others, node.mesh.owners)
-        # A peer could claim the overlay address of another one, and would get all its packets.
-        owners = {
-            address: peer
-            for address, peer in owners.items()
-            if not any(universe.contains(address) for universe in node.universes)
-        }
-        made = wireguard.tunnels(node.own.name, others, owners, node.mesh.endpoints, blocks, round_)
-        silent, tcp = self._silent(), self._facts.tcp.paths
-        return {
-            peer: replace(
-                each,
-                is_silent=peer in silent,
-                tcp=tcp.get(Need(peer, round_)),
-                blocked=node.paths.ports.blocked(peer),
-                secret=self._facts.secret_with(node.mesh.endpoints[peer].offer),
-            )
-            for peer, each in made.items()
-        }
-
-    def _silent(self) -> set[PeerName]:
-        """The peers that have a session but answer no probe."""
-        down = (peer for peer, verdict in self._node.paths.verdicts.items() if verdict.is_silent)
-        return {peer for peer in down if self._facts.is_encrypted(peer)}
 
     def _decide(self) -> bool:
         """Decides for all peers; True: packets to one are encrypted that were clear, or reverse."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from weave_model.peer import PeerName
@@ -197,6 +197,8 @@ class FastPathFacts:
     found: Found = field(default_factory=lambda: Found("it has not started yet"))
     # Its programs may be at the devices. They send packets in the clear.
     is_there: bool = False
+    # The settings of connection tracking that were 0 before the fast path needed them.
+    loosened: frozenset[str] = frozenset()
 
     def learn_found(self, found: Found) -> None:
         """Takes the state of the fast path in the kernel."""
@@ -209,6 +211,15 @@ class FastPathFacts:
     def learn_presence(self, *, is_there: bool) -> None:
         """Takes whether programs may be at the devices."""
         self.is_there = is_there
+
+    def loosen(self, settings: Iterable[str]) -> bool:
+        """The router changes these settings from 0 to 1. Returns whether one of them is new."""
+        before, self.loosened = self.loosened, self.loosened.union(settings)
+        return self.loosened != before
+
+    def restore(self) -> None:
+        """The settings have their former values again."""
+        self.loosened = frozenset()
 
 
 def _states(verdicts: Mapping[PeerName, Verdict]) -> set[State]:

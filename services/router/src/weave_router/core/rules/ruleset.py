@@ -63,8 +63,7 @@ from weave_router.core.state import Binding, Element
 
 MAIN_TABLE = kernel_state.MAIN_TABLE
 TABLE = "inet weave"
-# The bits of the packet mark that we use are this one and ACCEPTED. kube-proxy, Calico and Cilium
-# use others.
+# The bits of the packet mark that we use are this one and ACCEPTED. kube-proxy uses others.
 MARK = 0x00100000
 MARK_PRIORITY = -90
 # Marks packets of connections that the programs of the fast path may store (services/router/bpf).

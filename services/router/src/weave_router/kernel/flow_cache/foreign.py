@@ -38,7 +38,7 @@ def filtered(nft: Nftables) -> set[str]:
 
 
 def at_pod(name: str, kinds: set[str], filters: set[str]) -> str:
-    """Why the port of a pod is left alone. Empty: it is not."""
+    """Why the port of a pod, or the tunnel device, is left alone. Empty: it is not."""
     if other := sorted(kinds - {_NONE}):
         return f"it has the queueing discipline {other[0]}"
     return _at_any(name, filters)

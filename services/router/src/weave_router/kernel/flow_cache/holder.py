@@ -19,17 +19,17 @@ class HeldPrograms:
         self._nft = nft
         self._programs: Programs | None = None
         # Why the kernel cannot run them. That does not change while this process runs.
-        self._refusal: OSError | None = None
+        self._refusal = ""
 
     def arrange(self, wanted: FlowCache) -> Found:
         """See `api.Kernel.arrange_flow_cache`."""
-        if self._refusal is not None:
-            raise self._refusal
+        if self._refusal:
+            raise OSError(self._refusal)
         if self._programs is None:
             try:
                 self._programs = Programs(self._path, self._rtnetlink, self._nft)
             except OSError as error:
-                self._refusal = error
+                self._refusal = str(error)
                 raise
         return self._programs.arrange(wanted)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from weave_router.core.planner.flow_cache import Counters
@@ -17,9 +18,12 @@ FIRST = bytes(4)
 PEER = struct.Struct("=II")
 _CONFIG = struct.Struct("=QII4s4sI2s6sI")
 _KEY = struct.Struct("=16s16s2s2sI")
-_FLOW = struct.Struct("=QIII6sH12s64s20s8x")
+_FLOW = struct.Struct("=QIIHH6sH12s64s20s8x")
 # SEAL_FACTOR in state.h.
 _SEAL_FACTOR = 0x9E3779B97F4A7C15
+_OF_IPV6 = 0x80
+# The remaining hops of the packets that `flow` describes. Their traffic class is 0.
+HOPS = 64
 _COUNTERS = struct.Struct("=6Q")
 
 
@@ -48,18 +52,20 @@ class Config:
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """struct key. `device` is the one that packets arrive by, 0: a tunnel."""
+    """struct key. `device` is the one that packets arrive by, 0: a tunnel. Then `sender` is
+    the address of the peer. Addresses have 4 or 16 bytes."""
 
     source: bytes
     destination: bytes
     ports: tuple[int, int]
     protocol: int
     device: int = 0
+    sender: bytes = b""
 
     def to_bytes(self) -> bytes:
         """The key of the map."""
         source, destination = (struct.pack(">H", port) for port in self.ports)
-        origin = self.device << 8 | self.protocol
+        origin = self.device << 8 | self.protocol | (_OF_IPV6 if len(self.source) == 16 else 0)
         return _KEY.pack(self.source, self.destination, source, destination, origin)
 
 
@@ -72,9 +78,9 @@ def flow(
     translation: bytes = b"",
 ) -> bytes:
     """struct flow of a connection whose packets leave through `device`."""
-    fields = _FLOW.pack(
-        expires_ns, config.epoch, device, 0, bytes(6), 1500, bytes(12), header, translation
-    )
+    mtu_or_arrival = 1500 if connection.device else _arrival(connection)
+    start = expires_ns, config.epoch, device, False, HOPS, bytes(6), mtu_or_arrival
+    fields = _FLOW.pack(*start, bytes(12), header, translation)
     return fields + struct.pack("=I", _seal(fields, connection.to_bytes()))
 
 
@@ -82,8 +88,18 @@ def _seal(fields: bytes, key: bytes) -> int:
     """The same as `seal` in state.h."""
     (mark,) = struct.unpack_from("=I", fields, len(fields) - 4)
     parts = mark, *struct.unpack_from("=16Q", fields), *struct.unpack("=5Q", key)
+    return _polynomial(parts) >> 32
+
+
+def _arrival(connection: Connection) -> int:
+    """The same as `arrival` in state.h."""
+    first = int.from_bytes(connection.sender, "big") | HOPS << 32
+    return 0x8000 | _polynomial((first, *struct.unpack("=5Q", connection.to_bytes()))) >> 51 << 2
+
+
+def _polynomial(parts: Iterable[int]) -> int:
     total: int = sum(part * _SEAL_FACTOR ** (place + 1) for place, part in enumerate(parts))
-    return total >> 32 & 0xFFFFFFFF
+    return total % (1 << 64)
 
 
 def counters_size(processors: int) -> int:

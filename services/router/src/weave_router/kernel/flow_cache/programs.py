@@ -26,6 +26,7 @@ from weave_router.kernel.netlink import queues
 
 # Exists only within one transaction.
 _PROBE = "inet weave-probe"
+_TUNNEL_DEVICE = naming.VXLAN[Family.IPV4]
 _POD = {INGRESS: "weave_from_pod", EGRESS: "weave_to_pod"}
 _UPLINK = {INGRESS: "weave_from_wire", EGRESS: "weave_to_wire"}
 _TUNNEL = {EGRESS: "weave_to_tunnel"}
@@ -74,7 +75,7 @@ class Programs:
         present = self._present(indexes)
         left_alone = self._left_alone(wanted, present, indexes)
         # It clears the mark of the last rule.
-        plan = {naming.VXLAN[Family.IPV4]: _TUNNEL}
+        plan = {_TUNNEL_DEVICE: _TUNNEL}
         if not wanted.is_paused:
             plan |= {**dict.fromkeys(wanted.pods, _POD), **dict.fromkeys(wanted.uplinks, _UPLINK)}
         for name, found in present.items():
@@ -83,7 +84,7 @@ class Programs:
                 left_alone[name] = reason
         self._set_peers({a.to_bytes(): mtu for a, mtu in wanted.peers.items()})
         missing = [path for path in TRACKING if sysctl.read(path) != "1"]
-        device = indexes.get(naming.VXLAN[Family.IPV4], 0)
+        device = indexes.get(_TUNNEL_DEVICE, 0)
         is_on = not missing and not wanted.is_paused
         address = wanted.address.to_bytes()
         self._configure(is_on=is_on, address=address, device=device, mac=wanted.mac)
@@ -125,6 +126,11 @@ class Programs:
                 reasons[name] = foreign.at_pod(name, others, filters)
                 if name in wanted.new_pods and self._places.is_single and not programs.count:
                     reasons[name] = reasons[name] or "another CNI plugin may still configure it"
+            elif name == _TUNNEL_DEVICE:
+                reasons[name] = foreign.at_pod(name, others, filters) or _other_program(programs)
+        if reasons.get(_TUNNEL_DEVICE):
+            # Their programs would take packets out of the tunnel.
+            reasons |= dict.fromkeys(wanted.uplinks, f"{_TUNNEL_DEVICE} is left alone")
         return {name: reason for name, reason in reasons.items() if reason}
 
     def _present(self, indexes: Mapping[str, int]) -> dict[str, Present]:
@@ -136,9 +142,7 @@ class Programs:
 
     def _settle(self, index: int, present: Present, programs: Mapping[int, str]) -> str:
         """Leaves exactly these programs of the router at a device. Returns why it has none."""
-        reason = ""
-        if programs and present.others:
-            reason = f"another program filters its packets: {present.others[0]}"
+        reason = _other_program(present) if programs else ""
         wanted = {} if reason else {way: self._programs[name] for way, name in programs.items()}
         with _may_be_gone():
             try:
@@ -161,6 +165,10 @@ class Programs:
     def _program(self, loaded: Loaded, name: str) -> Program:
         descriptor = loaded.program(name)
         return Program(name, descriptor, self._library.id_of(descriptor))
+
+
+def _other_program(present: Present) -> str:
+    return f"another program filters its packets: {present.others[0]}" if present.others else ""
 
 
 def _check_tracking() -> None:

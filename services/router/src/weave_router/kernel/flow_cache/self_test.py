@@ -10,7 +10,7 @@ import time
 
 from weave_router.core.planner.tunnels import VNI
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.kernel.flow_cache.layout import FIRST, PEER, Config, Connection, flow
+from weave_router.kernel.flow_cache.layout import FIRST, HOPS, PEER, Config, Connection, flow
 from weave_router.kernel.flow_cache.library import Library, Loaded
 
 # linux/pkt_cls.h: the packet goes to another device.
@@ -56,7 +56,7 @@ def _redirects(
     is_sent = program == "weave_from_pod"
     before, after = (inner, outer) if is_sent else (outer, inner)
     device = _LOOPBACK if is_sent else 0
-    ends = Connection(source, destination, _PORTS, socket.IPPROTO_UDP, device)
+    ends = Connection(source, destination, _PORTS, socket.IPPROTO_UDP, device, _PEER)
     key, expires_ns = ends.to_bytes(), time.monotonic_ns() + _SECOND_NS
     flows, config = loaded.map("weave_flows"), Config(is_on=True, address=_NODE)
     flows[key] = flow(config, ends, _LOOPBACK, outer[:64], expires_ns)
@@ -66,15 +66,15 @@ def _redirects(
 
 
 def _ipv4() -> tuple[bytes, bytes, bytes]:
-    """A packet, and its addresses as the programs store them."""
+    """A packet, and its addresses."""
     source, destination = bytes([10, 0, 0, 1]), bytes([10, 0, 0, 2])
     packet = _ethernet(0x0800) + _ip(source, destination, _udp(b"")) + _udp(b"")
-    return packet, source.ljust(16, b"\0"), destination.ljust(16, b"\0")
+    return packet, source, destination
 
 
 def _ipv6() -> tuple[bytes, bytes, bytes]:
     source, destination = (socket.inet_pton(socket.AF_INET6, f"2001:db8::{n}") for n in (1, 2))
-    header = struct.pack(">IHBB", 6 << 28, len(_udp(b"")), socket.IPPROTO_UDP, 64)
+    header = struct.pack(">IHBB", 6 << 28, len(_udp(b"")), socket.IPPROTO_UDP, HOPS)
     return _ethernet(0x86DD) + header + source + destination + _udp(b""), source, destination
 
 
@@ -90,7 +90,7 @@ def _ethernet(protocol: int) -> bytes:
 
 
 def _ip(source: bytes, destination: bytes, content: bytes) -> bytes:
-    fields = struct.pack(">BBHHHBBH", 0x45, 0, 20 + len(content), 0, 0, 64, socket.IPPROTO_UDP, 0)
+    fields = struct.pack(">BBHHHBBH", 0x45, 0, 20 + len(content), 0, 0, HOPS, socket.IPPROTO_UDP, 0)
     return fields + source + destination
 
 
