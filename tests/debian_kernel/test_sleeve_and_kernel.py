@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +17,7 @@ from tests.sleeve.nodes import Carriers, encrypting_nodes
 from weave_netlink import tun
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
+from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
@@ -75,6 +77,20 @@ def test_kernel_takes_over_when_sleeve_is_not_configured_any_more() -> None:
 
         with pytest.raises(OSError, match="needed sleeve"):
             arrange(node)
+        node.reconcile()
+
+        assert arrange(node).key
+
+
+def test_kernel_gets_the_port_of_a_removed_tun_device(tmp_path: Path) -> None:
+    with cluster(1, pods=0, kernel=lambda _: LinuxKernel(sleeve_socket=tmp_path / "s")) as nodes:
+        (node,) = nodes.nodes
+        node.netns.call(lambda: tun.create(naming.wireguard(0)))
+        set_mode(node, Mode.ON)
+        with pytest.raises(OSError, match="waits for the process"):
+            arrange(node)
+
+        node.netns.run("ip", "link", "del", naming.wireguard(0))
         node.reconcile()
 
         assert arrange(node).key

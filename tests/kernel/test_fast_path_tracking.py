@@ -16,7 +16,7 @@ from tests.kernel.test_flow_cache import PROGRAMS
 from weave_router.core.planner.switches import TRACKING
 from weave_router.kernel.linux import LinuxKernel
 
-pytestmark = pytest.mark.kernel
+pytestmark = [pytest.mark.kernel, pytest.mark.timeout(600)]
 
 MIB = 1 << 20
 LIBERAL, IGNORES_RESETS = TRACKING

@@ -64,7 +64,8 @@ def encryption(answers: Answers) -> str:
     elif router.chosen_encryption != router.encryption:
         chosen = _MODES.get(router.chosen_encryption, "?")
         lines.append(f"This node changes to `{chosen}` as soon as that loses no packet.")
-        lines += _awaited(router, answers)
+        if router.encryption == documents_pb2.ENCRYPTION_PERMISSIVE:
+            lines += _awaited(router, answers)
     changing = router.changes_keys + sum(path.peer_changes_keys for path in router.paths)
     if changing:
         lines.append(f"{changing} of {len(router.paths) + 1} nodes are changing their keys.")

@@ -133,8 +133,8 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	/* Between nodes in one kernel, it still has the number that its sender gave it. */
 	skb->tc_index = 0;
-	/* The tunnel device handles congestion marks and checksums. A packet with a tag belongs to another device. */
-	if (ip->daddr != config->own_address || (ip->tos & 3) == 3 || udp->check || skb->vlan_present)
+	/* The tunnel device handles congestion marks and checksums. A packet of a VLAN belongs to another device. */
+	if (ip->daddr != config->own_address || (ip->tos & 3) == 3 || udp->check || (skb->vlan_present && skb->vlan_tci & VLAN_NUMBER))
 		return TC_ACT_UNSPEC;
 	if (vxlan[0] != bpf_htonl(VXLAN_HAS_VNI) || vxlan[1] != config->vni || macs_differ(inner->h_dest, config->tunnel_mac))
 		return TC_ACT_UNSPEC;

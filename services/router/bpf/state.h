@@ -11,6 +11,8 @@
 #define OUTER_BYTES 50
 #define HEADER_BYTES 64
 #define MAX_BYTES 65535
+/* IEEE 802.1Q: a tag with the number 0 has only a priority. */
+#define VLAN_NUMBER 0xfff
 #define VXLAN_HAS_VNI 0x08000000
 #define SEAL_FACTOR 0x9e3779b97f4a7c15ull
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
@@ -12,13 +13,14 @@ from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.errors import Conflict
 from weave_model.prefix import Family, Prefix
 from weave_router import fast_path
-from weave_router.core.changes.diff import Add
+from weave_router.core.changes.diff import Add, Operation
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import FastPath, FlowCache, wanted
 from weave_router.core.planner.inputs import Inputs, Options, Path, PathKind, Peer
 from weave_router.core.planner.switches import TRACKING
 from weave_router.core.state import Sysctl
 from weave_router.errors import KernelRefused
+from weave_router.kernel.api import Failed
 from weave_router.paths.path_status import path_statuses
 from weave_router.testing.sandboxes import FakeEvents
 from weave_runtime.testing.waiting import eventually
@@ -175,6 +177,35 @@ async def test_a_reset_fails_while_the_programs_stay(world: World) -> None:
         await router.reset()
 
         assert_clear(world)
+
+
+async def test_programs_stay_after_a_single_error(world: World) -> None:
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: not router.node.fast_path.found.reason)
+        world.kernel.flow_cache.is_possible = False
+
+        await router.fast_path.switch(on=True)
+
+        assert world.kernel.flow_cache.told is not None
+
+
+async def test_settings_that_cannot_be_written_do_not_keep_the_programs(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    apply = world.kernel.apply
+
+    def refuse_settings(operations: Sequence[Operation]) -> list[Failed]:
+        refused = [each for each in operations if any(path in repr(each) for path in TRACKING)]
+        others = [each for each in operations if each not in refused]
+        return apply(others) + [Failed(each, "read-only") for each in refused]
+
+    monkeypatch.setattr(world.kernel, "apply", refuse_settings)
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: "is not 1" in router.node.fast_path.found.reason)
+
+        await router.reset()
+
+        assert not router.node.fast_path.is_there
 
 
 async def test_no_program_runs_while_the_status_says_so(world: World) -> None:

@@ -199,7 +199,7 @@ async def test_strict_node_is_not_ready_if_encryption_leaves_too_little_for_ipv6
 async def test_node_stays_off_if_no_range_has_the_family_of_its_tunnels(world: World) -> None:
     """A tunnel inside WireGuard would have no address to end at."""
     async with world.router() as router:
-        router.node.own.underlay = (Prefix.parse("fd99::1"), *router.node.own.underlay)
+        router.node.own.underlay = (Prefix.parse("fd99::1"),)
         tell(router, Mode.OFF)
         with pytest.raises(Conflict, match="tunnels over IPv6 need an IPv6 range"):
             router.encryptor.modes.choose(Mode.ON)

@@ -17,7 +17,7 @@ from services.router.tests.router_world import World
 from weave_router.core.encryption import Mode
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
-from weave_router.encryption import support_keeper
+from weave_router.encryption import encryptor, support_keeper
 from weave_runtime.testing.waiting import eventually
 
 
@@ -75,16 +75,25 @@ async def test_node_that_is_off_does_not_wait_for_a_dead_sleeve(world: World) ->
         assert not list(router.node.problems)
 
 
-async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(world: World) -> None:
+async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(support_keeper, "PATIENCE_S", 3600.0)
+    monkeypatch.setattr(encryptor, "_WATCH_S", 3600.0)
     await leave_a_device(world, Mode.PERMISSIVE)
     world.kernel.wireguard.fault = "no process"
 
     async with world.router(encryption=Mode.PERMISSIVE) as router:
+        tell_endpoint(router)
+        await eventually(lambda: bool(list(router.node.problems)))
+        # A living sleeve needs a second to find the new router.
+        assert not router.node.problems.stopping()
+
+        monkeypatch.setattr(support_keeper, "PATIENCE_S", 0.0)
         await eventually(lambda: router.not_ready().startswith("no packets pass to other nodes"))
         assert ends(world) == {INNER}
 
         world.kernel.wireguard.fault = ""
-        tell_endpoint(router)
         await eventually(lambda: not router.not_ready())
 
 

@@ -28,6 +28,8 @@ _WATCH_S = 60.0
 # New pods come in groups, and the next CNI plugin may limit their traffic. Until then their packets
 # take the normal path.
 PAUSE_S = 1.0
+# The programs stay after so many failed looks in a row. A new start can break idle connections.
+_MOST_FAILURES = 2
 
 
 log = logging.getLogger(__name__)
@@ -46,6 +48,7 @@ class FastPathKeeper:
         self._wake = asyncio.Event()
         self._told = ""
         self._is_paused = False
+        self._failures = 0
         self._lock = asyncio.Lock()
         # Until when other CNI plugins may configure the port of each pod.
         self._new_until: dict[str, float] = {}
@@ -107,7 +110,9 @@ class FastPathKeeper:
             node.fast_path.learn_presence(is_there=True)
             found = await self._arrange(wanted)
             if not node.fast_path.is_possible:
-                await self._note_strict_settings()
+                # Only these return to 0 later. kube-proxy may have set another one, and needs it.
+                if node.fast_path.loosen(await self._strict_settings()):
+                    node.on_change()
                 node.fast_path.learn_support(is_possible=True)
                 await self._reconciler.settled()
                 # The node may have been reset since then.
@@ -115,18 +120,26 @@ class FastPathKeeper:
                     return Found(reason)
                 found = await self._arrange(wanted)
         except (OSError, NftablesError) as error:
-            node.fast_path.learn_support(is_possible=False)
-            # A report of a change would begin the next look, again and again.
-            await (self._clear() if was_there else self._try_to_remove())
-            return Found(str(error))
+            return await self._failed(str(error), was_there=was_there)
+        self._failures = 0
         return flow_cache.with_other_mtus(found, mtus, inputs.options.mtu)
 
-    async def _note_strict_settings(self) -> None:
-        """Only these return to 0 later. kube-proxy may have set one of the others, and needs it."""
+    async def _failed(self, reason: str, *, was_there: bool) -> Found:
+        facts = self._node.fast_path
+        self._failures += 1
+        if facts.is_possible and self._failures <= _MOST_FAILURES:
+            log.warning("cannot update the fast path: %s", reason)
+            self._wake.set()
+            return facts.found
+        facts.learn_support(is_possible=False)
+        # A report of a change would begin the next look, again and again.
+        await (self._clear() if was_there else self._try_to_remove())
+        return Found(reason)
+
+    async def _strict_settings(self) -> list[str]:
+        """The settings of connection tracking that are not 1."""
         found = await run_in(self._executor, lambda: self._kernel.found(switches.TRACKING))
-        strict = [path for path in switches.TRACKING if Sysctl(path, "1") not in found.sysctls]
-        if self._node.fast_path.loosen(strict):
-            self._node.on_change()
+        return [path for path in switches.TRACKING if Sysctl(path, "1") not in found.sysctls]
 
     def _new_among(self, links: Iterable[str]) -> frozenset[str]:
         """The ports that other CNI plugins may still configure. After a restart of the router all
@@ -143,33 +156,36 @@ class FastPathKeeper:
     async def _clear(self) -> None:
         """Removes the programs once, also those of a former process. If the kernel refuses it, the
         next call tries again."""
-        if self._node.fast_path.is_there and await self._try_to_remove():
+        facts = self._node.fast_path
+        before = facts.is_there, facts.loosened
+        if any(before):
+            await self._try_to_remove()
+        if (facts.is_there, facts.loosened) != before:
             # Other nodes may wait for it before they drop unencrypted packets.
             self._node.on_change()
 
-    async def _try_to_remove(self) -> bool:
+    async def _try_to_remove(self) -> None:
         try:
             await self.remove()
         except KernelRefused as error:
             log.warning("%s", error)
-            return False
-        return True
 
     async def remove(self) -> None:
         """Removes the programs, and restores the settings of connection tracking. Raises
         KernelRefused."""
         kernel, facts, universes = self._kernel, self._node.fast_path, self._node.universes
-        settings = [Add(Sysctl(path, "0")) for path in sorted(facts.loosened)]
         try:
             await run_in(self._executor, kernel.remove_flow_cache)
-            if settings:
+            facts.learn_presence(is_there=False)
+            if facts.loosened:
                 # Tracking has not seen most of their packets, and would call the next one invalid.
                 await run_in(self._executor, lambda: kernel.tracking.loosen(universes))
+                changed = facts.loosened.difference(await self._strict_settings())
+                settings = [Add(Sysctl(path, "0")) for path in sorted(changed)]
                 if failed := await run_in(self._executor, lambda: kernel.apply(settings)):
                     raise OSError(failed[0].reason)
-        except (OSError, KernelRefused) as error:
+        except (OSError, KernelRefused, NftablesError) as error:
             raise KernelRefused(f"cannot remove the fast path: {error}") from error
-        facts.learn_presence(is_there=False)
         facts.restore()
 
     async def _arrange(self, wanted: FlowCache) -> Found:

@@ -46,14 +46,14 @@ def why_not_with_peer(offer: Offer | None, *, has_secret: bool, has_session: boo
 def why_no_tunnels(underlay: Sequence[Prefix], ranges: Collection[Family], mtu: int) -> str:
     """Why encrypted tunnels to a node would carry no packets. Empty: they would.
 
-    `underlay`: its addresses. Tunnels use the family of the first one, and inside WireGuard they
-    end at an overlay address of this family. `mtu`: the smallest one of encrypted tunnels.
+    `underlay`: its addresses. A tunnel has the family of one of them, and inside WireGuard it ends
+    at an overlay address of this family. `mtu`: the smallest one of encrypted tunnels.
     """
-    if underlay and ranges and underlay[0].family not in ranges:
+    if underlay and ranges and all(address.family not in ranges for address in underlay):
         family = "IPv6" if underlay[0].family is Family.IPV6 else "IPv4"
         return (
-            f"encrypted tunnels over {family} need an {family} range: add one, or make an address "
-            "of the other family the first one of this node"
+            f"encrypted tunnels over {family} need an {family} range: add one, or give this node "
+            "an address of the other family"
         )
     if Family.IPV6 in ranges and mtu < MIN_IPV6_MTU:
         return (

@@ -21,7 +21,7 @@ from weave_router.encryption.reason_keeper import ReasonKeeper
 from weave_router.encryption.support_keeper import SupportKeeper
 from weave_router.encryption.trust_keeper import TrustKeeper
 from weave_router.kernel.api import Kernel
-from weave_router.node.encryption import Decisions
+from weave_router.node.encryption import Decisions, Device
 from weave_router.node.node import Node
 from weave_router.reconciler import Reconciler
 from weave_runtime.waits import is_set_within
@@ -109,6 +109,7 @@ class Encryptor:
             self._open(awaited)
             is_trying = (
                 bool(self._devices.silent())
+                or self._support.is_failing
                 or Stage.TRY in self._facts.stages.values()
                 or self._facts.keys.is_changing
                 or bool(self._facts.tcp.used)
@@ -153,35 +154,50 @@ class Encryptor:
             self._support.tell("the mesh has no secret: set WEAVE_PASSWORD on all nodes")
             self._do_without_keys()
             return
-        rounds = self._facts.progress.rounds
         are_known = self._devices.knows_peers()
         witnesses = self._trust.witnesses()
-        try:
-            try:
-                found = [await self._devices.arrange(each) for each in rounds]
-            except OSError:
-                # The reconciler makes the devices.
-                await self._reconciler.settled()
-                found = [await self._devices.arrange(each) for each in rounds]
-        except OSError as error:
-            self._fail(f"the device {naming.wireguard(rounds[-1])} cannot be used: {error}")
+        was_process = self._facts.is_process
+        found = await self._arranged()
+        if found is None:
             return
         self._support.tell("")
         if self._facts.learn_tcp_needs(found):
             self._on_tcp_needs()
         self._trust.learn(found, witnesses)
         has_changed = self._facts.learn_devices(found, are_peers_known=are_known)
-        if self._decide() or has_changed:
+        if self._decide() or has_changed or was_process != self._facts.is_process:
             self._reconciler.request()
         moved = {p: at for p, at in found[-1].places.items() if p in self._facts.keys.moved}
         if self._node.paths.ports.learn_places({**found[0].places, **moved}):
             self._on_places()
 
-    def _fail(self, reason: str) -> None:
+    async def _arranged(self) -> list[Device] | None:
+        """The state of each device. None: one of them cannot be used."""
+        found = []
+        for round_ in self._facts.progress.rounds:
+            try:
+                try:
+                    found.append(await self._devices.arrange(round_))
+                except OSError:
+                    # The reconciler makes the devices.
+                    await self._reconciler.settled()
+                    found.append(await self._devices.arrange(round_))
+            except OSError as error:
+                self._fail(round_, error)
+                return None
+        return found
+
+    def _fail(self, round_: int, error: OSError) -> None:
         """Encrypted packets stay encrypted. A node that is `off` does not wait for its device."""
         facts = self._facts
-        is_in_use = any(each.is_encrypted for each in facts.stages.values())
-        self._support.tell(reason, is_in_use=bool(self._adopted) if facts.is_pending else is_in_use)
+        if round_ != facts.keys.round:
+            is_in_use = bool(facts.keys.moved)
+        elif facts.is_pending:
+            is_in_use = bool(self._adopted)
+        else:
+            is_in_use = any(each.is_encrypted for each in facts.stages.values())
+        reason = f"the device {naming.wireguard(round_)} cannot be used: {error}"
+        self._support.fail(reason, is_in_use=is_in_use)
         if facts.mode is Mode.OFF and facts.is_pending:
             self._do_without_keys()
 

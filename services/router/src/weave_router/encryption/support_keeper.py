@@ -13,6 +13,8 @@ from weave_router.threads import run_in
 
 # Each question makes the kernel look for the module.
 ASK_S = 10.0
+# sleeve carries packets while the router restarts, and connects to it again in less time.
+PATIENCE_S = 5.0
 
 
 class SupportKeeper:
@@ -24,6 +26,12 @@ class SupportKeeper:
         self._kernel = kernel
         self._executor = executor
         self._next_at = 0.0
+        self._failing_since: float | None = None
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether a device that the node needs could not be used the last time."""
+        return self._failing_since is not None
 
     async def is_possible(self) -> bool:
         """Whether the kernel has WireGuard, or a process can do its work."""
@@ -45,11 +53,23 @@ class SupportKeeper:
         self.tell("" if able else "the kernel has no WireGuard: load the module `wireguard`")
         return able
 
-    def tell(self, reason: str, *, is_in_use: bool = False) -> None:
-        """Reports why the node cannot encrypt. Empty: it can. `is_in_use`: packets to some peers
-        still enter the device."""
-        mode = self._facts.mode
-        is_cut = mode is Mode.ON or is_in_use
+    def tell(self, reason: str) -> None:
+        """Reports why the node has no device to encrypt with. Empty: it has one."""
+        self._failing_since = None
+        self._report(reason, is_cut=False)
+
+    def fail(self, reason: str, *, is_in_use: bool) -> None:
+        """Reports why a device cannot be used. `is_in_use`: packets to some peers enter it."""
+        if self._facts.mode is Mode.OFF:
+            self.tell("")
+            return
+        now = time.monotonic()
+        if self._failing_since is None:
+            self._failing_since = now
+        self._report(reason, is_cut=is_in_use and now - self._failing_since >= PATIENCE_S)
+
+    def _report(self, reason: str, *, is_cut: bool) -> None:
+        is_cut = is_cut or self._facts.mode is Mode.ON
         effect = "no packets pass to other nodes" if is_cut else "packets are not encrypted"
-        problem = Problem("not-encrypted", f"{effect}: {reason}", stops_pods=is_cut)
-        self._node.problems.tell("encryption", [problem] if reason and mode is not Mode.OFF else [])
+        problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=is_cut)]
+        self._node.problems.tell("encryption", problems if reason else [])

@@ -17,6 +17,7 @@ from dataclasses import replace
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
+from weave_router.core.encryption import Mode
 from weave_router.core.mtu import MIN_IPV6_MTU, TUNNEL_OVERHEAD
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
@@ -29,7 +30,7 @@ _LINK_LOCAL_LENGTH = 64
 
 def tunnel_to(options: Options, peer: Peer) -> tuple[str, Prefix] | None:
     """The VXLAN device for a peer, and the address of its tunnel end: the first one whose family
-    this node has, too."""
+    this node has, too. A node that may encrypt prefers the family of a range."""
     return next(_ends(options, peer), None)
 
 
@@ -164,7 +165,12 @@ def hops(
 
 def _ends(options: Options, peer: Peer) -> Iterator[tuple[str, Prefix]]:
     families = {address.family for address in options.underlay}
-    for address in peer.underlay:
+    preferred = list(peer.underlay)
+    if options.encryption is not Mode.OFF:
+        # Inside WireGuard a tunnel ends at an overlay address of its own family.
+        ranges = {universe.family for universe in options.universes}
+        preferred.sort(key=lambda address: address.family not in ranges)
+    for address in preferred:
         # The tunnel would lead into itself.
         if any(universe.contains(address) for universe in options.universes):
             continue

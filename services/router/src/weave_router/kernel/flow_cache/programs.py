@@ -79,7 +79,9 @@ class Programs:
         if not wanted.is_paused:
             plan |= {**dict.fromkeys(wanted.pods, _POD), **dict.fromkeys(wanted.uplinks, _UPLINK)}
         for name, found in present.items():
-            programs = {} if name in left_alone else plan.get(name, {})
+            # The program of the tunnel device bypasses nothing.
+            is_left_out = name in left_alone and name != _TUNNEL_DEVICE
+            programs = {} if is_left_out else plan.get(name, {})
             if reason := self._settle(indexes[name], found, programs):
                 left_alone[name] = reason
         self._set_peers({a.to_bytes(): mtu for a, mtu in wanted.peers.items()})

@@ -162,10 +162,17 @@ class Sleeves:
             if removed:
                 self._tell(name, held)
 
+    def free_ports(self) -> None:
+        """Closes the sockets of devices that are gone."""
+        with self._lock:
+            self._free_ports()
+
+    def _free_ports(self) -> None:
+        for name in list(self._devices):
+            self._present(name)
+
     def _open(self, name: str, port: int) -> _Held:
-        for other in list(self._devices):
-            # One that is gone would keep its port.
-            self._present(other)
+        self._free_ports()
         try:
             descriptors = self._opener.open(name, port)
         except OSError as error:

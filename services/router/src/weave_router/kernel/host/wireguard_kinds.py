@@ -26,6 +26,7 @@ class WireguardKinds:
         self._sleeve_socket = sleeve_socket
         self._in_kernel: WireguardDevices | None = None
         self._by_process: WireguardDevices | None = None
+        self._sleeves: Sleeves | None = None
 
     def close(self) -> None:
         """Closes the sockets. The devices continue."""
@@ -43,11 +44,14 @@ class WireguardKinds:
 
     def _devices_for(self, name: str) -> WireguardDevices:
         if not links.decode(self._rtnetlink.get(links.get(name))).is_tun:
+            if self._sleeves is not None:
+                self._sleeves.free_ports()
             self._in_kernel = self._in_kernel or WireguardDevices()
             return self._in_kernel
         if self._sleeve_socket is None:
             self._rtnetlink.execute_all([links.remove(name)])
             raise OSError(errno.ENODEV, "it needed sleeve, which is not configured any more")
         if self._by_process is None:
-            self._by_process = WireguardDevices(Sleeves(self._sleeve_socket, TunDevices()))
+            self._sleeves = Sleeves(self._sleeve_socket, TunDevices())
+            self._by_process = WireguardDevices(self._sleeves)
         return self._by_process
