@@ -10,7 +10,8 @@ from itertools import permutations
 
 import pytest
 
-from tests.lab.encrypted_lab import PATIENCE_S, encrypted_lab, until
+from tests.lab.encrypted_lab import PATIENCE_S, encrypted_lab, router_of, until, wait
+from weave.router.v1 import router_pb2
 from weave_lab import Lab
 from weave_lab.layout import NETNS_ROOT, UNDERLAY_IPV4
 from weave_lab.pods import Pod
@@ -100,6 +101,17 @@ def test_pods_reach_each_other_through_gateways(lab: Lab) -> None:
     with flowing(pairs, interval_s=1.0, late_s=10.0) as stop:
         time.sleep(25)
         assert [each.lost for each in stop()] == [0] * len(pairs)
+
+
+def test_no_relayed_packet_is_lost_while_the_keys_change(lab: Lab) -> None:
+    n1, n2, _ = (node.pod("a") for node in lab.nodes())
+    until(partial(is_lost, n1, n2))
+
+    with flowing([(n1, n2)], interval_s=0.1, late_s=30.0) as stop:
+        with router_of(lab.node("n3")) as router:
+            router.RotateKeys(router_pb2.RotateKeysRequest())
+        wait(lab, lambda status: status.key_round == 1)
+        assert [each.lost for each in stop()] == [0]
 
 
 def test_packets_take_tcp_if_a_gateway_blocks_udp(lab: Lab) -> None:

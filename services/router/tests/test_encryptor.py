@@ -35,6 +35,8 @@ from weave_router.testing.kernel import FakeKernel
 from weave_runtime.testing.store import MemoryBackend
 from weave_runtime.testing.waiting import eventually
 
+BLOCK = Prefix.parse("10.40.0.0/13")
+
 
 async def test_packets_are_encrypted_as_soon_as_the_peer_answers(world: World) -> None:
     async with world.router(encryption=Mode.PERMISSIVE) as router:
@@ -74,6 +76,30 @@ async def test_path_is_called_sleeve_if_a_process_encrypts(world: World) -> None
         tell_endpoint(router)
 
         await eventually(lambda: path_statuses(router.node)[0].is_sleeve)
+
+
+async def test_kernel_adds_the_headers_of_vxlan_until_the_process_has_seen_them(
+    world: World,
+) -> None:
+    """Without them the peer drops relayed packets, and those from outside the pod range."""
+    wireguard = world.kernel.wireguard
+    wireguard.is_process = True
+    wireguard.answering.add(KEY)
+    wireguard.without_headers.add("weave-wg")
+
+    def device_of_block() -> str:
+        routes = world.kernel.found(()).routes
+        return next(route.link for route in routes if route.destination == BLOCK)
+
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        tell_endpoint(router)
+        await eventually(lambda: not router.node.endpoint().sends_clear)
+        assert device_of_block() == "vxlan-6784"
+
+        wireguard.without_headers.clear()
+        router.encryptor.refresh()
+
+        await eventually(lambda: device_of_block() == "weave-wg")
 
 
 async def test_problems_of_tunnels_name_the_ports_in_use(world: World) -> None:

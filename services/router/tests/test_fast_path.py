@@ -130,6 +130,7 @@ async def test_only_a_node_that_has_one_can_switch_it(world: World) -> None:
     async with world.router() as router:
         with pytest.raises(Conflict, match="--fast-path is off"):
             await router.fast_path.switch(on=True)
+        assert "--fast-path is off" in router.node.fast_path.found.reason
 
 
 async def test_status_says_why_there_is_none(world: World) -> None:

@@ -14,6 +14,7 @@ from weave_model.ring import OwnedBlock, RingView
 from weave_router.core import naming
 from weave_router.core.attach import ports
 from weave_router.core.changes.diff import Remove, diff
+from weave_router.core.encryption import Mode
 from weave_router.core.mtu import tunnel_mtu
 from weave_router.core.planner import plan, switches
 from weave_router.core.planner.inputs import Inputs, Options, Path, PathKind, Peer
@@ -60,6 +61,16 @@ def tunnel_route(block: Prefix, hop: str = "10.99.0.2") -> Route:
 
 def test_plan_routes_blocks_to_their_owner_and_the_rest_nowhere() -> None:
     assert routes(BASE) == {tunnel_route(UPPER), Route(V4, RouteKind.UNREACHABLE)}
+
+
+def test_encrypted_tunnel_takes_the_family_of_a_range() -> None:
+    """Inside WireGuard it ends at an overlay address."""
+    own, other = (tuple(map(Prefix.parse, (f"fd99::{n}", f"10.99.0.{n}"))) for n in (1, 2))
+    clear = replace(BASE, options=replace(BASE.options, underlay=own), peers=(Peer(OTHER, other),))
+    options = replace(clear.options, encryption=Mode.ON, wireguards=("weave-wg",))
+
+    assert tunnel_route(UPPER) not in routes(clear)
+    assert tunnel_route(UPPER) in routes(replace(clear, options=options))
 
 
 def test_process_that_encrypts_gets_packets_without_vxlan() -> None:

@@ -85,9 +85,9 @@ async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
 
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
-        await eventually(lambda: bool(list(router.node.problems)))
+        await eventually(lambda: world.kernel.wireguard.failures > 2)
         # A living sleeve needs a second to find the new router.
-        assert not router.node.problems.stopping()
+        assert not list(router.node.problems)
 
         monkeypatch.setattr(support_keeper, "PATIENCE_S", 0.0)
         await eventually(lambda: router.not_ready().startswith("no packets pass to other nodes"))

@@ -140,6 +140,15 @@ void device_addresses(struct device *device, union address *addresses, uint32_t 
 	pthread_rwlock_unlock(&device->lock);
 }
 
+/* Writes one byte for each peer up to `count`: whether the headers of VXLAN to it are still unknown. */
+void device_lacks_headers(struct device *device, bool *lacks, uint32_t count)
+{
+	pthread_rwlock_rdlock(&device->lock);
+	for (uint32_t peer = 0; peer < count; peer++)
+		lacks[peer] = !device->table->peers[peer].envelope[0];
+	pthread_rwlock_unlock(&device->lock);
+}
+
 void device_open(struct device *device, uint32_t peer, uint32_t index, uint32_t remote, int64_t born, int is_initiator,
 		 const uint8_t *sending, const uint8_t *receiving)
 {

@@ -10,6 +10,7 @@ import pytest
 
 from services.sleeve.tests.packets import Tcp, ip, udp
 from services.sleeve.tests.sleeves import Sleeve
+from services.sleeve.tests.test_tunnel import states
 
 A, B = "10.32.0.1", "10.40.0.1"
 POD_A, POD_B = "10.32.0.7", "10.40.0.7"
@@ -52,6 +53,16 @@ def test_packet_gets_the_headers_of_vxlan(ends: tuple[Sleeve, Sleeve], target: s
     a.send(udp(POD_A, target, b"bare"))
 
     assert b.receive()[1] == in_vxlan(udp(POD_A, target, b"bare"))
+
+
+def test_router_learns_when_the_headers_are_known(new_ends: tuple[Sleeve, Sleeve]) -> None:
+    a, _ = new_ends
+    lacks = (peer.lacks_headers for state in states(a) for peer in state.peers)
+    assert next(lacks)
+
+    a.send(in_vxlan(TCP))
+
+    assert not all(lacks)
 
 
 def test_packet_of_tcp_arrives_without_vxlan(ends: tuple[Sleeve, Sleeve]) -> None:

@@ -22,7 +22,8 @@ class WireGuardPeer:
     `underlay`, `port`: where it gets datagrams; empty and 0: not known. `keep_alive_s`: how often
     it must hear from this node; 0: there is no need. `shared_key`: empty if it stays as it is, and
     only zeros if there is none. `handshake_at`: the Unix time of the last handshake, 0 before the
-    first. Only the process sets it.
+    first. `lacks_headers`: the process cannot put packets for it into VXLAN, because it has not
+    seen one of the kernel yet. Only the process sets these two.
     """
 
     key: bytes
@@ -32,6 +33,7 @@ class WireGuardPeer:
     keep_alive_s: int = 0
     shared_key: bytes = field(default=b"", repr=False)
     handshake_at: int = 0
+    lacks_headers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +107,7 @@ def _said(peer: WireGuardPeer) -> dict[str, Any]:
         "port": peer.port,
         "keepAlive": peer.keep_alive_s,
         "handshakeAt": peer.handshake_at,
+        "lacksHeaders": peer.lacks_headers,
     }
     return {**said, "sharedKey": peer.shared_key.hex()} if peer.shared_key else said
 
@@ -120,6 +123,8 @@ def _peer(said: dict[str, Any]) -> WireGuardPeer:
         int(said["keepAlive"]),
         _key(said["sharedKey"]) if "sharedKey" in said else b"",
         int(said["handshakeAt"]),
+        # Release 0.1.0 does not say it.
+        bool(said.get("lacksHeaders")),
     )
 
 

@@ -30,6 +30,7 @@ _WATCH_S = 60.0
 PAUSE_S = 1.0
 # The programs stay after so many failed looks in a row. A new start can break idle connections.
 _MOST_FAILURES = 2
+_OPTION_OFF = "the option --fast-path is off (`fastPath` in the chart)"
 
 
 log = logging.getLogger(__name__)
@@ -56,6 +57,8 @@ class FastPathKeeper:
     async def adopt(self) -> None:
         """Removes what a former process left, if this one has no fast path."""
         self._node.fast_path.learn_presence(is_there=True)
+        if self._node.settings.fast_path is FastPath.OFF:
+            self._node.fast_path.learn_found(Found(_OPTION_OFF))
         may_encrypt = self._node.encryption.mode is not Mode.OFF
         if may_encrypt or self._node.settings.fast_path is FastPath.OFF:
             await self._try_to_remove()
@@ -81,7 +84,7 @@ class FastPathKeeper:
         """Lets packets use the fast path, or keeps them from it until this process exits. Raises
         Conflict if there is none."""
         if self._node.settings.fast_path is FastPath.OFF:
-            raise Conflict("the option --fast-path is off")
+            raise Conflict(_OPTION_OFF)
         self._is_paused = not on
         await self._look()
         reason = self._node.fast_path.found.reason

@@ -37,6 +37,7 @@ _ARGUMENTS = {
     "device_private_key": (_D, c_char_p),
     "device_set_private_key": (_D, c_char_p),
     "device_addresses": (_D, c_char_p, _N),
+    "device_lacks_headers": (_D, c_char_p, _N),
     "device_set_ranges": (_D, c_char_p, _N),
     "device_peers_end": (_D,),
     "device_key": (_D, _N, c_char_p),
@@ -203,6 +204,12 @@ class PacketLoops:
         self._library.device_addresses(self._device, buffer, count)
         packed = buffer.raw
         return [packed[at : at + ADDRESS_BYTES] for at in range(0, len(packed), ADDRESS_BYTES)]
+
+    def lacks_headers(self, count: int) -> bytes:
+        """One byte for each of the first places. 1: no packet in VXLAN has gone to its peer yet."""
+        buffer = ctypes.create_string_buffer(count)
+        self._library.device_lacks_headers(self._device, buffer, count)
+        return buffer.raw
 
     def open(self, place: int, session: Session, keys: Keys) -> None:
         """Accepts packets of a session."""

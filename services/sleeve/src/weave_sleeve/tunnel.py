@@ -55,8 +55,8 @@ class Tunnel:
         self._places = {key: place for place, key in enumerate(self._keys) if key != _FREE}
         self._name = setup.device
         self._peers: dict[PeerKey, WireGuardPeer] = {}
-        # The address and the last session of each peer, as the router knows them.
-        self._known: dict[PeerKey, tuple[bytes, float | None]] = {}
+        # What the router knows of each peer: address, last session, and `lacks_headers`.
+        self._known: dict[PeerKey, tuple[bytes, float | None, int]] = {}
         self._waiting: dict[PeerKey, list[bytes]] = {}
         self._waiting_bytes = 0
         self._adopt(setup)
@@ -92,7 +92,7 @@ class Tunnel:
         return WireGuardState(self._name, self._device.key, tuple(self._changed()))
 
     def changes(self) -> WireGuardState | None:
-        """The peers that have another address or a new session since the last call."""
+        """The peers that have changed since the last call."""
         changed = tuple(self._changed())
         return WireGuardState(self._name, self._device.key, changed) if changed else None
 
@@ -119,7 +119,7 @@ class Tunnel:
         for peer in kept:
             self._device.recall(peer.key, self._loops.greeted(self._places[peer.key]))
         # These peers may have moved since the router learned their address.
-        self._known = {peer.key: (self._address(peer), None) for peer in kept}
+        self._known = {peer.key: (self._address(peer), None, 1) for peer in kept}
         for left in self._loops.sessions():
             key = self._keys[left.place]
             if not self._device.adopt(key, left.session, left.is_current):
@@ -192,11 +192,11 @@ class Tunnel:
 
     def _locate(self, peer: WireGuardPeer) -> None:
         """Follows the router, if it names another address than it knows."""
-        address, opened = self._known.get(peer.key, (b"", None))
+        address, opened, lacks = self._known.get(peer.key, (b"", None, 1))
         named = self._address(peer)
         if named and named != address:
             self._loops.locate(self._places[peer.key], named)
-            self._known[peer.key] = named, opened
+            self._known[peer.key] = named, opened, lacks
             # In a session, the peer sends to the old place of this node until it hears from the new
             # one.
             self._loops.keep_alive(self._places[peer.key])
@@ -207,13 +207,14 @@ class Tunnel:
     def _changed(self) -> Iterator[WireGuardPeer]:
         """The peers that are not as the router knows them."""
         addresses = self._loops.addresses(self._count())
+        lacks = self._loops.lacks_headers(self._count())
         for key, place in self._places.items():
             opened = self._device.opened(key)
-            if self._known.get(key) != (addresses[place], opened):
-                self._known[key] = addresses[place], opened
+            if self._known.get(key) != (facts := (addresses[place], opened, lacks[place])):
+                self._known[key] = facts
                 underlay, port = host_and_port(addresses[place])
                 at = 0 if opened is None else int(self._loops.epoch + opened)
-                peer = self._peers[key]
+                peer = replace(self._peers[key], lacks_headers=bool(lacks[place]))
                 yield replace(peer, underlay=underlay, port=port, handshake_at=at)
 
     def _count(self) -> int:

@@ -39,13 +39,13 @@ class DeviceKeeper:
         )
         self._facts.learn_kind(is_process=found.is_process)
         tunnels = (wanted or {}).items()
-        connected, by_tcp, unreached = (
+        connected, by_tcp, unreached, without_headers = (
             frozenset(peer for peer, tunnel in tunnels if tunnel.key in keys)
-            for keys in (found.answered, found.by_tcp, found.unreached)
+            for keys in (found.answered, found.by_tcp, found.unreached, found.without_headers)
         )
         sources = {peer: found.sources[t.key] for peer, t in tunnels if t.key in found.sources}
         places = {peer: found.places[t.key] for peer, t in tunnels if t.key in found.places}
-        return Device(found.key, connected, by_tcp, unreached, sources, places)
+        return Device(found.key, connected, by_tcp, unreached, sources, places, without_headers)
 
     def knows_peers(self) -> bool:
         """False: the peers of the devices stay as found."""

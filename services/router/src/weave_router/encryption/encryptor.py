@@ -190,14 +190,17 @@ class Encryptor:
     def _fail(self, round_: int, error: OSError) -> None:
         """Encrypted packets stay encrypted. A node that is `off` does not wait for its device."""
         facts = self._facts
-        if round_ != facts.keys.round:
+        is_next = round_ != facts.keys.round
+        if is_next:
             is_in_use = bool(facts.keys.moved)
+        elif facts.mode is Mode.ON:
+            is_in_use = True
         elif facts.is_pending:
             is_in_use = bool(self._adopted)
         else:
             is_in_use = any(each.is_encrypted for each in facts.stages.values())
         reason = f"the device {naming.wireguard(round_)} cannot be used: {error}"
-        self._support.fail(reason, is_in_use=is_in_use)
+        self._support.fail(reason, is_in_use=is_in_use, is_next=is_next)
         if facts.mode is Mode.OFF and facts.is_pending:
             self._do_without_keys()
 

@@ -13,8 +13,11 @@ from weave_router.threads import run_in
 
 # Each question makes the kernel look for the module.
 ASK_S = 10.0
-# sleeve carries packets while the router restarts, and connects to it again in less time.
+# sleeve carries packets while the router restarts, and needs less time to take a device.
 PATIENCE_S = 5.0
+_CUT = "no packets pass to other nodes"
+_CLEAR = "packets are not encrypted"
+_OLD_KEYS = "the keys cannot change"
 
 
 class SupportKeeper:
@@ -56,20 +59,20 @@ class SupportKeeper:
     def tell(self, reason: str) -> None:
         """Reports why the node has no device to encrypt with. Empty: it has one."""
         self._failing_since = None
-        self._report(reason, is_cut=False)
+        self._report(_CUT if self._facts.mode is Mode.ON else _CLEAR, reason)
 
-    def fail(self, reason: str, *, is_in_use: bool) -> None:
-        """Reports why a device cannot be used. `is_in_use`: packets to some peers enter it."""
+    def fail(self, reason: str, *, is_in_use: bool, is_next: bool) -> None:
+        """Reports why a device cannot be used, if that lasts. `is_in_use`: packets to some peers
+        enter it. `is_next`: it is the device for the next keys."""
         if self._facts.mode is Mode.OFF:
             self.tell("")
             return
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since = now
-        self._report(reason, is_cut=is_in_use and now - self._failing_since >= PATIENCE_S)
+        if now - self._failing_since >= PATIENCE_S:
+            self._report(_CUT if is_in_use else _OLD_KEYS if is_next else _CLEAR, reason)
 
-    def _report(self, reason: str, *, is_cut: bool) -> None:
-        is_cut = is_cut or self._facts.mode is Mode.ON
-        effect = "no packets pass to other nodes" if is_cut else "packets are not encrypted"
-        problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=is_cut)]
+    def _report(self, effect: str, reason: str) -> None:
+        problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=effect == _CUT)]
         self._node.problems.tell("encryption", problems if reason else [])

@@ -47,6 +47,7 @@ class Device(NamedTuple):
     sources: Mapping[PeerName, Prefix] = MappingProxyType({})
     # Where it sends the packets of each peer.
     places: Mapping[PeerName, Place] = MappingProxyType({})
+    without_headers: frozenset[PeerName] = frozenset()
 
 
 NO_DEVICE = Device(b"", frozenset())
@@ -66,6 +67,8 @@ class Keys:
     # old ones.
     moved: frozenset[PeerName] = frozenset()
     connected: frozenset[PeerName] = frozenset()
+    # Peers whose packets the process of their device cannot put into VXLAN yet.
+    without_headers: frozenset[PeerName] = frozenset()
 
     def begin(self, round_: int, *, is_changing: bool) -> None:
         """The node has finished this many changes, and may be in another one."""
@@ -77,6 +80,8 @@ class Keys:
         self.public, self.connected = device.key, device.connected
         self.next_public = next_device.key
         self.moved |= next_device.connected
+        staying = device.without_headers - self.moved
+        self.without_headers = staying | (next_device.without_headers & self.moved)
 
     def take_next(self) -> None:
         """The next keys replace the old ones."""
@@ -179,11 +184,11 @@ class Encryption:
 
     def learn_devices(self, devices: Sequence[Device], *, are_peers_known: bool) -> bool:
         """Takes the state of the devices. Returns whether tunnels may change after it."""
-        before = self.is_pending, self.keys.moved
+        before = self.is_pending, self.keys.moved, self.keys.without_headers
         self.keys.learn(devices)
         self.sessions = frozenset().union(*(device.connected for device in devices))
         self.is_pending = self.is_pending and not are_peers_known
-        return before != (self.is_pending, self.keys.moved)
+        return before != (self.is_pending, self.keys.moved, self.keys.without_headers)
 
     def learn_tcp_needs(self, devices: Sequence[Device]) -> bool:
         """Takes which peers WireGuard reaches over TCP only. Returns whether it is new."""

@@ -261,6 +261,7 @@ class Node:
             separated=self.separated,
             encrypted=self.encrypted(),
             moved=self.encryption.keys.moved,
+            without_headers=self.encryption.keys.without_headers,
             held_trust=self.encryption.trust.held,
             trusted=self.encryption.trust.accepted,
             trusting=self.encryption.trust.mutual,

@@ -19,12 +19,15 @@ class FakeWireguard:
     is_process: bool = False
     # Why the devices cannot be used. Empty: they can.
     fault: str = ""
+    failures: int = 0
     # The peers of each device, by key.
     tunnels: dict[str, dict[bytes, Tunnel]] = field(default_factory=dict)
     # Keys of the peers that answer.
     answering: set[bytes] = field(default_factory=set)
     # Those of them that answer only over TCP, until gossip says that UDP is open.
     behind_tcp: set[bytes] = field(default_factory=set)
+    # The devices whose process has seen no packet in VXLAN yet.
+    without_headers: set[str] = field(default_factory=set)
     # Peers behind NAT, with the address that their packets come from.
     gateways: dict[bytes, Prefix] = field(default_factory=dict)
 
@@ -35,6 +38,7 @@ class FakeWireguard:
     def arrange(self, name: str, tunnels: Collection[Tunnel] | None) -> Found:
         """See `api.Kernel.arrange_wireguard`."""
         if self.fault or not self.is_possible:
+            self.failures += 1
             raise OSError(self.fault or "the kernel has no WireGuard")
         if tunnels is not None:
             old = self.tunnels.get(name, {})
@@ -53,4 +57,5 @@ class FakeWireguard:
             by_tcp=frozenset(by_tcp),
             unreached=frozenset(unreached),
             sources={k: self.gateways.get(k, known[k].underlay[0]) for k in answered - by_tcp},
+            without_headers=frozenset(known if name in self.without_headers else ()),
         )

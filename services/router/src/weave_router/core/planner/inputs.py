@@ -121,6 +121,8 @@ class Inputs:
     encrypted: Mapping[PeerName, tuple[Prefix, ...]] = field(default_factory=dict)
     # Those of them whose packets are encrypted with the next keys.
     moved: frozenset[PeerName] = frozenset()
+    # Those whose packets the encrypting process cannot put into VXLAN yet.
+    without_headers: frozenset[PeerName] = frozenset()
     # The addresses that may stay trusted while `peers` is None. None: all that were found.
     held_trust: frozenset[Prefix] | None = None
     # Peers whose unencrypted packets pass in mode `on`, and those of them that accept ours, too.

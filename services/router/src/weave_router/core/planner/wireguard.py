@@ -63,6 +63,8 @@ class Found:
     sources: Mapping[bytes, Prefix] = field(default_factory=dict)
     # Where the device sends the packets of each peer.
     places: Mapping[bytes, Place] = field(default_factory=dict)
+    # Peers whose packets the process cannot put into VXLAN yet.
+    without_headers: frozenset[bytes] = frozenset()
 
 
 def overlay_ends(
@@ -152,6 +154,8 @@ def block_routes(inputs: Inputs, hops: Hops) -> Iterator[Route]:
     """Routes of blocks into a device whose process adds the headers of VXLAN, for IPv4 tunnels.
 
     A TUN device takes packets in VXLAN one by one, and that takes several times as long.
+    But the process learns the headers from a packet of the kernel. Without them, the peer would
+    drop relayed packets and those from outside the pod range.
     """
     options = inputs.options
     if not options.encrypts_by_process:
@@ -161,7 +165,7 @@ def block_routes(inputs: Inputs, hops: Hops) -> Iterator[Route]:
     for peer, addresses in inputs.encrypted.items():
         path = inputs.paths.get(peer, Path())
         is_ipv4 = peer in hops and hops[peer][1].family is Family.IPV4
-        if not is_ipv4 or path.kind is not PathKind.VXLAN:
+        if not is_ipv4 or path.kind is not PathKind.VXLAN or peer in inputs.without_headers:
             continue
         if any(address.family is Family.IPV4 for address in addresses):
             for block in blocks.get(peer, ()):

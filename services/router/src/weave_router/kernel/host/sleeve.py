@@ -162,6 +162,12 @@ class Sleeves:
             if removed:
                 self._tell(name, held)
 
+    def without_headers(self, name: str) -> frozenset[bytes]:
+        """The keys of the peers whose packets the process cannot put into VXLAN yet."""
+        with self._lock:
+            peers = self._devices[name].peers.values() if name in self._devices else ()
+            return frozenset(peer.key for peer in peers if peer.lacks_headers)
+
     def free_ports(self) -> None:
         """Closes the sockets of devices that are gone."""
         with self._lock:
@@ -261,7 +267,10 @@ class Sleeves:
             if known := held.peers.get(peer.key):
                 # The process may not know yet what this router has said since.
                 held.peers[peer.key] = replace(
-                    known, underlay=peer.underlay, port=peer.port, handshake_at=peer.handshake_at
+                    peer,
+                    blocks=known.blocks,
+                    keep_alive_s=known.keep_alive_s,
+                    shared_key=known.shared_key,
                 )
         held.key = state.key
         if held.link is not link:
@@ -306,10 +315,8 @@ def _from_netlink(peer: Peer, known: WireGuardPeer | None) -> WireGuardPeer:
     shared_key = peer.shared_key
     if shared_key is None:
         shared_key = known.shared_key if known else b""
-    handshake_at = known.handshake_at if known else 0
-    return WireGuardPeer(
-        peer.key, blocks, underlay, port, peer.keepalive_s, shared_key, handshake_at
-    )
+    reported = (known.handshake_at, known.lacks_headers) if known else (0, True)
+    return WireGuardPeer(peer.key, blocks, underlay, port, peer.keepalive_s, shared_key, *reported)
 
 
 def _to_netlink(peer: WireGuardPeer) -> Peer:

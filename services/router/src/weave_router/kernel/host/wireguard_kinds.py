@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Collection
+from dataclasses import replace
 from pathlib import Path
 
 from weave_netlink.socket import NetlinkSocket
@@ -40,7 +41,10 @@ class WireguardKinds:
 
     def arrange(self, name: str, tunnels: Collection[Tunnel] | None, now: float) -> Found:
         """See `WireguardDevices.arrange`. Removes a TUN device that no process can ask for."""
-        return self._devices_for(name).arrange(name, tunnels, now)
+        found = self._devices_for(name).arrange(name, tunnels, now)
+        if self._sleeves is None:
+            return found
+        return replace(found, without_headers=self._sleeves.without_headers(name))
 
     def _devices_for(self, name: str) -> WireguardDevices:
         if not links.decode(self._rtnetlink.get(links.get(name))).is_tun:
