@@ -74,13 +74,18 @@ def kill_processes(cluster: Cluster, module: str) -> int:
 
 def weave(cluster: Cluster, node: KubeNode, *arguments: str) -> str:
     """Runs the `weave` command in the agent of a node."""
-    name = next(
-        agent["metadata"]["name"]
-        for agent in agents(cluster)
-        if agent["spec"].get("nodeName") == node.name
-    )
-    command = ["exec", *_NAMESPACE, name, "-c", "cni-shim", "--", "weave", *arguments]
-    return cluster.kubectl(*command)
+    name = _agent_name(cluster, node)
+    return cluster.kubectl("exec", *_NAMESPACE, name, "-c", "cni-shim", "--", "weave", *arguments)
+
+
+def log(cluster: Cluster, node: KubeNode, service: str) -> str:
+    """The log of one service in the agent of a node."""
+    return cluster.kubectl("logs", *_NAMESPACE, _agent_name(cluster, node), "-c", service)
+
+
+def _agent_name(cluster: Cluster, node: KubeNode) -> str:
+    on_node = (agent for agent in agents(cluster) if agent["spec"].get("nodeName") == node.name)
+    return str(next(on_node)["metadata"]["name"])
 
 
 def report(cluster: Cluster, node: KubeNode) -> dict[str, Any]:

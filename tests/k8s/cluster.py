@@ -180,8 +180,8 @@ class Cluster:
             run("umount", "--lazy", mounts, check=False)
         shutil.rmtree(FOLDER, ignore_errors=True)
 
-    def start_node(self, node: KubeNode) -> None:
-        """Creates a new machine: namespaces, containerd with the images, and a kubelet."""
+    def start_node(self, node: KubeNode, copy_of: KubeNode | None = None) -> None:
+        """Creates a new machine and boots it. It may get a copy of another one's /var/lib/weave."""
         node.folder.mkdir()
         for folder in (*boot.FOLDERS.values(), "manifests"):
             (node.folder / folder).mkdir()
@@ -192,6 +192,12 @@ class Cluster:
         )
         kubelet = f"{boot.KUBELET}staticPodPath: {node.folder / 'manifests'}\n"
         (node.folder / "kubelet.yaml").write_text(kubelet)
+        if copy_of is not None:
+            run("cp", "--archive", str(copy_of.folder / "weave"), str(node.folder))
+        self.power_on(node)
+
+    def power_on(self, node: KubeNode) -> None:
+        """Boots a machine from its disk: namespaces, containerd with the images, and a kubelet."""
         netns, veth = node.netns, f"wku{node.number}"
         run("ip", "netns", "add", netns)
         run("ip", "-n", netns, "link", "set", "lo", "up")
@@ -218,6 +224,11 @@ class Cluster:
 
     def remove_machine(self, node: KubeNode) -> None:
         """Removes a machine with its disk. Its Node object stays."""
+        self.power_off(node)
+        shutil.rmtree(node.folder)
+
+    def power_off(self, node: KubeNode) -> None:
+        """Ends a machine at once. Its disk and its Node object stay."""
         pid = int((node.folder / "pid").read_text())
         os.kill(pid, signal.SIGKILL)
         with contextlib.suppress(ChildProcessError):
@@ -225,7 +236,11 @@ class Cluster:
         # The end of the first process in a PID namespace ends all others, after some time.
         wait(f"processes of {node.name} end", lambda: not _uses(node.folder))
         run("ip", "netns", "del", node.netns)
-        shutil.rmtree(node.folder)
+        # A real boot ends its control groups. With them, the next kubelet never registers.
+        for container in node.folder.glob("containerd/io.containerd.grpc.v1.cri/*/*"):
+            for group in Path("/sys/fs/cgroup").glob(f"**/k8s.io/{container.name}"):
+                with contextlib.suppress(OSError):
+                    group.rmdir()
 
     def restart_kubelet(self, node: KubeNode) -> None:
         """Kills the kubelet, and the node starts it again. Containers continue."""

@@ -1,4 +1,4 @@
-"""Nodes leave the cluster, come back, and are replaced."""
+"""Nodes leave the cluster, come back, and are replaced or copied."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import base64
 import time
 
 from tests.k8s import figures
-from tests.k8s.agents import network_reason, owners, peer_name, wait_ready
+from tests.k8s.agents import log, network_reason, owners, peer_name, wait_ready
 from tests.k8s.cluster import Cluster, KubeNode, wait
 from tests.k8s.suite.disruption import lossless
-from tests.k8s.workload import Counting, deploy, failures, remove, running
+from tests.k8s.workload import Counting, address, deploy, failures, remove, running
 from weave.ipam.v1 import ring_pb2
 from weave_gossip.kubernetes.configmap import decode_key
 
@@ -82,6 +82,18 @@ def _register_stranger(cluster: Cluster) -> None:
     )
 
 
+def _check_new_pods(cluster: Cluster, name: str) -> None:
+    """New pods on all nodes get addresses that no other pod has, and reach each other."""
+    deploy(cluster, name, 6)
+    new = running(cluster, name)
+    assert len({pod["spec"]["nodeName"] for pod in new}) == len(cluster.nodes)
+    used = [address(pod) for pod in new + running(cluster, "web")]
+    assert len(set(used)) == len(used)
+    assert failures(cluster, new, new, "ping", "fetch") == []
+    assert sum(_owners(cluster).values()) == UNIVERSE
+    remove(cluster, name)
+
+
 def test_node_registered_again_keeps_its_addresses_and_pods(cluster: Cluster) -> None:
     node = cluster.nodes[1]
     # After an outage of the API server, the pods of a node may count as not ready for a while.
@@ -117,7 +129,7 @@ def test_the_space_of_a_deleted_node_returns_within_60_seconds(cluster: Cluster)
     assert _owns(cluster, peer, left)
     assert len(_registrations(cluster)[1].lives) == len(cluster.nodes)
     _register_stranger(cluster)
-    cluster.remove_machine(gone)
+    cluster.power_off(gone)
 
     cluster.kubectl("delete", "node", gone.name)
     seconds = wait("node3 owns nothing", lambda: _is_taken_over(cluster, peer, left), 90)
@@ -131,20 +143,16 @@ def test_the_space_of_a_deleted_node_returns_within_60_seconds(cluster: Cluster)
     assert len(_registrations(cluster)[1].lives) == len(left)
 
 
-def test_a_new_machine_takes_the_name_of_a_deleted_node(cluster: Cluster) -> None:
+def test_a_deleted_node_that_comes_back_with_its_disk_begins_a_new_life(cluster: Cluster) -> None:
+    """Its store still lists the blocks that the test above gave to another node."""
     node = cluster.nodes[2]
 
-    cluster.start_node(node)
-    seconds = wait_ready(cluster)
-    deploy(cluster, "new", 6)
-    new = running(cluster, "new")
+    cluster.power_on(node)
+    wait_ready(cluster)
 
-    figures.note("a node joined and was Ready after", f"{seconds:.1f} s")
-    assert failures(cluster, new, new, "ping", "fetch") == []
-    shares = _owners(cluster)
-    assert shares[peer_name(cluster, node)] > 0
-    assert sum(shares.values()) == UNIVERSE
-    remove(cluster, "new")
+    _check_new_pods(cluster, "back")
+    assert "This peer was removed" in log(cluster, node, "ipam")
+    assert _owners(cluster)[peer_name(cluster, node)] > 0
 
 
 def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> None:
@@ -160,15 +168,28 @@ def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> No
     wait_ready(cluster)
     wait("the old peer owns nothing", lambda: _is_taken_over(cluster, old, left), 90)
     seconds = time.monotonic() - start
-    deploy(cluster, "replaced", 6)
-    new = running(cluster, "replaced")
 
     figures.note("space of a replaced machine returned after", f"{seconds:.0f} s")
     assert seconds <= RETURNED_S
     assert peer_name(cluster, node) != old
-    assert failures(cluster, new, new, "ping", "fetch") == []
-    assert sum(_owners(cluster).values()) == UNIVERSE
-    remove(cluster, "replaced")
+    _check_new_pods(cluster, "replaced")
+
+
+def test_a_machine_with_a_copied_disk_becomes_a_new_peer(cluster: Cluster) -> None:
+    original, copy = cluster.nodes[0], cluster.nodes[2]
+    name, old = peer_name(cluster, original), peer_name(cluster, copy)
+    cluster.remove_machine(copy)
+    cluster.kubectl("delete", "node", copy.name)
+
+    cluster.start_node(copy, copy_of=original)
+    seconds = wait_ready(cluster)
+    wait("the old peer owns nothing", lambda: _is_taken_over(cluster, old, [original]), 90)
+
+    figures.note("a node joined and was Ready after", f"{seconds:.1f} s")
+    assert "was copied from another machine" in log(cluster, copy, "gossip")
+    assert peer_name(cluster, original) == name
+    assert peer_name(cluster, copy) not in (name, old)
+    _check_new_pods(cluster, "copied")
 
 
 def test_nodes_write_the_records_of_a_deleted_configmap_again(cluster: Cluster) -> None:
