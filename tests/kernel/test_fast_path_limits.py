@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
+import struct
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
@@ -33,7 +34,7 @@ ROUNDS = 20
 TUNNEL = naming.VXLAN[Family.IPV4]
 # IEEE 802.1Q: priority 7 in VLAN 42.
 TAG = bytes.fromhex("8100e02a")
-_SO_NO_CHECK = 11
+_SO_NO_CHECK, _UDP_SEGMENT = 11, 103
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +159,15 @@ def test_fragments_arrive_on_the_normal_path(pair: Pair) -> None:
         assert len(pair.far.recv(5000)) == 4000
 
     assert counters(a).sent == before
+
+
+def test_datagrams_that_a_pod_sends_in_one_call_arrive(pair: Pair) -> None:
+    """Libraries for QUIC do that."""
+    target = pair.nodes.nodes[1].pods[0].ip, PORT
+    size = [(socket.SOL_UDP, _UDP_SEGMENT, struct.pack("=H", 1000))]
+    wait_until(pair.is_fast)
+
+    assert pair.arrivals(lambda: pair.near.sendmsg([bytes(3000)], size, 0, target)) == 3 * ROUNDS
 
 
 def test_a_segment_above_the_mtu_of_the_path_gets_an_icmp_error(pair: Pair) -> None:

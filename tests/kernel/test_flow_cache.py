@@ -207,10 +207,27 @@ def test_another_class_or_ttl_takes_the_normal_path(
 def test_a_mark_of_congestion_outside_takes_the_normal_path(rig: Rig) -> None:
     """The tunnel device copies it to the inner packet (RFC 6040)."""
     rig.know(4, 0)
-    outer = bytearray(tunnelled(datagram(4)))
-    outer[ETHERNET_BYTES + 1] = 3
 
-    assert rig.run("weave_from_wire", bytes(outer)) == NORMAL
+    assert rig.run("weave_from_wire", with_outer_word(0, 0x4502)) == REDIRECTED
+    assert rig.run("weave_from_wire", with_outer_word(0, 0x4503)) == NORMAL
+
+
+@pytest.mark.parametrize("place", [2, 10, 24], ids=["IP length", "checksum", "UDP length"])
+def test_a_wrong_outer_header_takes_the_normal_path(rig: Rig, place: int) -> None:
+    rig.know(4, 0)
+
+    assert rig.run("weave_from_wire", with_outer_word(place, 28)) == NORMAL
+
+
+def with_outer_word(place: int, value: int) -> bytes:
+    """A frame from another node, with this value at a place behind its Ethernet header."""
+    outer = bytearray(tunnelled(datagram(4)))
+    header = memoryview(outer)[ETHERNET_BYTES:]
+    struct.pack_into(">H", header, place, value)
+    if place != 10:
+        struct.pack_into(">H", header, 10, 0)
+        struct.pack_into(">H", header, 10, -int.from_bytes(header[:20], "big") % 0xFFFF)
+    return bytes(outer)
 
 
 def test_a_late_packet_is_not_taken_for_the_last_one(rig: Rig) -> None:

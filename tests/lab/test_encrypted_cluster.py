@@ -172,6 +172,28 @@ def test_no_packet_is_lost_while_a_router_is_killed(lab: Lab) -> None:
         wait(lab, is_encrypted)
 
 
+def test_rules_stay_when_the_router_starts_before_gossip(lab: Lab) -> None:
+    """Some of them depend on the kind of the device, which is not read without gossip."""
+    node = lab.node("n1")
+
+    def nat_rules() -> str:
+        return node.exec(["nft", "-s", "list", "chain", "inet", "weave", "nat"]).stdout
+
+    before = nat_rules()
+    node.kill("gossip")
+    node.kill("router")
+    node.launch("router")
+    with router_of(node) as router:
+        # It answers after a round.
+        router.Expose(router_pb2.ExposeRequest(), wait_for_ready=True)
+    after = nat_rules()
+    start(node)
+    wait(lab, is_encrypted)
+
+    assert "masquerade" in before
+    assert after == before
+
+
 def test_no_packet_is_lost_while_the_secret_of_the_mesh_changes(lab: Lab) -> None:
     """New keys need new sessions. So both nodes must derive the same from the new secret."""
     new = {"WEAVE_PASSWORD": NEW_SECRET}

@@ -23,9 +23,9 @@ static __always_inline int is_decrypted(struct __sk_buff *skb)
 	return bpf_skb_get_xfrm_state(skb, 0, &state, sizeof(state), 0) == 0;
 }
 
-static __always_inline int is_known(struct key *key, struct flow *flow, struct config *config, __u16 class_and_hops)
+static __always_inline int is_known(struct key *key, struct flow *flow, struct config *config)
 {
-	if (!recall(key, flow) || flow->class_and_hops != (class_and_hops & ~ECN_BITS))
+	if (!recall(key, flow))
 		COUNT(missed);
 	else if (flow->epoch != config->epoch || bpf_ktime_get_ns() > flow->expires_ns)
 		COUNT(stale);
@@ -51,7 +51,7 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 	}
 	struct flow flow;
 	__u16 class = class_and_hops(ethernet);
-	if (!is_known(&key, &flow, config, class)) {
+	if (!is_known(&key, &flow, config)) {
 		struct note *note = only(&weave_note);
 		if (note) {
 			note->sent = key;
@@ -64,7 +64,7 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 		}
 		return TC_ACT_UNSPEC;
 	}
-	if (macs_differ(ethernet->h_source, flow.source_mac))
+	if (macs_differ(ethernet->h_source, flow.source_mac) || flow.class_and_hops != (class & ~ECN_BITS))
 		return TC_ACT_UNSPEC;
 	/* The device cuts a large packet into segments of gso_size. Read once: the verifier loses the bounds otherwise. */
 	__u32 segments = skb->gso_segs, segment = skb->gso_size, length = skb->len - ETH_HLEN;
@@ -72,7 +72,8 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 	if ((segments && segment ? segment + headers : length) > flow.mtu || length > MAX_BYTES - OUTER_BYTES)
 		return TC_ACT_UNSPEC;
 	int is_ipv6 = ethernet->h_proto == bpf_htons(ETH_P_IPV6);
-	__u8 ecn = (class & ECN_BITS) >> 8;
+	/* As in Linux, a mark of congestion stays inside. */
+	__u8 ecn = (class & ECN_BITS) == ECN_BITS ? 2 : (class & ECN_BITS) >> 8;
 	if (flow.is_local) {
 		forward(skb, ethernet);
 		__builtin_memcpy(ethernet, flow.macs, 12);
@@ -138,7 +139,9 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	if (vxlan[0] != bpf_htonl(VXLAN_HAS_VNI) || vxlan[1] != config->vni || macs_differ(inner->h_dest, config->tunnel_mac))
 		return TC_ACT_UNSPEC;
-	__u32 sender = ip->saddr;
+	__u32 sender = ip->saddr, length = skb->len - ETH_HLEN;
+	if (bpf_ntohs(ip->tot_len) != length || bpf_ntohs(udp->len) + sizeof(*ip) != length || header_sum(ip) != 0xffff)
+		return TC_ACT_UNSPEC;
 	struct peer *peer = bpf_map_lookup_elem(&weave_peers, &sender);
 	__u16 protocol = inner->h_proto;
 	int is_ipv6 = protocol == bpf_htons(ETH_P_IPV6);
@@ -153,7 +156,7 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	}
 	struct flow flow;
 	__u16 class = class_and_hops(inner), arrived = arrival(&key, sender, class);
-	if (!is_known(&key, &flow, config, class) || flow.arrival != arrived) {
+	if (!is_known(&key, &flow, config)) {
 		struct note *note = only(&weave_note);
 		if (note) {
 			note->stage = NOTHING_NOTED;
@@ -162,6 +165,9 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 		skb->tc_index = is_decrypted(skb) ? 0 : arrived | (class & ECN_BITS) >> 8;
 		return TC_ACT_UNSPEC;
 	}
+	/* Several datagrams in one packet would keep the marks of the tunnel, and the pod could not divide them. */
+	if (flow.arrival != arrived || flow.class_and_hops != (class & ~ECN_BITS) || (is_udp(&key) && skb->gso_size))
+		return TC_ACT_UNSPEC;
 	forward(skb, inner);
 	if (bpf_skb_adjust_room(skb, -OUTER_BYTES, BPF_ADJ_ROOM_MAC, BPF_F_ADJ_ROOM_FIXED_GSO | (is_ipv6 ? DECAP_L3_IPV6 : 0)))
 		return TC_ACT_SHOT;
@@ -233,13 +239,7 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 	ip = (void *)(flow.header + ETH_HLEN);
 	ip->tos &= ~3;
 	ip->tot_len = ip->check = ip->id = 0;
-	__u16 *words = (void *)ip;
-	__u32 sum = 0;
-#pragma unroll
-	for (int i = 0; i < 10; i++)
-		sum += words[i];
-	sum = (sum & 0xffff) + (sum >> 16);
-	ip->check = (sum & 0xffff) + (sum >> 16);
+	ip->check = header_sum(ip);
 	store(&note->sent, &flow);
 	return TC_ACT_UNSPEC;
 }
@@ -290,7 +290,7 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 		__builtin_memcpy(key.source, other.translation.address, 16);
 	}
 	/* Many packets may be on their way before the first one is stored. */
-	if (recall(&key, &other) && other.epoch == flow.epoch && other.device == flow.device && other.arrival == flow.arrival &&
+	if (recall(&key, &other) && other.epoch == flow.epoch && other.device == flow.device &&
 	    other.expires_ns > flow.expires_ns - config->lease_ns / 2)
 		return TC_ACT_UNSPEC;
 	store(&key, &flow);

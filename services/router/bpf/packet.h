@@ -98,6 +98,23 @@ static __always_inline __u32 parse(struct ethhdr *ethernet, void *end, __u32 len
 	return tcp->ack && tcp->doff >= 5 && headers <= length ? headers : NORMAL_PATH;
 }
 
+/* The sum of an IPv4 header without options (RFC 1071). It is 0xffff if the header has the right checksum. */
+static __always_inline __u16 header_sum(const struct iphdr *ip)
+{
+	const __u16 *words = (const void *)ip;
+	__u32 sum = 0;
+#pragma unroll
+	for (int i = 0; i < 10; i++)
+		sum += words[i];
+	sum = (sum & 0xffff) + (sum >> 16);
+	return (sum & 0xffff) + (sum >> 16);
+}
+
+static __always_inline int is_udp(const struct key *key)
+{
+	return (key->origin & (OF_IPV6 - 1)) == IPPROTO_UDP;
+}
+
 static __always_inline int is_whole(__u32 length)
 {
 	return length != NORMAL_PATH && length != CONNECTION_ENDS;
@@ -131,12 +148,12 @@ static __always_inline void forward(struct __sk_buff *skb, struct ethhdr *ethern
 /* Writes the new address and port into the packet whose Ethernet header is at this offset. */
 static __always_inline int translate(struct __sk_buff *skb, __u32 start, struct translation *to, struct key *key, int is_ipv6)
 {
-	int is_source = to->kind == NEW_SOURCE, is_udp = (key->origin & (OF_IPV6 - 1)) == IPPROTO_UDP;
-	__u32 transport = start + ETH_HLEN + (is_ipv6 ? 40 : 20), checksum = transport + (is_udp ? 6 : 16);
+	int is_source = to->kind == NEW_SOURCE;
+	__u32 transport = start + ETH_HLEN + (is_ipv6 ? 40 : 20), checksum = transport + (is_udp(key) ? 6 : 16);
 	__u32 *before = is_source ? key->source : key->destination;
 	__u32 place = start + (is_ipv6 ? (is_source ? 22 : 38) : (is_source ? 26 : 30));
 	__u16 port_before = is_source ? key->source_port : key->destination_port, port = to->port;
-	__u64 flags = is_udp ? BPF_F_MARK_MANGLED_0 : 0;
+	__u64 flags = is_udp(key) ? BPF_F_MARK_MANGLED_0 : 0;
 	if (is_ipv6) {
 		__s64 difference = bpf_csum_diff(before, 16, to->address, 16, 0);
 		if (bpf_l4_csum_replace(skb, checksum, 0, difference, BPF_F_PSEUDO_HDR | flags))

@@ -185,9 +185,21 @@ async def test_programs_stay_after_a_single_error(world: World) -> None:
         await eventually(lambda: not router.node.fast_path.found.reason)
         world.kernel.flow_cache.is_possible = False
 
-        await router.fast_path.switch(on=True)
+        with pytest.raises(Conflict, match="tries again"):
+            await router.fast_path.switch(on=False)
 
         assert world.kernel.flow_cache.told is not None
+
+
+async def test_it_cannot_be_switched_on_after_a_reset(world: World) -> None:
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: not router.node.fast_path.found.reason)
+        await router.reset()
+
+        with pytest.raises(Conflict, match="reset"):
+            await router.fast_path.switch(on=True)
+
+        assert_clear(world)
 
 
 async def test_settings_that_cannot_be_written_do_not_keep_the_programs(

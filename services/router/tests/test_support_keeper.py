@@ -97,6 +97,26 @@ async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
         await eventually(lambda: not router.not_ready())
 
 
+async def test_broken_device_for_the_next_keys_does_not_freeze_the_routes(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(support_keeper, "PATIENCE_S", 0.0)
+    world.kernel.wireguard.answering.add(KEY)
+    world.kernel.wireguard.broken.add("weave-wg1")
+    async with world.router(encryption=Mode.ON) as router:
+        tell_endpoint(router, Mode.ON)
+        await eventually(lambda: ends(world) == {INNER})
+        router.encryptor.keys.rotate()
+        await eventually(lambda: len(devices(world)) == 2)
+
+    async with world.router(encryption=Mode.ON) as router:
+        tell_endpoint(router, Mode.ON)
+        await eventually(lambda: router.node.inputs().peers is not None)
+
+        (problem,) = router.node.problems
+        assert problem.text.startswith("the keys cannot change")
+
+
 async def test_search_stays_where_a_path_that_is_down_answers_again(world: World) -> None:
     """A path that has failed often must answer for up to 12 s before it is up."""
     world.kernel.wireguard.answering.add(KEY)

@@ -82,7 +82,7 @@ class FastPathKeeper:
 
     async def switch(self, *, on: bool) -> None:
         """Lets packets use the fast path, or keeps them from it until this process exits. Raises
-        Conflict if there is none."""
+        Conflict if there is none, or if it has not changed."""
         if self._node.settings.fast_path is FastPath.OFF:
             raise Conflict(_OPTION_OFF)
         self._is_paused = not on
@@ -90,6 +90,8 @@ class FastPathKeeper:
         reason = self._node.fast_path.found.reason
         if reason and reason != PAUSED:
             raise Conflict(reason)
+        if self._failures:
+            raise Conflict("the kernel has refused it, see the log. The router tries again")
 
     async def _look(self) -> None:
         async with self._lock:
@@ -98,6 +100,8 @@ class FastPathKeeper:
 
     async def _arranged(self) -> Found:
         node = self._node
+        if reason := node.lacks():
+            return Found(reason)
         inputs = node.inputs()
         active = (record for record in node.attachments if record.phase is Phase.ACTIVE)
         mtus = {record.link: record.mtu for record in active}

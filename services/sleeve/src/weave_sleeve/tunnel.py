@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import struct
+import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
@@ -213,7 +214,8 @@ class Tunnel:
             if self._known.get(key) != (facts := (addresses[place], opened, lacks[place])):
                 self._known[key] = facts
                 underlay, port = host_and_port(addresses[place])
-                at = 0 if opened is None else int(self._loops.epoch + opened)
+                # The router compares it with its clock, which may have been set since the epoch.
+                at = 0 if opened is None else int(time.time() - time.monotonic() + opened)
                 peer = replace(self._peers[key], lacks_headers=bool(lacks[place]))
                 yield replace(peer, underlay=underlay, port=port, handshake_at=at)
 

@@ -64,6 +64,8 @@ class Link:
     # Whether the kernel answers ARP here. Requests of unknown hosts would fill the neighbour table,
     # which all namespaces of the machine share.
     arp: bool = True
+    # A process does the work of the kernel's WireGuard. It is only found, and never planned.
+    is_tun: bool = field(default=False, compare=False)
 
     @property
     def key(self) -> str:

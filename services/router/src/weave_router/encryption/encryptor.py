@@ -65,6 +65,8 @@ class Encryptor:
         rounds = sorted(each for each in devices if each is not None)
         # A TUN device outlives its process. Without one, the reconciler removes the device.
         self._facts.adopt(rounds if rounds and await self._support.is_possible() else ())
+        # The rules depend on it, and the device may not be read for a while.
+        self._facts.learn_kind(is_process=any(link.is_tun for link in found.links))
         self._adopted = wireguard.encrypted_macs(found.fdb, self._node.universes)
         self._trust.adopt(found)
         await self._support.step()
@@ -158,9 +160,8 @@ class Encryptor:
         witnesses = self._trust.witnesses()
         was_process = self._facts.is_process
         found = await self._arranged()
-        if found is None:
+        if not found:
             return
-        self._support.tell("")
         if self._facts.learn_tcp_needs(found):
             self._on_tcp_needs()
         self._trust.learn(found, witnesses)
@@ -171,8 +172,11 @@ class Encryptor:
         if self._node.paths.ports.learn_places({**found[0].places, **moved}):
             self._on_places()
 
-    async def _arranged(self) -> list[Device] | None:
-        """The state of each device. None: one of them cannot be used."""
+    async def _arranged(self) -> list[Device]:
+        """The state of each device. Empty: one of them cannot be used.
+
+        After a while the node continues without the device for the next keys, if no peer uses it.
+        """
         found = []
         for round_ in self._facts.progress.rounds:
             try:
@@ -183,12 +187,14 @@ class Encryptor:
                     await self._reconciler.settled()
                     found.append(await self._devices.arrange(round_))
             except OSError as error:
-                self._fail(round_, error)
-                return None
+                lasts = self._fail(round_, error)
+                return found if lasts and not self._facts.keys.moved else []
+        self._support.tell("")
         return found
 
-    def _fail(self, round_: int, error: OSError) -> None:
-        """Encrypted packets stay encrypted. A node that is `off` does not wait for its device."""
+    def _fail(self, round_: int, error: OSError) -> bool:
+        """Encrypted packets stay encrypted. A node that is `off` does not wait for its device.
+        Returns whether the fault lasts."""
         facts = self._facts
         is_next = round_ != facts.keys.round
         if is_next:
@@ -200,9 +206,9 @@ class Encryptor:
         else:
             is_in_use = any(each.is_encrypted for each in facts.stages.values())
         reason = f"the device {naming.wireguard(round_)} cannot be used: {error}"
-        self._support.fail(reason, is_in_use=is_in_use, is_next=is_next)
         if facts.mode is Mode.OFF and facts.is_pending:
             self._do_without_keys()
+        return self._support.fail(reason, is_in_use=is_in_use, is_next=is_next)
 
     def _do_without_keys(self) -> None:
         self._facts.forget_keys()

@@ -61,17 +61,19 @@ class SupportKeeper:
         self._failing_since = None
         self._report(_CUT if self._facts.mode is Mode.ON else _CLEAR, reason)
 
-    def fail(self, reason: str, *, is_in_use: bool, is_next: bool) -> None:
+    def fail(self, reason: str, *, is_in_use: bool, is_next: bool) -> bool:
         """Reports why a device cannot be used, if that lasts. `is_in_use`: packets to some peers
-        enter it. `is_next`: it is the device for the next keys."""
+        enter it. `is_next`: it is the device for the next keys. Returns whether it lasts."""
         if self._facts.mode is Mode.OFF:
             self.tell("")
-            return
+            return False
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since = now
-        if now - self._failing_since >= PATIENCE_S:
-            self._report(_CUT if is_in_use else _OLD_KEYS if is_next else _CLEAR, reason)
+        if now - self._failing_since < PATIENCE_S:
+            return False
+        self._report(_CUT if is_in_use else _OLD_KEYS if is_next else _CLEAR, reason)
+        return True
 
     def _report(self, effect: str, reason: str) -> None:
         problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=effect == _CUT)]

@@ -20,6 +20,8 @@ class FakeWireguard:
     # Why the devices cannot be used. Empty: they can.
     fault: str = ""
     failures: int = 0
+    # Single devices that cannot be used.
+    broken: set[str] = field(default_factory=set)
     # The peers of each device, by key.
     tunnels: dict[str, dict[bytes, Tunnel]] = field(default_factory=dict)
     # Keys of the peers that answer.
@@ -37,7 +39,7 @@ class FakeWireguard:
 
     def arrange(self, name: str, tunnels: Collection[Tunnel] | None) -> Found:
         """See `api.Kernel.arrange_wireguard`."""
-        if self.fault or not self.is_possible:
+        if self.fault or name in self.broken or not self.is_possible:
             self.failures += 1
             raise OSError(self.fault or "the kernel has no WireGuard")
         if tunnels is not None:

@@ -90,8 +90,10 @@ def _ethernet(protocol: int) -> bytes:
 
 
 def _ip(source: bytes, destination: bytes, content: bytes) -> bytes:
-    fields = struct.pack(">BBHHHBBH", 0x45, 0, 20 + len(content), 0, 0, HOPS, socket.IPPROTO_UDP, 0)
-    return fields + source + destination
+    fields = struct.pack(">BBHHHBB", 0x45, 0, 20 + len(content), 0, 0, HOPS, socket.IPPROTO_UDP)
+    # RFC 1071: the sum of all words in one's complement is the remainder of this division.
+    checksum = -int.from_bytes(fields + source + destination, "big") % 0xFFFF
+    return fields + struct.pack(">H", checksum) + source + destination
 
 
 def _udp(content: bytes) -> bytes:

@@ -220,6 +220,7 @@ def decode(message: Message) -> FoundLink:
             master=_IFLA_MASTER in attributes,
             group=group,
             arp=not flags & _IFF_NOARP,
+            is_tun=is_tun,
         )
     nsid = attributes.get(_IFLA_LINK_NETNSID)
     peer = attributes.get(_IFLA_LINK)
