@@ -109,6 +109,20 @@ def test_packet_that_waited_for_an_open_session_is_sent_at_once(ends: tuple[End,
     assert b.take() == DATA_MESSAGE
 
 
+def test_time_of_a_handshake_follows_a_clock_that_was_set(
+    ends: tuple[End, End], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The router takes a session for ended if it is older than three minutes."""
+    a, b = ends
+    later = time.time() + 3600
+    monkeypatch.setattr(time, "time", lambda: later)
+
+    a.report(Kind.WAITING, FRAME)
+    assert [b.take(), a.take()] == [1, 2]
+
+    assert abs(a.tunnel.state().peers[0].handshake_at - later) < 120
+
+
 def test_packet_for_a_removed_peer_is_dropped(ends: tuple[End, End]) -> None:
     a, b = ends
     a.tunnel.set_up(WireGuardSetup("", 1420, ()))
