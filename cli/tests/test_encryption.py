@@ -130,6 +130,15 @@ def test_status_names_trusted_peers_and_why_the_others_are_not() -> None:
     assert "TrustedSubnets: 10.0.1.0/24" in summary
 
 
+def test_status_says_why_a_change_of_keys_does_not_end() -> None:
+    asked = answers(peer_sends_clear=False)
+    assert asked.router is not None
+    asked.router.changes_keys = True
+    asked.router.problems.add(kind="not-encrypted", text="the keys cannot change: no port")
+
+    assert "This node has a problem: the keys cannot change: no port" in encryption(asked)
+
+
 def test_status_names_the_unreachable_peer_that_keeps_the_cluster_from_off() -> None:
     asked = answers(peer_sends_clear=False)
     assert asked.router is not None

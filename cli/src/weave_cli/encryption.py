@@ -69,6 +69,7 @@ def encryption(answers: Answers) -> str:
     changing = router.changes_keys + sum(path.peer_changes_keys for path in router.paths)
     if changing:
         lines.append(f"{changing} of {len(router.paths) + 1} nodes are changing their keys.")
+        lines += [f"This node has a problem: {each}" for each in obstacles if router.changes_keys]
     clear = router.sends_clear + sum(path.peer_sends_clear for path in router.paths)
     if clear:
         lines.append(

@@ -7,14 +7,17 @@ import pytest
 from services.router.tests.encryption import (
     INNER,
     KEY,
+    NEXT_KEY,
     PEER,
     UNDERLAY,
     devices,
     ends,
     tell_endpoint,
+    tell_keys,
 )
 from services.router.tests.router_world import World
 from weave_router.core.encryption import Mode
+from weave_router.core.key_change import Progress
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.encryption import encryptor, support_keeper
@@ -115,6 +118,24 @@ async def test_broken_device_for_the_next_keys_does_not_freeze_the_routes(
 
         (problem,) = router.node.problems
         assert problem.text.startswith("the keys cannot change")
+
+        # The peer has finished the change, so its old device is gone.
+        tell_keys(router, NEXT_KEY, b"", Progress(1))
+        await eventually(lambda: router.not_ready().startswith("no packets pass"))
+
+
+async def test_packets_return_to_the_old_keys_of_a_peer_without_its_next_device(
+    world: World,
+) -> None:
+    world.kernel.wireguard.answering |= {KEY, NEXT_KEY}
+    changing = Progress(0, is_changing=True)
+    async with world.router(encryption=Mode.ON) as router:
+        tell_keys(router, KEY, NEXT_KEY, changing)
+        await eventually(lambda: devices(world) == {"weave-wg": False, "weave-wg1": True})
+
+        tell_keys(router, KEY, b"", changing)
+
+        await eventually(lambda: devices(world) == {"weave-wg": True, "weave-wg1": False})
 
 
 async def test_search_stays_where_a_path_that_is_down_answers_again(world: World) -> None:

@@ -85,6 +85,8 @@ class FastPathKeeper:
         Conflict if there is none, or if it has not changed."""
         if self._node.settings.fast_path is FastPath.OFF:
             raise Conflict(_OPTION_OFF)
+        if reason := self._node.lacks():
+            raise Conflict(reason)
         self._is_paused = not on
         await self._look()
         reason = self._node.fast_path.found.reason

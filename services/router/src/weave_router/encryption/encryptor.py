@@ -10,7 +10,7 @@ from concurrent.futures import Executor
 from weave_model.peer import PeerName
 from weave_router.core import naming
 from weave_router.core.chosen_mode import is_outdated
-from weave_router.core.encryption import Mode, Stage, stage
+from weave_router.core.encryption import Mode, Offer, Stage, stage
 from weave_router.core.planner import wireguard
 from weave_router.core.state import KernelState
 from weave_router.core.trust import Trust
@@ -165,7 +165,8 @@ class Encryptor:
         if self._facts.learn_tcp_needs(found):
             self._on_tcp_needs()
         self._trust.learn(found, witnesses)
-        has_changed = self._facts.learn_devices(found, are_peers_known=are_known)
+        has_changed = self._facts.keys.take_back(self._offers())
+        has_changed |= self._facts.learn_devices(found, are_peers_known=are_known)
         if self._decide() or has_changed or was_process != self._facts.is_process:
             self._reconciler.request()
         moved = {p: at for p, at in found[-1].places.items() if p in self._facts.keys.moved}
@@ -183,6 +184,8 @@ class Encryptor:
                 try:
                     found.append(await self._devices.arrange(round_))
                 except OSError:
+                    if self._support.is_failing:
+                        raise
                     # The reconciler makes the devices.
                     await self._reconciler.settled()
                     found.append(await self._devices.arrange(round_))
@@ -198,7 +201,9 @@ class Encryptor:
         facts = self._facts
         is_next = round_ != facts.keys.round
         if is_next:
-            is_in_use = bool(facts.keys.moved)
+            # A peer that has finished the change has no old device any more.
+            rounds = (offer.progress.round for offer in self._offers().values())
+            is_in_use = bool(facts.keys.moved) or round_ in rounds
         elif facts.mode is Mode.ON:
             is_in_use = True
         elif facts.is_pending:
@@ -209,6 +214,9 @@ class Encryptor:
         if facts.mode is Mode.OFF and facts.is_pending:
             self._do_without_keys()
         return self._support.fail(reason, is_in_use=is_in_use, is_next=is_next)
+
+    def _offers(self) -> dict[PeerName, Offer]:
+        return {peer: endpoint.offer for peer, endpoint in self._node.mesh.endpoints.items()}
 
     def _do_without_keys(self) -> None:
         self._facts.forget_keys()

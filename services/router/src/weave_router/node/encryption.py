@@ -83,6 +83,17 @@ class Keys:
         staying = device.without_headers - self.moved
         self.without_headers = staying | (next_device.without_headers & self.moved)
 
+    def take_back(self, offers: Mapping[PeerName, Offer]) -> bool:
+        """Packets return to the old keys of peers that have lost their next ones. Returns whether
+        there was such a peer."""
+        lost = {
+            peer
+            for peer in self.moved.intersection(offers)
+            if offers[peer].key_of(self.round) and not offers[peer].key_of(self.round + 1)
+        }
+        self.moved -= lost
+        return bool(lost)
+
     def take_next(self) -> None:
         """The next keys replace the old ones."""
         self.public, self.next_public, self.moved = self.next_public, b"", frozenset()
