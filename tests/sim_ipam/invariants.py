@@ -85,6 +85,8 @@ class Books:
 
     def check_left(self, number: int) -> None:
         """Checks that a request to leave has its answer, unless it lacks a receiver or a ring."""
+        if not self.world.coordination.has_full_watch:
+            return  # In earlier seeds a peer may never see the registration of its receiver.
         call, allocator = self.fates[number].leaving, self.world.peers[number].allocator
         if call is not None and call.outcome is None and allocator is not None:
             reason = allocator.why_pending(call.request)

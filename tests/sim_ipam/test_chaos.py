@@ -67,5 +67,17 @@ def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
 
 
+@pytest.mark.parametrize("first", [0, SET_CLOCKS])
+def test_cluster_comes_to_rest_when_new_nodes_replace_the_old_ones(first: int) -> None:
+    for seed in range(first, first + 10):
+        chaos = Chaos(seed, 0)
+        for _ in range(6):
+            chaos.callers.allocate()
+            chaos.operators.join()
+            chaos.operators.leave()
+
+        chaos.run()
+
+
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
     Chaos(SET_CLOCKS + sim_seed, 500).run()

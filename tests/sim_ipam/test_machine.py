@@ -11,7 +11,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from tests.sim_ipam.chaos import Chaos
+from tests.sim_ipam.chaos import SET_CLOCKS, Chaos
 from tests.sim_ipam.peer import Peer
 from weave_model.attachment import AttachmentKey
 from weave_model.prefix import Prefix
@@ -24,7 +24,8 @@ class ClusterMachine(RuleBasedStateMachine):
 
     @initialize(seed=st.integers(0, 1 << 16))
     def start(self, seed: int) -> None:
-        self.chaos = Chaos(seed, 0)
+        # Lower seeds have an earlier, incomplete simulation of the service.
+        self.chaos = Chaos(SET_CLOCKS + seed, 0)
 
     def _after(self, seconds: float) -> None:
         self.chaos.world.run(seconds)
