@@ -89,6 +89,22 @@ def test_leaving_peer_registers_a_new_one_before_it_hands_over() -> None:
     assert peer_name(3) in world.coordination.returns
 
 
+def test_leaving_peer_registers_a_new_one_again_after_a_failure() -> None:
+    world = sixteen(1, 2)
+    world.partition([1])
+    for number in (2, 3):
+        world.coordination.cut(peer_name(number))
+    world.add(3, seeds(1, 2))
+    world.run(2.0)
+    world.leave(2)
+    world.run(2.0)
+
+    world.coordination.join(peer_name(2))
+    world.run(5.0)
+
+    assert peer_name(3) in world.coordination.returns
+
+
 def test_claim_gives_no_address_to_a_peer_that_has_left() -> None:
     world = sixteen(1, 2, 3)
     fill(world, 1, 2)

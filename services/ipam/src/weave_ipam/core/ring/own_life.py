@@ -52,6 +52,8 @@ class OwnLife:
         self._last_fence: Fence | None = None
         # The life that Coordination has registered. None: not known.
         self._registered: Epoch | None = None
+        # Whether a registration has succeeded since the last failure. If not, this peer repeats it.
+        self._is_confirmed = False
 
     @property
     def epoch(self) -> Epoch | None:
@@ -134,7 +136,7 @@ class OwnLife:
         elif is_lost:
             # A claim waits for a peer that registers in time.
             self._register(self._epoch)
-        elif self._registered is None:
+        elif not self._is_confirmed:
             self.register()
 
     def register(self) -> None:
@@ -146,7 +148,7 @@ class OwnLife:
     def registered(self, epoch: Epoch, found: Epoch) -> None:
         """Coordination has registered that this peer begins the life `epoch`. It had the life
         `found` before, and keeps the later one."""
-        self._is_registering = False
+        self._is_registering, self._is_confirmed = False, True
         self._registered = max(epoch, found)
         if epoch <= self._epoch:
             return
@@ -180,7 +182,7 @@ class OwnLife:
 
     def failed(self, now: float) -> None:
         """The shell cannot reach Coordination. `step` asks again soon."""
-        self._is_registering = False
+        self._is_registering = self._is_confirmed = False
         self.deadline = now + READ_AGAIN_S * (1 + self._rng.random())
 
     def _register(self, epoch: Epoch) -> None:
