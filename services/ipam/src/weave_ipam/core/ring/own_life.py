@@ -6,6 +6,7 @@ claims wait for it. Then it begins its next life, without blocks.
 
 from __future__ import annotations
 
+import enum
 import random
 
 from weave_ipam.core.documents import Fence, Registration
@@ -24,6 +25,16 @@ from weave_model.ring import FIRST, Ended, Epoch
 
 # This peer cannot allocate addresses before Coordination has answered, so it asks again soon.
 READ_AGAIN_S = 1.0
+
+
+class _Request(enum.Enum):
+    """The state of this peer's request for a registration."""
+
+    # None has succeeded since the start, or since Coordination was last unreachable.
+    NEEDED = enum.auto()
+    # This peer has asked for its next life, and waits for the answer.
+    NEXT_LIFE = enum.auto()
+    CONFIRMED = enum.auto()
 
 
 class OwnLife:
@@ -46,14 +57,12 @@ class OwnLife:
         self._rng = rng
         self._effects = effects
         self._is_read = False
-        self._is_registering = False
+        self._request = _Request.NEEDED
         # The fence that this peer writes because it leaves. None: Coordination has it, or this peer
         # does not leave.
         self._last_fence: Fence | None = None
         # The life that Coordination has registered. None: not known.
         self._registered: Epoch | None = None
-        # Whether a registration has succeeded since the last failure. If not, this peer repeats it.
-        self._is_confirmed = False
 
     @property
     def epoch(self) -> Epoch | None:
@@ -99,13 +108,13 @@ class OwnLife:
             # After a loss of state, this peer may have registered an earlier life.
             self._epoch = written
             self.register()
-        if self._is_over and not self._is_registering and self.deadline is None:
+        if self._is_over and self._request is not _Request.NEXT_LIFE and self.deadline is None:
             self.deadline = now
         if self.deadline is None or now < self.deadline:
             return
         self.deadline = None
         if self._is_over and self._is_read:
-            self._is_registering = True
+            self._request = _Request.NEXT_LIFE
             self._register(self._next)
         else:
             self._effects.append(ReadFence(self._peers.me))
@@ -136,7 +145,7 @@ class OwnLife:
         elif is_lost:
             # A claim waits for a peer that registers in time.
             self._register(self._epoch)
-        elif not self._is_confirmed:
+        elif self._request is not _Request.CONFIRMED:
             self.register()
 
     def register(self) -> None:
@@ -148,7 +157,7 @@ class OwnLife:
     def registered(self, epoch: Epoch, found: Epoch) -> None:
         """Coordination has registered that this peer begins the life `epoch`. It had the life
         `found` before, and keeps the later one."""
-        self._is_registering, self._is_confirmed = False, True
+        self._request = _Request.CONFIRMED
         self._registered = max(epoch, found)
         if epoch <= self._epoch:
             return
@@ -182,7 +191,7 @@ class OwnLife:
 
     def failed(self, now: float) -> None:
         """The shell cannot reach Coordination. `step` asks again soon."""
-        self._is_registering = self._is_confirmed = False
+        self._request = _Request.NEEDED
         self.deadline = now + READ_AGAIN_S * (1 + self._rng.random())
 
     def _register(self, epoch: Epoch) -> None:
