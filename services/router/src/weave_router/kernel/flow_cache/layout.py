@@ -16,6 +16,8 @@ LEASE_NS = 100_000_000
 FIRST = bytes(4)
 # struct peer: the MTU of the path, and the device that leads to it. 0: the programs find it.
 PEER = struct.Struct("=II")
+# struct note: the bytes before and after the number of the packet. That is 0 in a test run.
+NOTE = struct.Struct("=94s2x8s")
 _CONFIG = struct.Struct("=QII4s4sI2s6sI")
 _KEY = struct.Struct("=16s16s2s2sI")
 _FLOW = struct.Struct("=QIIHH6sH12s64s20s8x")
@@ -38,6 +40,7 @@ class Config:
     device: int = 0
     mac: bytes = bytes(6)
     unwraps_ipv6: bool = True
+    lease_ns: int = LEASE_NS
 
     def next_epoch(self) -> Config:
         """All stored connections become invalid."""
@@ -47,7 +50,7 @@ class Config:
         """The value of the map."""
         vni, port = struct.pack(">I", VNI << 8), struct.pack(">H", TUNNEL_PORT)
         ends = self.address, vni, self.device, port, self.mac
-        return _CONFIG.pack(LEASE_NS, self.is_on, self.epoch, *ends, self.unwraps_ipv6)
+        return _CONFIG.pack(self.lease_ns, self.is_on, self.epoch, *ends, self.unwraps_ipv6)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,100 +1,114 @@
-"""Lets the programs handle made packets, which reach no device. So a kernel that lacks something is
-found before a packet of a pod is lost."""
+"""Runs each program with packets that reach no device. So the router notices a kernel that lacks
+something before a packet of a pod is lost.
+
+The programs must learn a connection from an accepted packet, and from no other one. Then they must
+change the next packet as the normal path does.
+"""
 
 from __future__ import annotations
 
 import errno
-import socket
 import struct
 import time
+from dataclasses import replace
 
-from weave_router.core.planner.tunnels import VNI
-from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.kernel.flow_cache.layout import FIRST, HOPS, PEER, Config, Connection, flow
+from weave_router.core.rules.ruleset import ACCEPTED
+from weave_router.kernel.flow_cache import layout
+from weave_router.kernel.flow_cache.layout import FIRST, HOPS, Config, Connection
 from weave_router.kernel.flow_cache.library import Library, Loaded
+from weave_router.kernel.flow_cache.samples import (
+    IPV4,
+    IPV6,
+    LOOPBACK,
+    NODE,
+    PEER,
+    SOURCE_PORT,
+    frame,
+    tunnelled,
+)
 
-# linux/pkt_cls.h: the packet goes to another device.
-_REDIRECT = 7
-# The kernel runs tests as if packets came from the loopback device.
-_LOOPBACK = 1
-_NODE, _PEER = bytes([192, 0, 2, 1]), bytes([192, 0, 2, 2])
-_PORTS = (40000, 53)
-_SECOND_NS = 1_000_000_000
+# linux/pkt_cls.h: the packet continues on the normal path, or goes to another device.
+_CONTINUE, _REDIRECT = 0xFFFFFFFF, 7
+# struct __sk_buff: the mark, and the device that the packet came from.
+_CONTEXT = struct.Struct("=8xI24xI")
+# A lease must not end while a busy machine delays the test.
+_CONFIG = Config(is_on=True, address=NODE, lease_ns=3600 * 10**9)
 
 
 def run(library: Library, loaded: Loaded) -> bool:
-    """Raises OSError if a packet is not changed as expected. Leaves the programs switched off.
+    """Tests programs that are not attached yet, and leaves them switched off. Raises OSError if
+    they treat a packet wrongly.
 
     Returns whether the kernel can take IPv6 packets out of a tunnel.
     """
-    config = Config(is_on=True, address=_NODE)
     settings, peers = loaded.map("weave_config"), loaded.map("weave_peers")
-    settings[FIRST], peers[_PEER] = config.to_bytes(), PEER.pack(1450, _LOOPBACK)
+    settings[FIRST], peers[PEER] = _CONFIG.to_bytes(), layout.PEER.pack(1450, LOOPBACK)
+    ipv4, ipv6 = _Trial(library, loaded, IPV4), _Trial(library, loaded, IPV6)
     try:
-        are_right = {
-            (program, family): _redirects(library, loaded, program, packet)
-            for family, packet in ((4, _ipv4()), (6, _ipv6()))
-            for program in ("weave_from_pod", "weave_from_wire")
-        }
+        for family, trial in (("IPv4", ipv4), ("IPv6", ipv6)):
+            _require(f"{family} between pods of one node", is_right=trial.reaches_pod())
+            _require(f"{family} to another node", is_right=trial.enters_tunnel())
+        _require("IPv4 from another node", is_right=ipv4.leaves_tunnel())
+        return ipv6.leaves_tunnel()
     finally:
         settings[FIRST] = Config().to_bytes()
-        del peers[_PEER]
-    unwraps_ipv6 = are_right.pop(("weave_from_wire", 6))
-    for (program, _), is_right in are_right.items():
-        if not is_right:
-            text = f"the kernel does not redirect packets as {program} asks"
-            raise OSError(errno.EOPNOTSUPP, text)
-    return unwraps_ipv6
+        del peers[PEER]
 
 
-def _redirects(
-    library: Library, loaded: Loaded, program: str, packet: tuple[bytes, bytes, bytes]
-) -> bool:
-    """Whether a program sends on a packet of a stored connection."""
-    inner, source, destination = packet
-    outer = _tunnelled(inner)
-    is_sent = program == "weave_from_pod"
-    before, after = (inner, outer) if is_sent else (outer, inner)
-    device = _LOOPBACK if is_sent else 0
-    ends = Connection(source, destination, _PORTS, socket.IPPROTO_UDP, device, _PEER)
-    key, expires_ns = ends.to_bytes(), time.monotonic_ns() + _SECOND_NS
-    flows, config = loaded.map("weave_flows"), Config(is_on=True, address=_NODE)
-    flows[key] = flow(config, ends, _LOOPBACK, outer[:64], expires_ns)
-    result, changed = library.run(loaded.program(program), before)
-    del flows[key]
-    return result == _REDIRECT and len(changed) == len(after)
+def _require(packets: str, *, is_right: bool) -> None:
+    if not is_right:
+        raise OSError(errno.EOPNOTSUPP, f"the self-test fails on this kernel for {packets}")
 
 
-def _ipv4() -> tuple[bytes, bytes, bytes]:
-    """A packet, and its addresses."""
-    source, destination = bytes([10, 0, 0, 1]), bytes([10, 0, 0, 2])
-    packet = _ethernet(0x0800) + _ip(source, destination, _udp(b"")) + _udp(b"")
-    return packet, source, destination
+class _Trial:
+    """The three ways of one connection. Each method returns whether its packets are right."""
 
+    def __init__(self, library: Library, loaded: Loaded, connection: Connection) -> None:
+        self._library = library
+        self._loaded = loaded
+        self._connection = connection
+        self._flows = loaded.map("weave_flows")
+        self._sent, self._routed = frame(connection), frame(connection, HOPS - 1)
 
-def _ipv6() -> tuple[bytes, bytes, bytes]:
-    source, destination = (socket.inet_pton(socket.AF_INET6, f"2001:db8::{n}") for n in (1, 2))
-    header = struct.pack(">IHBB", 6 << 28, len(_udp(b"")), socket.IPPROTO_UDP, HOPS)
-    return _ethernet(0x86DD) + header + source + destination + _udp(b""), source, destination
+    def reaches_pod(self) -> bool:
+        return self._learn({"weave_to_pod": self._routed}) == self._routed
 
+    def enters_tunnel(self) -> bool:
+        outer = tunnelled(self._routed, NODE, PEER)
+        fast = self._learn({"weave_to_tunnel": self._routed, "weave_to_wire": outer})
+        return fast == tunnelled(self._routed, NODE, PEER, int.from_bytes(fast[SOURCE_PORT], "big"))
 
-def _tunnelled(inner: bytes) -> bytes:
-    vxlan = struct.pack(">II", 0x08000000, VNI << 8) + inner
-    udp = struct.pack(">HHHH", 40000, TUNNEL_PORT, 8 + len(vxlan), 0) + vxlan
-    return _ethernet(0x0800) + _ip(_PEER, _NODE, udp) + udp
+    def leaves_tunnel(self) -> bool:
+        """This method stores the connection itself. The programs need `tc_index` for that, which a
+        test run cannot set."""
+        connection = replace(self._connection, device=0, sender=PEER)
+        key, expires_ns = connection.to_bytes(), time.monotonic_ns() + _CONFIG.lease_ns
+        self._flows[key] = layout.flow(_CONFIG, connection, LOOPBACK, b"", expires_ns)
+        result = self._run("weave_from_wire", tunnelled(self._sent, PEER, NODE))
+        del self._flows[key]
+        return result == (_REDIRECT, self._routed)
 
+    def _learn(self, normal_path: dict[str, bytes]) -> bytes:
+        """Sends two packets along these programs, of which the rules accept only the second one.
+        Returns the third packet as the fast path sends it. Empty: a program was wrong."""
+        for mark in (0, ACCEPTED):
+            for program, packet in {"weave_from_pod": self._sent, **normal_path}.items():
+                if self._run(program, packet, mark) != (_CONTINUE, packet):
+                    return b""
+        verdict, packet = self._run("weave_from_pod", self._sent)
+        if verdict != _REDIRECT:
+            return b""
+        del self._flows[self._connection.to_bytes()]
+        return packet
 
-def _ethernet(protocol: int) -> bytes:
-    """Between two devices with the address of the loopback device."""
-    return bytes(12) + struct.pack(">H", protocol)
-
-
-def _ip(source: bytes, destination: bytes, content: bytes) -> bytes:
-    fields = struct.pack(">BBHHHBB", 0x45, 0, 20 + len(content), 0, 0, HOPS, socket.IPPROTO_UDP)
-    # RFC 1071: the sum of all words in one's complement is the remainder of this division.
-    checksum = -int.from_bytes(fields + source + destination, "big") % 0xFFFF
-    return fields + struct.pack(">H", checksum) + source + destination
-
-
-def _udp(content: bytes) -> bytes:
-    return struct.pack(">HHHH", *_PORTS, 8 + len(content), 0) + content
+    def _run(self, name: str, packet: bytes, mark: int = 0) -> tuple[int, bytes]:
+        """Runs a program, and gives its note to all CPUs. The next one may run on any of them."""
+        notes = self._loaded.map("weave_note")
+        processors = self._library.call("libbpf_num_possible_cpus")
+        size, context = layout.NOTE.size * processors, _CONTEXT.pack(mark, LOOPBACK)
+        before = layout.NOTE.unpack_from(notes.read(FIRST, size))
+        result = self._library.run(self._loaded.program(name), packet, context=context)
+        after = layout.NOTE.iter_unpack(notes.read(FIRST, size))
+        written = next((note for note in after if note != before), before)
+        notes[FIRST] = layout.NOTE.pack(*written) * processors
+        return result
