@@ -21,6 +21,8 @@ Some histories are left out. docs/operations.md warns of them:
   Or ipam loses its store again before it has recovered, and no pod runs any more.
 - Nodes are installed again while another one is off, and that one starts with its old disk.
 
+Documents are never much later than messages here. The model covers that.
+
 No node gets another range or another name here. Tests in `test_starts.py` and
 `services/ipam/tests/test_state.py` do that.
 

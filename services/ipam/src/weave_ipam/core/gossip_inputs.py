@@ -21,6 +21,7 @@ from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.progress import Progress
 from weave_ipam.core.results import PeerInfo
 from weave_model.peer import PeerName
+from weave_model.ring import RingDocument
 
 
 class GossipInputs:
@@ -42,8 +43,10 @@ class GossipInputs:
     ) -> None:
         """Gossip has a new or newer document. It also delivers the documents of this peer."""
         self._progress.advance(now)
-        # If this peer has no range of the family, it ignores the document.
         pool = self._pool(key)
+        if pool is None and isinstance(value, RingDocument) and writer != self._parts.peers.me:
+            # This peer has no range of the family. But its claims must know the life of the writer.
+            self._parts.lives.document_seen(writer, value.epoch)
         fault = pool.receive(topic, writer, value, version) if pool is not None else ""
         if topic == TOPIC_RING:
             self._progress.touch()

@@ -53,6 +53,14 @@ class Lives:
         """Returns whether the peer is in a later life than its first one, which is not over."""
         return peer in self.begun
 
+    def is_only_life(self, peer: PeerName, epoch: Epoch) -> bool:
+        """Returns whether all earlier lives of the peer are over, and no later one is known.
+
+        A claim counts only the answer of such a life. Other peers could still list a grant of an
+        earlier one. A later one does not know what the answer has promised.
+        """
+        return self.before(peer) == epoch == self.begun.get(peer, epoch)
+
     def is_removed(self, peer: PeerName) -> bool:
         """Returns whether a life of the peer is over, and no later one is known."""
         return peer in self.ended and peer not in self.begun

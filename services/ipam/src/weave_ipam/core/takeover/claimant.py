@@ -122,11 +122,11 @@ class Claimant:
         return sorted(peer for peer in removed if not lives.has_begun(peer))
 
     def _is_missing(self, peer: PeerName, current: Round) -> bool:
-        life = self._lives.before(peer)
+        life, answer = self._lives.before(peer), current.answers.get(peer)
         is_over = self._lives.is_removed(peer)
         is_back = self._peers.is_reachable(peer) or (current.returns or {}).get(peer, -1) >= life
-        answer = current.answers.get(peer)
-        return (is_back or not is_over) and (answer is None or answer.epoch < life)
+        has_answered = answer is not None and self._lives.is_only_life(peer, answer.epoch)
+        return (is_back or not is_over) and not has_answered
 
     def _consider(self, unowned: list[Prefix], now: float) -> bool:
         forgotten = self._forgotten()
@@ -189,9 +189,9 @@ class Claimant:
                 self._effects.append(ReadReturns(current.claim.number))
             else:
                 self._effects.extend(map(ReadFence, self._unconfirmed(current)))
-        away = [ReadFence(peer) for peer in missing if not self._peers.is_reachable(peer)]
-        if away and current.may_look(now):
-            self._effects.extend(away)
+        doubtful = [p for p in missing if p in current.answers or not self._peers.is_reachable(p)]
+        if doubtful and current.may_look(now):
+            self._effects.extend(map(ReadFence, doubtful))
         self.deadline = current.asked_at + ASK_AGAIN_S
 
     def _complete(self, current: Round, unowned: list[Prefix]) -> bool:

@@ -12,7 +12,7 @@ from weave_model.ring import Claim, Epoch
 
 # The interval between two questions to a peer that has not answered.
 ASK_AGAIN_S = 1.0
-# The interval between two reads of the fence of an unreachable peer. Another peer may remove it.
+# The interval between two reads of the fence of an awaited peer. Its life may have ended.
 LOOK_AGAIN_S = 10.0
 
 
@@ -82,7 +82,7 @@ class Round:
         return is_due
 
     def may_look(self, now: float) -> bool:
-        """Returns whether the caller must read the fences of unreachable peers now."""
+        """Returns whether the caller must read the fences of awaited peers now."""
         is_due = now >= self.looked_at + LOOK_AGAIN_S
         if is_due:
             self.looked_at = now
