@@ -3,16 +3,28 @@ histories."""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from tests.sim_ipam.clusters import comes_to_rest, dead, fill, grants_of, seeds, sixteen, twins
+from tests.sim_ipam.clusters import (
+    comes_to_rest,
+    dead,
+    fill,
+    grants_of,
+    removed,
+    seeds,
+    sixteen,
+    twins,
+)
+from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.replica import DocumentId, Replica, Stored
 from tests.sim_ipam.test_lost_state import restart_without_state
 from tests.sim_ipam.world import address_of, peer_name, peer_number
 from weave_ipam.core.documents import TOPIC_RING, SpaceRequest, family_key
 from weave_ipam.core.results import Left, Reclaimed
 from weave_model.prefix import Family, Prefix
-from weave_model.ring import FIRST
+from weave_model.ring import FIRST, Epoch
 
 pytestmark = pytest.mark.sim
 
@@ -87,18 +99,19 @@ def test_claim_asks_a_peer_again_that_has_lost_its_state(late: set[tuple[int, in
     assert isinstance(removal.outcome, Reclaimed)
 
 
-def test_claim_does_not_wait_for_a_peer_that_has_left_without_a_document() -> None:
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_claim_does_not_wait_for_a_peer_that_has_left_without_blocks(*, is_shared: bool) -> None:
     world = sixteen(1, 2)
     world.add(3, seeds(1, 2))
+    if not is_shared:
+        for peer in world.peers.values():
+            peer.use(Coordination())
     world.run(5.0)
     left = world.leave(3)
     dead(world, 2)
     assert isinstance(left.outcome, Left)
 
-    removal = world.reclaim(1, 2)
-    world.run(10.0)
-
-    assert isinstance(removal.outcome, Reclaimed)
+    removed(world, 1, 2)
 
 
 def test_claim_does_not_wait_for_the_next_life_of_a_peer_with_another_family() -> None:
@@ -110,7 +123,23 @@ def test_claim_does_not_wait_for_the_next_life_of_a_peer_with_another_family() -
     assert world.coordination.returns[peer_name(3)] > FIRST
     dead(world, 2)
 
-    removal = world.reclaim(1, 2)
-    world.run(10.0)
+    removed(world, 1, 2)
 
-    assert isinstance(removal.outcome, Reclaimed)
+
+def test_claim_does_not_wait_for_a_life_that_only_a_copy_has_registered() -> None:
+    world = sixteen(1, 2, 3)
+    world.coordination.returns[peer_name(3)] = Epoch(1)
+    dead(world, 2)
+
+    removed(world, 1, 2)
+
+
+def test_document_under_an_unknown_key_ends_no_life() -> None:
+    world = sixteen(1, 2)
+    owners, writer = world.owners(1), world.peers[2]
+    document = replace(writer.state.documents[Family.IPV4], epoch=Epoch(7))
+
+    world.mesh.publish(writer.replica, TOPIC_RING, "junk", document)
+    world.run(5.0)
+
+    assert world.owners(1) == owners

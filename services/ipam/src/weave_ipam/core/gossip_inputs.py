@@ -20,6 +20,7 @@ from weave_ipam.core.effects import Effect, Quarantine
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.progress import Progress
 from weave_ipam.core.results import PeerInfo
+from weave_ipam.core.ring.limits import document_fault
 from weave_model.peer import PeerName
 from weave_model.ring import RingDocument
 
@@ -44,9 +45,8 @@ class GossipInputs:
         """Gossip has a new or newer document. It also delivers the documents of this peer."""
         self._progress.advance(now)
         pool = self._pool(key)
-        if pool is None and isinstance(value, RingDocument) and writer != self._parts.peers.me:
-            # This peer has no range of the family. But its claims must know the life of the writer.
-            self._parts.lives.document_seen(writer, value.epoch)
+        if pool is None and isinstance(value, RingDocument):
+            self._note_life(writer, key, value)
         fault = pool.receive(topic, writer, value, version) if pool is not None else ""
         if topic == TOPIC_RING:
             self._progress.touch()
@@ -119,6 +119,15 @@ class GossipInputs:
             self._progress.touch()
         elif self._progress.unknown() is None and not self._parts.peers.collision:
             self._parts.takeovers.asked(source, message)
+
+    def _note_life(self, writer: PeerName, key: str, document: RingDocument) -> None:
+        """Takes a document of a family of which this peer has no range. Claims must still know the
+        life of its writer."""
+        is_valid = family_of_key(key) is document.universe.family and (
+            document_fault(document.universe, document) is None
+        )
+        if is_valid and writer != self._parts.peers.me:
+            self._parts.lives.document_seen(writer, document.epoch)
 
     def _pool(self, key: str) -> Pool | None:
         family = family_of_key(key)

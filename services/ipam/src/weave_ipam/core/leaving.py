@@ -4,6 +4,7 @@ when the receivers have them.
 
 from __future__ import annotations
 
+from weave_ipam.core.clock import earlier
 from weave_ipam.core.effects import Answer, Effect, RequestId
 from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
@@ -16,6 +17,8 @@ from weave_model.ring import FIRST, Grant
 
 # A restart of a peer is shorter than this time.
 ABSENCE_S = 5.0
+# The registration of a receiver may fail. Then this peer repeats it after this time.
+REGISTER_AGAIN_S = 2.0
 
 
 class Leaving:
@@ -36,9 +39,15 @@ class Leaving:
         self._last_receiver: PeerName | None = None
         # For each family, the last receiver that this peer has tried to register in Coordination.
         self._introduced: dict[Family, PeerName] = {}
+        self._registers_at: float | None = None
         # The time at which the requests fail, because all receivers of the blocks are unreachable.
         # None: a receiver is reachable, or there is no receiver.
-        self.deadline: float | None = None
+        self._fails_at: float | None = None
+
+    @property
+    def deadline(self) -> float | None:
+        """The time of the next `step`. None: no step is needed before the next input."""
+        return earlier(self._fails_at, self._registers_at)
 
     @property
     def is_asked(self) -> bool:
@@ -90,14 +99,17 @@ class Leaving:
     def step(self, now: float, *, may_grant: bool) -> bool:
         """Grants all blocks to other peers, and answers the requests when the receivers have listed
         them. Returns whether anything has changed."""
+        if self._registers_at is not None and now >= self._registers_at:
+            self._registers_at = None
+            self._introduced.clear()
         if not self.is_leaving or not may_grant:
-            self.deadline = None
+            self._fails_at = None
             return False
         moved = False
         for pool in self._pools:
             own = pool.ring.own
             receiver = self._receiver(pool) if own is not None and own.blocks else None
-            if receiver is not None and self._introduce(pool, receiver):
+            if receiver is not None and self._introduce(pool, receiver, now):
                 handed, self._last_receiver = pool.hand_over(receiver), receiver
                 self._handed += handed
                 moved |= handed > 0
@@ -106,7 +118,7 @@ class Leaving:
         self._give_up(now)
         return moved
 
-    def _introduce(self, pool: Pool, receiver: PeerName) -> bool:
+    def _introduce(self, pool: Pool, receiver: PeerName, now: float) -> bool:
         """Registers a new peer, so that claims wait for it. Returns whether they do already."""
         ring = pool.ring
         is_new = receiver not in ring.owners and ring.replicas.epoch_of(receiver) == FIRST
@@ -115,6 +127,7 @@ class Leaving:
         # Each family may have another receiver.
         if receiver not in self._introduced.values():
             self._life.register()
+            self._registers_at = now + REGISTER_AGAIN_S
         self._introduced[pool.family] = receiver
         return False
 
@@ -148,17 +161,17 @@ class Leaving:
         """
         receivers = {grant.to for pool in self._pools for grant in self._grants(pool)}
         if not self._requests or not receivers or receivers & self._peers.reachable:
-            self.deadline = None
-        elif self.deadline is None:
-            self.deadline = now + ABSENCE_S
-        elif now >= self.deadline:
+            self._fails_at = None
+        elif self._fails_at is None:
+            self._fails_at = now + ABSENCE_S
+        elif now >= self._fails_at:
             names = ", ".join(map(self._peers.label, sorted(receivers)))
             text = (
                 f"{names} got the addresses, but is unreachable. Start that peer again, or remove"
                 " it with `weave rmpeer` on another node. Then repeat this command"
             )
             self._answer(NotReady(text))
-            self.deadline = None
+            self._fails_at = None
 
     def _receiver(self, pool: Pool) -> PeerName | None:
         """Returns the peer that gets the blocks. None: there is no such peer.

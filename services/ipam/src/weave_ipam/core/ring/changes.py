@@ -77,7 +77,9 @@ def settle(
         and not has_arrived(grant, standing.me, documents)
         and not view.is_listed(grant)
     )
-    if own is None and not (blocks or arrived or received or standing.epoch or standing.claim):
+    # The claims of other peers must learn of each life that ends, also if this peer leaves.
+    has_ended_life = standing.epoch > FIRST or standing.me in standing.ended
+    if own is None and not (blocks or arrived or received or has_ended_life or standing.claim):
         return None
     return replace(
         present,

@@ -27,7 +27,8 @@ class Lives:
     """The ended lives of all peers.
 
     `ended` has, for each removed peer, its first life that is not over. `changes` grows with each
-    life that ends. `fences` has the newest fence that this process read, for each removed peer.
+    life that ends or is replaced. `fences` has the newest fence that this process read, for each
+    removed peer.
     """
 
     def __init__(self, ended: Mapping[PeerName, Epoch], effects: list[Effect]) -> None:
@@ -53,14 +54,6 @@ class Lives:
         """Returns whether the peer is in a later life than its first one, which is not over."""
         return peer in self.begun
 
-    def is_only_life(self, peer: PeerName, epoch: Epoch) -> bool:
-        """Returns whether all earlier lives of the peer are over, and no later one is known.
-
-        A claim counts only the answer of such a life. Other peers could still list a grant of an
-        earlier one. A later one does not know what the answer has promised.
-        """
-        return self.before(peer) == epoch == self.begun.get(peer, epoch)
-
     def is_removed(self, peer: PeerName) -> bool:
         """Returns whether a life of the peer is over, and no later one is known."""
         return peer in self.ended and peer not in self.begun
@@ -76,6 +69,9 @@ class Lives:
         """Takes a life that has begun. Earlier ones keep their blocks until its first document."""
         if epoch > self.begun.get(peer, FIRST) and epoch >= self.before(peer):
             self.begun[peer] = epoch
+            if epoch > self.before(peer):
+                # The peer has lost its state, and with it its promises. So claims begin again.
+                self.changes += 1
 
     def last_removed(self, me: PeerName) -> list[PeerName]:
         """Returns the other peers that were removed last and have written no document since, the

@@ -6,7 +6,6 @@ claims wait for it. Then it begins its next life, without blocks.
 
 from __future__ import annotations
 
-import enum
 import random
 
 from weave_ipam.core.documents import Fence, Registration
@@ -25,16 +24,6 @@ from weave_model.ring import FIRST, Ended, Epoch
 
 # This peer cannot allocate addresses before Coordination has answered, so it asks again soon.
 READ_AGAIN_S = 1.0
-
-
-class _Request(enum.Enum):
-    """The state of this peer's request for a registration."""
-
-    # None has succeeded since the start, or since Coordination was last unreachable.
-    NEEDED = enum.auto()
-    # This peer has asked for its next life, and waits for the answer.
-    NEXT_LIFE = enum.auto()
-    CONFIRMED = enum.auto()
 
 
 class OwnLife:
@@ -57,7 +46,7 @@ class OwnLife:
         self._rng = rng
         self._effects = effects
         self._is_read = False
-        self._request = _Request.NEEDED
+        self._is_registering = False
         # The fence that this peer writes because it leaves. None: Coordination has it, or this peer
         # does not leave.
         self._last_fence: Fence | None = None
@@ -108,13 +97,13 @@ class OwnLife:
             # After a loss of state, this peer may have registered an earlier life.
             self._epoch = written
             self.register()
-        if self._is_over and self._request is not _Request.NEXT_LIFE and self.deadline is None:
+        if self._is_over and not self._is_registering and self.deadline is None:
             self.deadline = now
         if self.deadline is None or now < self.deadline:
             return
         self.deadline = None
         if self._is_over and self._is_read:
-            self._request = _Request.NEXT_LIFE
+            self._is_registering = True
             self._register(self._next)
         else:
             self._effects.append(ReadFence(self._peers.me))
@@ -145,7 +134,7 @@ class OwnLife:
         elif is_lost:
             # A claim waits for a peer that registers in time.
             self._register(self._epoch)
-        elif self._request is not _Request.CONFIRMED:
+        elif self._registered is None:
             self.register()
 
     def register(self) -> None:
@@ -157,7 +146,7 @@ class OwnLife:
     def registered(self, epoch: Epoch, found: Epoch) -> None:
         """Coordination has registered that this peer begins the life `epoch`. It had the life
         `found` before, and keeps the later one."""
-        self._request = _Request.CONFIRMED
+        self._is_registering = False
         self._registered = max(epoch, found)
         if epoch <= self._epoch:
             return
@@ -191,7 +180,7 @@ class OwnLife:
 
     def failed(self, now: float) -> None:
         """The shell cannot reach Coordination. `step` asks again soon."""
-        self._request = _Request.NEEDED
+        self._is_registering = False
         self.deadline = now + READ_AGAIN_S * (1 + self._rng.random())
 
     def _register(self, epoch: Epoch) -> None:

@@ -125,8 +125,8 @@ class Claimant:
         life, answer = self._lives.before(peer), current.answers.get(peer)
         is_over = self._lives.is_removed(peer)
         is_back = self._peers.is_reachable(peer) or (current.returns or {}).get(peer, -1) >= life
-        has_answered = answer is not None and self._lives.is_only_life(peer, answer.epoch)
-        return (is_back or not is_over) and not has_answered
+        # The claim must end all earlier lives, because one of their grants may still be on its way.
+        return (is_back or not is_over) and (answer is None or answer.epoch != life)
 
     def _consider(self, unowned: list[Prefix], now: float) -> bool:
         forgotten = self._forgotten()
@@ -174,7 +174,7 @@ class Claimant:
     def _relevant(self) -> tuple[Ended, ...]:
         """Returns the ended lives of which other peers may still have documents."""
         known = {*self._peers.names, *self.ring.replicas.writers, *self.ring.seeds}
-        named = self._lives.ended.keys() & (known - {self._peers.me})
+        named = self._lives.ended.keys() & (known.union(self._lives.begun) - {self._peers.me})
         return tuple(Ended(peer, self._lives.before(peer)) for peer in sorted(named))
 
     def _ask(self, current: Round, missing: list[PeerName], now: float) -> None:
