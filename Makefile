@@ -153,9 +153,9 @@ chart: setup ## Write the chart's table of values and the plain manifest
 chart-test: setup ## Tests of the chart; builds Helm once, which takes minutes (or KUBE_BIN_DIR=...)
 	$(PYTEST) -n $(WORKERS) charts/weave-net/tests $(ARGS)
 
-sim-ipam: setup ## Random operations on the address rings of small clusters: SEED=101000001 SEEDS=200 OPS=1000; STATE=FILE continues an earlier run
+sim-ipam: setup ## Random operations on the address rings of small clusters: SEED=106000001 SEEDS=200 OPS=1000; STATE=FILE continues an earlier run
 	$(if $(COMPILED)$(STATE),$(call compiled,ipam),$(BIN)/python) -m tests.sim_ipam \
-		--seed $(or $(SEED),101000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
+		--seed $(or $(SEED),106000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
 		--workers $(WORKERS) $(if $(STATE),--state $(abspath $(STATE))) $(ARGS)
 
 explore-ipam: setup ## Visit the states of the address ring of very small clusters, with the real core: MINUTES=3
@@ -173,7 +173,7 @@ test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, 
 compare-fast-path: build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)
 
-model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=50 visits more
+model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=20 adds the large scopes, with this many states at most
 	mkdir -p build
 	rustc --edition 2021 -O -C codegen-units=1 -o build/model tests/model_ipam/main.rs
 	build/model $(MILLIONS)

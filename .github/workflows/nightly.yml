@@ -17,3 +17,5 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make explore-ipam MINUTES=30
+      - run: scripts/install-debian-packages model
+      - run: make model MILLIONS=20

@@ -1,7 +1,8 @@
 //! Claims and their acknowledgements.
 //!
 //! Two rules make an old acknowledgement harmless. It names one claim, and a claim that begins
-//! again has a new number. It also names the life that wrote it, and a removed life does not count.
+//! again has a new number. It also names the life that wrote it. That life must be the latest one,
+//! and the claim must name the earlier ones as over.
 
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
@@ -12,9 +13,8 @@ impl Protocol {
     pub fn can_acknowledge(&self, state: &State, k: usize, i: usize) -> bool {
         let (peer, claimant) = (&state.peers[k], &state.peers[i]);
         let (seen, asked) = (&peer.documents[i], &claimant.documents[i]);
-        k != i
-            && peer.is_up
-            && !self.stands_still(state, k)
+        claimant.is_up
+            && !self.stands_still(state, i)
             && asked.claim != 0
             && seen.claim != 0
             && seen.claims == asked.claims
@@ -79,7 +79,11 @@ impl Protocol {
             let is_confirmed = record.epoch >= ended || self.defect == Defect::Unconfirmed;
             // If the claimant reads a later fence than it knew, its claim begins again.
             let is_news = !is_living && !is_back && record.epoch > ended;
-            is_confirmed && !is_news && (!is_asked || peer.acknowledged[k] > needed)
+            let answer = peer.acknowledged[k];
+            let is_unnamed = answer > needed + 1 && self.defect != Defect::Unnamed;
+            let is_outlived = record.registered > answer && self.defect != Defect::Outlived;
+            let has_answered = answer > needed && !is_unnamed && !is_outlived;
+            is_confirmed && !is_news && (!is_asked || has_answered)
         })
     }
 

@@ -1,14 +1,15 @@
 //! A number of 64 bits for each state. The search takes states with the same number as equal.
 //!
-//! It takes most of the time of the search, so it packs the large parts by hand. The patterns name
+//! It packs the large parts by hand, which is faster than the derived hash. The patterns name
 //! all fields, so the compiler rejects a new field that is missing here.
 
+use crate::gossip::Cluster;
 use crate::state::{Document, Grant, Image, Peer, State, PEERS};
 use std::hash::{Hash, Hasher};
 
 /// Equal for states that differ in nothing that a step depends on. Of versions and of the numbers
 /// of claims only the order matters.
-pub fn fingerprint(state: &State) -> u64 {
+pub fn fingerprint(Cluster { state, published }: &Cluster) -> u64 {
     let State { peers, records, removed, image, sent, granted, left } = state;
     let mut sent = *sent;
     // For each writer, each number that occurs is one bit.
@@ -18,6 +19,10 @@ pub fn fingerprint(state: &State) -> u64 {
             versions[writer] |= bit(document.version);
             claims[writer] |= bit(document.claims);
         }
+    }
+    for each in published {
+        versions[usize::from(each.writer)] |= bit(each.document.version);
+        claims[usize::from(each.writer)] |= bit(each.document.claims);
     }
     for message in sent.iter().flatten() {
         claims[message.to as usize] |= bit(message.number);
@@ -33,6 +38,11 @@ pub fn fingerprint(state: &State) -> u64 {
         }
         sum.write_u64(join(*ended, *acknowledged));
         sum.write_u64(join([*is_up as u8, *victim as u8, *free, *granted], *removed));
+    }
+    for each in published {
+        let writer = usize::from(each.writer);
+        sum.write_u8(each.writer);
+        sum.write_u64(of_document(&each.document, versions[writer], claims[writer]));
     }
     (records, image, sent, left).hash(&mut sum);
     sum.finish()

@@ -1,15 +1,21 @@
 //! What must hold in each state.
 
+use crate::gossip::Published;
 use crate::protocol::Protocol;
 use crate::state::{State, Victim};
 use crate::steps::Step;
+
+/// Returns the invariant that does not hold.
+pub fn check(protocol: &Protocol, state: &State) -> Option<String> {
+    twice(protocol, state).or_else(|| lost(protocol, state))
+}
 
 /// No two running peers may allocate the same address, unless one could not know of its removal.
 ///
 /// That is a peer that was removed while it ran, does not reach Coordination, and has no document
 /// that names its removal. docs/operations.md warns the operator of it. A scope without such
 /// removals has no exception.
-pub fn twice(protocol: &Protocol, state: &State) -> Option<String> {
+fn twice(protocol: &Protocol, state: &State) -> Option<String> {
     let mut owned = 0;
     for i in (0..protocol.peers).filter(|&i| state.peers[i].is_up) {
         let peer = state.original(i);
@@ -30,7 +36,7 @@ pub fn twice(protocol: &Protocol, state: &State) -> Option<String> {
 }
 
 /// When nothing fails any more and dead peers are removed, all space must be owned in the end.
-pub fn lost(protocol: &Protocol, state: &State) -> Option<String> {
+fn lost(protocol: &Protocol, state: &State) -> Option<String> {
     let up: Vec<usize> = (0..protocol.peers).filter(|&i| state.peers[i].is_up).collect();
     up.first()?;
     let mut state = *state;
@@ -38,6 +44,7 @@ pub fn lost(protocol: &Protocol, state: &State) -> Option<String> {
     let (mut steps, mut taken) = (Vec::new(), 0);
     loop {
         protocol.steps(&state, &mut steps);
+        steps.extend(next_arrival(protocol, &state, &up));
         // Documents first, then acknowledgements, then new claims: no peer is slow any more.
         let next = steps.iter().filter(|step| rank(step) > 0).max_by_key(|step| rank(step));
         let owned = up.iter().fold(0, |found, &i| found | state.peers[i].documents[i].blocks);
@@ -48,6 +55,15 @@ pub fn lost(protocol: &Protocol, state: &State) -> Option<String> {
         }
         taken += 1;
     }
+}
+
+/// A document that one running peer has, and another one lacks.
+fn next_arrival(protocol: &Protocol, state: &State, up: &[usize]) -> Option<Step> {
+    (0..protocol.peers).find_map(|writer| {
+        let holder = up.iter().max_by_key(|&&i| state.peers[i].documents[writer].version)?;
+        let newest = Published::held(state, *holder, writer);
+        up.iter().find_map(|&to| newest.arrival(state, to))
+    })
 }
 
 fn rank(step: &Step) -> u8 {

@@ -5,99 +5,66 @@
 mod claims;
 mod documents;
 mod fingerprint;
+mod gossip;
 mod invariants;
 mod lives;
 mod protocol;
+mod reduction;
 mod scopes;
+mod search;
 mod state;
 mod steps;
 
-use fingerprint::{fingerprint, Plain};
+use fingerprint::fingerprint;
+use gossip::Cluster;
 use protocol::Protocol;
+use reduction::{all_moves, necessary_moves, Moves};
 use scopes::{Defect, Scope};
+use search::{Outcome, Search};
 use state::State;
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
-use std::hash::BuildHasherDefault;
+use std::collections::HashSet;
 use std::process::ExitCode;
-use std::time::Instant;
-use steps::Step;
 
-/// One state of so many is brought to rest, to see that no address is lost.
-const CALM_EVERY: u64 = 16;
-/// The search of a large scope ends after this many states, unless the caller names a number.
-const CAP: usize = 1_500_000;
-/// All other searches must end before this many states.
+/// A search without a cap must end before this many states.
 const MOST: usize = 10_000_000;
 
-/// For each state that was seen: the one before it. The first state has itself.
-type Seen = HashMap<u64, u64, BuildHasherDefault<Plain>>;
-
-#[derive(Default)]
-struct Outcome {
-    states: usize,
-    depth: u32,
-    seconds: f64,
-    is_complete: bool,
-    /// What is wrong, and the steps that lead there.
-    fault: Option<(String, Vec<Step>)>,
-}
-
 fn explore(scope: Scope, defect: Defect, limit: usize) -> Outcome {
-    let protocol =
-        Protocol { peers: scope.peers.into(), universe: (1 << scope.addresses) - 1, defect };
-    let began = Instant::now();
-    let first = protocol.start(scope);
-    let number = fingerprint(&first);
-    let mut seen = Seen::from_iter([(number, number)]);
-    let mut queue = VecDeque::from([(first, number, 0)]);
-    let (mut outcome, mut steps) = (Outcome::default(), Vec::new());
-    'search: while seen.len() <= limit {
-        let (state, number, depth) = match queue.pop_front() {
-            Some(next) => next,
-            None => {
-                outcome.is_complete = true;
-                break;
-            }
-        };
-        outcome.depth = depth;
-        protocol.steps(&state, &mut steps);
-        for &step in &steps {
-            let next = protocol.take(&state, step);
-            let code = fingerprint(&next);
-            match seen.entry(code) {
-                Entry::Occupied(_) => continue,
-                Entry::Vacant(place) => place.insert(number),
-            };
-            let mut fault = invariants::twice(&protocol, &next);
-            if fault.is_none() && code % CALM_EVERY == 0 {
-                fault = invariants::lost(&protocol, &next);
-            }
-            if let Some(text) = fault {
-                outcome.fault = Some((text, way_to(&protocol, first, &seen, code)));
-                break 'search;
-            }
-            queue.push_back((next, code, depth + 1));
-        }
-    }
-    Outcome { states: seen.len(), seconds: began.elapsed().as_secs_f64(), ..outcome }
+    Search::new(scope, defect, necessary_moves).run(limit, invariants::check)
 }
 
-/// The steps from the first state to the one with the number `code`.
-fn way_to(protocol: &Protocol, mut state: State, seen: &Seen, mut code: u64) -> Vec<Step> {
-    let (mut codes, mut steps, mut way) = (Vec::new(), Vec::new(), Vec::new());
-    while seen[&code] != code {
-        codes.push(code);
-        code = seen[&code];
+/// Returns whether the search reaches the same results with and without the reduction.
+fn is_reduced_correctly(scope: Scope) -> bool {
+    let [(all, expected), (reduced, found)] = [all_moves as Moves, necessary_moves].map(|moves| {
+        let mut results = HashSet::new();
+        let outcome = Search::new(scope, Defect::None, moves).run(MOST, |protocol, state| {
+            results.insert(result(protocol, *state));
+            invariants::check(protocol, state)
+        });
+        (outcome, results)
+    });
+    if let Some((text, way)) = &all.fault {
+        println!("FAILED: {text}\n    {way:?}");
     }
-    for &code in codes.iter().rev() {
-        protocol.steps(&state, &mut steps);
-        let leads_there = |step: &&Step| fingerprint(&protocol.take(&state, **step)) == code;
-        let step = *steps.iter().find(leads_there).expect("the step that the search took");
-        state = protocol.take(&state, step);
-        way.push(step);
+    let is_same = all.is_complete && found == expected;
+    println!(
+        "{}reduction of {scope}: {} instead of {} states, {} of {} results",
+        if is_same { "" } else { "FAILED: " },
+        reduced.states,
+        all.states,
+        found.len(),
+        expected.len()
+    );
+    is_same
+}
+
+/// The fingerprint of a state without the parts that silent arrivals change.
+fn result(protocol: &Protocol, mut state: State) -> u64 {
+    for (i, peer) in state.peers[..protocol.peers].iter_mut().enumerate() {
+        let (own, knows_its_end) = (peer.documents[i], protocol.knows_its_end(peer, i));
+        (peer.documents, peer.ended) = Default::default();
+        (peer.documents[i], peer.ended[i]) = (own, u8::from(peer.is_up && knows_its_end));
     }
-    way
+    fingerprint(&Cluster { state, published: Vec::new() })
 }
 
 /// Returns whether the search finds a fault, as it must.
@@ -136,16 +103,20 @@ fn main() -> ExitCode {
     let cap =
         millions.map(|text| (text.parse::<f64>().expect("millions of states") * 1e6) as usize);
     let mut is_sound = true;
+    for &scope in scopes::COMPARED {
+        is_sound &= is_reduced_correctly(scope);
+    }
     for &(defect, scope) in scopes::PLANTED {
         is_sound &= finds(&format!("without one rule ({defect:?})"), scope, defect);
     }
-    is_sound &= finds("known limit of the protocol", scopes::KNOWN_LIMIT, Defect::None);
+    for &scope in scopes::KNOWN_LIMITS {
+        is_sound &= finds("known limit of the protocol", scope, Defect::None);
+    }
     for &scope in scopes::COMPLETE {
         is_sound &= holds(scope, None);
     }
-    let optional = if cap.is_some() { scopes::OPTIONAL } else { &[] };
-    for &scope in scopes::LARGE.iter().chain(optional) {
-        is_sound &= holds(scope, Some(cap.unwrap_or(CAP)));
+    for &scope in if cap.is_some() { scopes::LARGE } else { &[] } {
+        is_sound &= holds(scope, cap);
     }
     ExitCode::from(u8::from(!is_sound))
 }

@@ -11,7 +11,7 @@
 //!   real core has rules for it, which the model lacks (README.md).
 //!
 //! A copy of a disk may start at any later time. It meets the original, and both run until the
-//! operator stops the copy. In the meantime the other peers reach one of the two, in any order.
+//! operator stops the copy. In the meantime the other peers reach one of the two at a time.
 
 use crate::scopes::{Defect, Scope};
 use crate::state::*;
@@ -48,11 +48,11 @@ impl Protocol {
                 state.peers[i].free = 0;
             }
             Step::Restart(i) => self.restart(&mut state, i),
-            Step::Receive { to, writer, from } => {
-                let (peer, document) = (&mut state.peers[to], before.peers[from].documents[writer]);
-                peer.documents[writer] = document;
+            Step::Receive { to, what } => {
+                let (peer, document) = (&mut state.peers[to], what.document);
+                peer.documents[usize::from(what.writer)] = document;
                 peer.ended = std::array::from_fn(|k| peer.ended[k].max(document.ended[k]));
-                if !self.stands_still(&state, to) {
+                if peer.is_up && !self.stands_still(&state, to) {
                     self.settle(&mut state.peers[to], to);
                 }
             }
@@ -124,7 +124,10 @@ impl Protocol {
                 state.peers.swap(i, ASIDE);
                 state.image = Image::Refused(i as u8);
             }
-            Step::Switch(i) => switch(&mut state, i),
+            Step::Switch(i) => {
+                state.left.switches -= 1;
+                switch(&mut state, i);
+            }
             Step::StopCopy(i) => self.stop_copy(&mut state, i),
         }
         state

@@ -20,6 +20,8 @@ pub struct Scope {
     pub lost_states: u8,
     pub lost_records: u8,
     pub copies: u8,
+    /// How often the other peers may change between a copy and its original.
+    pub switches: u8,
 }
 
 impl fmt::Display for Scope {
@@ -37,6 +39,7 @@ impl fmt::Display for Scope {
             (self.lost_states, "lost states"),
             (self.lost_records, "losses of Coordination"),
             (self.copies, "copied disks"),
+            (self.switches, "switches"),
         ];
         let mut used = counts.iter().filter(|(count, _)| *count > 0);
         used.try_for_each(|(count, name)| write!(out, ", {count} {name}"))
@@ -72,6 +75,10 @@ pub enum Defect {
     Impatient,
     /// A removed peer without Coordination ignores a document that names its removal.
     Deaf,
+    /// A claimant counts the answer of a new life, although its claim does not end the former one.
+    Unnamed,
+    /// A claimant counts the answer of a life, although Coordination has a later one.
+    Outlived,
 }
 
 const TINY: Scope = Scope {
@@ -87,13 +94,19 @@ const TINY: Scope = Scope {
     lost_states: 0,
     lost_records: 0,
     copies: 0,
+    switches: 0,
 };
 const SMALL: Scope = Scope { grants: 3, crashes: 2, removals: 2, claims: 2, ..TINY };
 const RUNNING: Scope = Scope { crashes: 0, running: 1, ..TINY };
 const CUT_OFF: Scope = Scope { crashes: 0, cut_off: 1, ..TINY };
 const LOST_STATE: Scope = Scope { crashes: 0, removals: 0, lost_states: 1, ..TINY };
 const LOST_RECORDS: Scope = Scope { lost_records: 1, ..TINY };
-const COPY: Scope = Scope { copies: 1, ..TINY };
+const COPY: Scope = Scope { copies: 1, switches: 2, ..TINY };
+const THREE_FENCES: Scope = Scope { addresses: 4, crashes: 3, removals: 3, ..TINY };
+/// A donor loses its state while its grant is on the way.
+const LATE_GRANT: Scope = Scope { claims: 2, lost_states: 1, ..TINY };
+/// A peer acknowledges a claim, and then loses its state.
+const LOST_PROMISE: Scope = Scope { lost_states: 1, ..RUNNING };
 /// One peer claims the same address twice, and another one owns it in the meantime.
 const TWO_CLAIMS: Scope = Scope { peers: 2, claims: 2, messages: 2, lost_states: 2, ..LOST_STATE };
 
@@ -111,11 +124,17 @@ pub const PLANTED: &[(Defect, Scope)] = &[
     (Defect::Stale, TWO_CLAIMS),
     (Defect::Impatient, RUNNING),
     (Defect::Deaf, CUT_OFF),
+    (Defect::Unnamed, LATE_GRANT),
+    (Defect::Outlived, LOST_PROMISE),
 ];
 
-/// The protocol itself fails here. A cut-off victim grants an address to a life that began after
-/// the takeover, and that does not know of the removal. Then two living peers own the address.
-pub const KNOWN_LIMIT: Scope = Scope { crashes: 1, removals: 2, ..CUT_OFF };
+/// The protocol itself fails here. A victim that runs grants an address to a new life, which does
+/// not know of the removal. Then two living peers own the address.
+pub const KNOWN_LIMITS: &[Scope] = &[
+    Scope { crashes: 1, removals: 2, ..CUT_OFF },
+    Scope { lost_states: 1, ..CUT_OFF },
+    Scope { lost_records: 1, ..LOST_PROMISE },
+];
 
 /// The search must visit all states of these.
 pub const COMPLETE: &[Scope] = &[
@@ -136,22 +155,29 @@ pub const COMPLETE: &[Scope] = &[
     Scope { peers: 2, addresses: 4, removals: 3, running: 3, claims: 2, ..RUNNING },
     // Four addresses.
     Scope { addresses: 4, grants: 2, ..TINY },
-    Scope { peers: 4, addresses: 4, grants: 0, ..TINY },
-];
-
-/// The search of these ends at the cap.
-pub const LARGE: &[Scope] = &[
-    COPY,
-    SMALL,
-    Scope { addresses: 2, grants: 2, lost_states: 1, lost_records: 1, ..SMALL },
-    Scope { peers: 4, crashes: 3, removals: 3, claims: 3, ..SMALL },
-];
-
-/// The search visits these only if the caller names a cap.
-pub const OPTIONAL: &[Scope] = &[
+    Scope { peers: 4, addresses: 4, ..TINY },
+    // Several faults in one history.
+    Scope { addresses: 4, crashes: 2, removals: 2, ..TINY },
+    Scope { grants: 0, ..THREE_FENCES },
     Scope { lost_records: 1, ..RUNNING },
-    Scope { addresses: 4, claims: 2, messages: 1, ..TINY },
-    Scope { grants: 0, crashes: 1, removals: 2, claims: 2, ..RUNNING },
+    LOST_PROMISE,
+    Scope { lost_records: 1, ..LOST_STATE },
+];
+
+/// These take minutes. The search visits them only if the caller names a cap.
+pub const LARGE: &[Scope] = &[
+    LATE_GRANT,
     Scope { removals: 2, running: 2, ..RUNNING },
-    Scope { peers: 4, addresses: 4, removals: 3, running: 1, claims: 3, messages: 2, ..SMALL },
+    COPY,
+    Scope { grants: 1, ..SMALL },
+    THREE_FENCES,
+];
+
+/// The search visits these with and without the reduction. Each kind of step occurs in one of them.
+pub const COMPARED: &[Scope] = &[
+    TINY,
+    LOST_STATE,
+    Scope { grants: 0, claims: 2, ..LOST_RECORDS },
+    Scope { crashes: 0, removals: 0, ..COPY },
+    Scope { cut_off: 1, messages: 1, ..RUNNING },
 ];

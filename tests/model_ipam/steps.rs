@@ -1,17 +1,18 @@
 //! The events of the model, and when each of them may happen.
 
+use crate::gossip::Published;
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
 use crate::state::{bits, Addresses, Image, State, Victim};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Step {
     Crash(usize),
     Restart(usize),
+    /// A peer that is down finds the document at its next start.
     Receive {
         to: usize,
-        writer: usize,
-        from: usize,
+        what: Published,
     },
     Grant {
         from: usize,
@@ -64,9 +65,15 @@ pub enum Step {
 }
 
 impl Protocol {
-    /// All that may happen next.
+    /// All that may happen next, except arrivals of documents.
     pub fn steps(&self, state: &State, found: &mut Vec<Step>) {
         found.clear();
+        self.outside_steps(state, found);
+        (0..self.peers).for_each(|i| self.steps_of(state, i, found));
+    }
+
+    /// The steps that depend on no received document.
+    pub fn outside_steps(&self, state: &State, found: &mut Vec<Step>) {
         let is_in_first_life = |i: usize| state.peers[i].documents[i].epoch == 0;
         let is_running =
             |i: usize| state.peers[i].is_up || is_in_first_life(i) || !self.lives(state, i);
@@ -80,17 +87,19 @@ impl Protocol {
                 found.push(Step::Deliver(place));
             }
         }
-        for i in 0..self.peers {
-            if state.peers[i].is_up {
-                self.steps_of(state, i, found);
-            } else if self.lives(state, i) || state.records[i].epoch >= state.removed[i] {
-                found.push(Step::Restart(i));
-            }
+    }
+
+    /// The steps of one peer. They must not depend on the documents that other peers have received,
+    /// except by `knows_its_end`. reduction.rs relies on that.
+    pub fn steps_of(&self, state: &State, i: usize, found: &mut Vec<Step>) {
+        if state.peers[i].is_up {
+            self.steps_of_running(state, i, found);
+        } else if self.lives(state, i) || state.records[i].epoch >= state.removed[i] {
+            found.push(Step::Restart(i));
         }
     }
 
-    /// All that may happen to a peer that runs.
-    fn steps_of(&self, state: &State, i: usize, found: &mut Vec<Step>) {
+    fn steps_of_running(&self, state: &State, i: usize, found: &mut Vec<Step>) {
         let (peer, left) = (&state.peers[i], &state.left);
         let others = (0..self.peers).filter(|&k| k != i);
         if left.copies > 0 {
@@ -98,9 +107,9 @@ impl Protocol {
         } else if state.image == Image::Stored(i as u8) {
             found.push(Step::StartCopy(i));
         } else if state.collides(i) {
-            found.extend([Step::Switch(i), Step::StopCopy(i)]);
+            found.push(Step::StopCopy(i));
+            found.extend((left.switches > 0).then(|| Step::Switch(i)));
         }
-        others.clone().for_each(|k| self.arrivals(state, i, k, found));
         let is_registered = state.records[i].registered > 0;
         let forgets = self.defect == Defect::Unregistered;
         let is_known = peer.documents[i].epoch == 0 || is_registered || forgets;
@@ -125,8 +134,8 @@ impl Protocol {
             if peer.victim != Victim::CutOff {
                 self.fences(state, i, k, found);
             }
-            if self.can_acknowledge(state, k, i) {
-                found.push(Step::Acknowledge { from: k, to: i });
+            if self.can_acknowledge(state, i, k) {
+                found.push(Step::Acknowledge { from: i, to: k });
             }
             // The question may be late or repeated, too. So the claim may be over by now.
             if left.messages > 0 && peer.documents[k].claim != 0 {
@@ -165,22 +174,6 @@ impl Protocol {
                 if count > 0 {
                     found.push(Step::RemoveRunning { by, victim, fate });
                 }
-            }
-        }
-    }
-
-    /// Documents that `i` may receive of `writer`: from it, or from a peer that holds an older one.
-    fn arrivals(&self, state: &State, i: usize, writer: usize, found: &mut Vec<Step>) {
-        let held = state.peers[i].documents[writer].version;
-        for from in (0..self.peers).filter(|&k| k != i && state.peers[k].is_up) {
-            let version = state.peers[from].documents[writer].version;
-            let is_offered = (0..from).any(|k| {
-                k != i
-                    && state.peers[k].is_up
-                    && state.peers[k].documents[writer].version == version
-            });
-            if version > held && !is_offered {
-                found.push(Step::Receive { to: i, writer, from });
             }
         }
     }
