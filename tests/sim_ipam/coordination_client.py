@@ -93,7 +93,8 @@ class CoordinationClient:
     def _read_fence(self, victim: PeerName) -> None:
         if not self._has_failed(victim):
             fence = self._coordination.fence(victim)
-            self._tell(lambda inputs, now: inputs.fence_read(victim, fence, now))
+            registered = self._coordination.returns.get(victim, FIRST)
+            self._tell(lambda inputs, now: inputs.fence_read(victim, fence, now, registered))
 
     def _write_fence(self, effect: WriteFence) -> None:
         if not self._has_failed(effect.fence.peer):

@@ -11,7 +11,8 @@ from weave_model.ring import FIRST
 pytestmark = pytest.mark.sim
 
 
-def test_fence_ends_a_later_life_that_its_writer_did_not_know() -> None:
+@pytest.mark.parametrize("has_fence", [True, False])
+def test_removal_ends_a_later_life_that_its_writer_did_not_know(*, has_fence: bool) -> None:
     """The writer never met the dead peer, and Coordination has lost the number of its life."""
     world = sixteen(1)
     fill(world, 1, 1)
@@ -25,6 +26,8 @@ def test_fence_ends_a_later_life_that_its_writer_did_not_know() -> None:
     world.run(5.0)
     removed(world, 2, 1)
     fill(world, 2, 16)
+    if not has_fence:
+        world.coordination.lose_records()
 
     world.partition([1])
     world.start_node(1)
@@ -172,3 +175,39 @@ def test_peer_that_has_only_registered_does_not_hide_its_next_fence() -> None:
     world.run(60.0)
 
     removed(world, 3, 1)
+
+
+@pytest.mark.parametrize("has_registration", [True, False])
+def test_later_life_survives_a_reboot_only_with_its_registration(*, has_registration: bool) -> None:
+    world = sixteen(1, 2)
+    dead(world, 2)
+    removed(world, 1, 2)
+    world.start_node(2)
+    fill(world, 2, 2)
+    dead(world, 2)
+
+    if not has_registration:
+        world.coordination.lose_records()
+    world.peers[2].notes.clear()
+    world.start_node(2)
+    world.run(10.0)
+
+    assert world.coordination.returns[peer_name(2)] == (1 if has_registration else 2)
+    assert not any("was removed" in text for text in world.peers[2].notes)
+    comes_to_rest(world, 1, 2)
+
+
+def test_only_peer_gets_its_space_again_after_a_reboot_without_records() -> None:
+    world = sixteen(1)
+    fill(world, 1, 1)
+    world.peers[1].crash()
+    world.peers[1].lose_state()
+    world.peers[1].start()
+    world.run(10.0)
+    dead(world, 1)
+    world.coordination.lose_records()
+
+    world.start_node(1)
+    world.run(40.0)
+
+    assert world.owners(1) == {"10.0.0.0/28": 1}

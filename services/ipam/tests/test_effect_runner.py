@@ -44,6 +44,7 @@ class Inputs:
         self.allocator = self
         self.coordination = self
         self.agreed: list[Genesis] = []
+        self.registered = FIRST
         self.has_read = asyncio.Event()
 
     def post(self, work: Any, replaces: object = None) -> None:
@@ -52,7 +53,8 @@ class Inputs:
     def genesis_agreed(self, family: Family, genesis: Genesis, now: float) -> None:
         self.agreed.append(genesis)
 
-    def fence_read(self, peer: PeerName, fence: object, now: float) -> None:
+    def fence_read(self, peer: PeerName, fence: object, now: float, registered: Epoch) -> None:
+        self.registered = registered
         self.has_read.set()
 
     def returns_read(self, claim: int, lives: object, now: float) -> None:
@@ -89,6 +91,21 @@ async def test_lost_records_are_written_again_but_not_after_an_uninstall(
         revision, _ = gossip.shared.get(key)
         assert revision == (0 if is_uninstalled else 1)
     assert inputs.agreed == ([] if is_uninstalled else [genesis])
+
+
+async def test_peer_without_a_fence_learns_its_registered_life() -> None:
+    """Otherwise each reboot would end a life that began after a loss of state."""
+    gossip, inputs = Gossip(), Inputs()
+    returns = fence_book.register(b"", [Registration(ME, Epoch(3))])
+    gossip.shared.compare_and_swap(fence_book.RETURNS, 0, returns)
+    runner = EffectRunner(cast("Owner", inputs), cast("GossipClient", gossip), Table())
+
+    runner.perform(ReadFence(ME))
+    async with asyncio.timeout(10.0):
+        await inputs.has_read.wait()
+    await runner.close()
+
+    assert inputs.registered == 3
 
 
 async def test_each_read_of_a_fence_gets_an_answer_while_a_registration_is_dropped() -> None:

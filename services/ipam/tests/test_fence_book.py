@@ -151,7 +151,7 @@ class Core:
         self.told.append(what)
         self.done.set()
 
-    def fence_read(self, victim: PeerName, fence: Fence | None, now: float) -> None:
+    def fence_read(self, victim: PeerName, fence: Fence | None, now: float, life: Epoch) -> None:
         self._tell(fence)
 
     def fence_written(self, fence: Fence, now: float) -> None:

@@ -169,13 +169,15 @@ class EffectRunner:
         try:
             _, value = await self._gossip.get(fence_book.key_of(peer))
             fence = fence_book.find(value, peer)
-            if fence is not None:
+            if fence is not None or peer == self._name:
                 _, returns = await self._gossip.get(fence_book.RETURNS)
+            registered = fence_book.life_of(returns, peer)
+            if fence is not None:
                 fence = fence._replace(is_back=fence_book.is_back(returns, fence))
         except (DomainError, ValueError) as error:
             self._fence_failed(peer, error)
             return
-        self._owner.post(lambda now: self._inputs.fence_read(peer, fence, now))
+        self._owner.post(lambda now: self._inputs.fence_read(peer, fence, now, registered))
         if fence is not None and fence_book.drop(returns, fence) != returns:
             # A peer that did not know of the removal yet has registered the old life again.
             self._drop(fence)

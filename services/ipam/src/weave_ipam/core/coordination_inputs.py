@@ -33,12 +33,15 @@ class CoordinationInputs:
         self._progress = progress
         self._may_register_at = -math.inf
 
-    def fence_read(self, peer: PeerName, fence: Fence | None, now: float) -> None:
-        """Answers `ReadFence`. `fence` is None if Coordination has no fence of this peer."""
+    def fence_read(
+        self, peer: PeerName, fence: Fence | None, now: float, registered: Epoch = FIRST
+    ) -> None:
+        """Answers `ReadFence`. `fence` is None if Coordination has no fence of the peer.
+        `registered` is its registered life. It counts only for this peer itself."""
         self._progress.advance(now)
         self._progress.run()
         if peer == self._peers.me:
-            self._own_life.read(fence, has_rebooted=self._has_rebooted)
+            self._own_life.read(fence, after_boot=registered if self._has_rebooted else None)
         else:
             self._removals.read(peer, fence)
             self._fence_check.read(peer, fence)

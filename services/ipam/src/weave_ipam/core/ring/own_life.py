@@ -39,7 +39,7 @@ class OwnLife:
         # The epoch of this peer's fence in Coordination. `FIRST` if there is none.
         self._fenced = FIRST
         self._epoch = FIRST
-        # The life that this peer begins because it has lost its state.
+        # The life that this peer begins because it has lost its state or its registration.
         self._wanted = FIRST
         self._peers = peers
         self._lives = lives
@@ -116,9 +116,9 @@ class OwnLife:
         else:
             self._lives.fence_read(fence)
 
-    def read(self, fence: Fence | None, *, has_rebooted: bool = False) -> None:
-        """Coordination has returned the fence of this peer. None: it has none. `has_rebooted` says
-        that the machine was off before this process started."""
+    def read(self, fence: Fence | None, *, after_boot: Epoch | None = None) -> None:
+        """Coordination has returned the fence of this peer. None: it has none. `after_boot` is the
+        registered life, if the machine was off before this process started."""
         is_first, self._is_read = not self._is_read, True
         self._fenced = fence.epoch if fence is not None else FIRST
         if self._last_fence is not None:
@@ -126,12 +126,9 @@ class OwnLife:
             return
         if fence is not None:
             self._lives.fence_read(fence)
-        is_lost = fence is not None and fence.epoch <= self._epoch and not fence.is_back
-        if is_lost and is_first and has_rebooted:
-            # Coordination had lost the registration. So a peer may have removed this one while it
-            # was off, without knowing the number of its life.
-            self._lives.learn([Ended(self._peers.me, Epoch(self._epoch + 1))])
-        elif is_lost:
+        if is_first and after_boot is not None and after_boot < self._epoch and not self._is_over:
+            self._end_unregistered()
+        elif fence is not None and fence.epoch <= self._epoch and not fence.is_back:
             # A claim waits for a peer that registers in time.
             self._register(self._epoch)
         elif self._registered is None:
@@ -151,7 +148,7 @@ class OwnLife:
         if epoch <= self._epoch:
             return
         self._epoch = epoch
-        if epoch > self._lives.before(self._peers.me):
+        if epoch > self._lives.before(self._peers.me) or epoch == self._wanted:
             return  # This peer was not removed.
         fence = self._lives.fences.get(self._peers.me)
         by = f" by {self._peers.label(fence.claimant)}" if fence and fence.epoch == epoch else ""
@@ -182,6 +179,17 @@ class OwnLife:
         """The shell cannot reach Coordination. `step` asks again soon."""
         self._is_registering = False
         self.deadline = now + READ_AGAIN_S * (1 + self._rng.random())
+
+    def _end_unregistered(self) -> None:
+        """A peer may have removed this one while it was off, without knowing the number of its
+        life. Then no fence and no document ends this life."""
+        self._wanted = Epoch(self._epoch + 1)
+        self._lives.learn([Ended(self._peers.me, self._wanted)])
+        text = (
+            "Coordination has lost the registration of this peer, so other peers may own its"
+            " addresses: it begins again without addresses and asks for new ones"
+        )
+        self._effects.append(Note(Severity.WARNING, text))
 
     def _register(self, epoch: Epoch) -> None:
         others = tuple(
