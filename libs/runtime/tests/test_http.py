@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Iterator
 from typing import Any
 
@@ -153,3 +154,19 @@ async def test_address_in_use_is_named_with_its_option() -> None:
 def test_malformed_address_is_named_with_its_option(address: str) -> None:
     with pytest.raises(Invalid, match=f"--http-addr {address}: expected host:port"):
         HttpServer(address, ready=str)
+
+
+@pytest.mark.parametrize("turns", range(5))
+async def test_no_connection_stays_open_that_arrives_while_the_server_stops(turns: int) -> None:
+    """asyncio needs several turns of its loop to accept a connection."""
+    with socket.socket() as client:
+        async with serving() as server:
+            client.connect(("127.0.0.1", server.port))
+            client.shutdown(socket.SHUT_WR)
+            client.setblocking(False)  # noqa: FBT003
+            for _ in range(turns):
+                await asyncio.sleep(0)
+
+        async with asyncio.timeout(5):
+            with contextlib.suppress(ConnectionResetError):
+                assert await asyncio.get_running_loop().sock_recv(client, 1) == b""

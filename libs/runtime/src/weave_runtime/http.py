@@ -76,7 +76,14 @@ class PageServer(ABC):
     async def __aexit__(self, *_: object) -> None:
         """Stops listening. Running requests end within their time limit."""
         assert self._server
-        self._server.close()
+        # asyncio needs another turn for a connection that it has just accepted. If the server is
+        # closed by then, that socket stays open.
+        try:
+            for listener in self._server.sockets:
+                asyncio.get_running_loop().remove_reader(listener.fileno())
+            await asyncio.sleep(0)
+        finally:
+            self._server.close()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._open[writer] = None
