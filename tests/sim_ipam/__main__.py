@@ -88,6 +88,7 @@ def summary(
         if done % PROGRESS == 0:
             took = time.monotonic() - began
             print(f"{done} seeds, {len(failed)} failed, {took:.0f} s", flush=True)
+    record.save()
     return counts, failed, done
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 CORE = ("services/ipam/src/weave_ipam/core", "libs/model/src", "tests/sim_ipam")
 # A changed version continues with the series of an earlier one if the first histories are the same.
 COMPARED = 60
+# A write after each seed would take a twentieth of the time.
+SAVED_EVERY = 100
 
 
 @dataclass(slots=True)
@@ -85,6 +87,11 @@ class Record:
             self.series.digests.append(digest)
         if fault:
             self.series.failed[str(seed)] = fault
+        if fault or self.series.done % SAVED_EVERY == 0:
+            self.save()
+
+    def save(self) -> None:
+        """Writes the file, if there is one."""
         if self._path is not None:
             new = self._path.with_suffix(".new")
             new.write_text(json.dumps([asdict(series) for series in self._all], indent=1) + "\n")

@@ -5,31 +5,59 @@ from __future__ import annotations
 import pytest
 
 from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, seeds, sixteen, twins
-from tests.sim_ipam.world import peer_name
+from tests.sim_ipam.world import World, peer_name
 from weave_model.ring import FIRST
 
 pytestmark = pytest.mark.sim
 
 
-@pytest.mark.parametrize("has_fence", [True, False])
-def test_removal_ends_a_later_life_that_its_writer_did_not_know(*, has_fence: bool) -> None:
-    """The writer never met the dead peer, and Coordination has lost the number of its life."""
-    world = sixteen(1)
+def in_second_life(*numbers: int) -> World:
+    """Peer 1 has lost its state once."""
+    world = sixteen(*numbers)
     fill(world, 1, 1)
     world.peers[1].crash()
     world.peers[1].lose_state()
     world.peers[1].start()
     world.run(10.0)
+    return world
+
+
+def replace_without_records(world: World) -> None:
+    """Peer 2 removes peer 1, which it has never met. Coordination has lost the number of its life,
+    so the fence is too low."""
     dead(world, 1)
     world.coordination.lose_records()
     world.add(2, seeds(1))
     world.run(5.0)
     removed(world, 2, 1)
     fill(world, 2, 16)
+
+
+@pytest.mark.parametrize("has_fence", [True, False])
+def test_removal_ends_a_later_life_that_its_writer_did_not_know(*, has_fence: bool) -> None:
+    world = in_second_life(1)
+    replace_without_records(world)
     if not has_fence:
         world.coordination.lose_records()
 
     world.partition([1])
+    world.start_node(1)
+    fill(world, 1, 16, "again")
+    world.run(60.0)
+
+    assert twins(world) == set()
+    comes_to_rest(world, 1, 2)
+
+
+def test_second_removal_ends_a_life_whose_registration_was_restored() -> None:
+    """docs/operations.md demands this step. Without it, both peers give the same addresses."""
+    world = in_second_life(1)
+    backup = world.coordination.copy()
+    replace_without_records(world)
+    world.coordination.restore(backup)
+    world.run(60.0)
+
+    removed(world, 2, 1)
     world.start_node(1)
     fill(world, 1, 16, "again")
 
@@ -198,12 +226,7 @@ def test_later_life_survives_a_reboot_only_with_its_registration(*, has_registra
 
 
 def test_only_peer_gets_its_space_again_after_a_reboot_without_records() -> None:
-    world = sixteen(1)
-    fill(world, 1, 1)
-    world.peers[1].crash()
-    world.peers[1].lose_state()
-    world.peers[1].start()
-    world.run(10.0)
+    world = in_second_life(1)
     dead(world, 1)
     world.coordination.lose_records()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.sim_ipam.record import COMPARED, Record
+from tests.sim_ipam.record import COMPARED, SAVED_EVERY, Record
 
 
 def test_seeds_that_have_run_do_not_run_again(tmp_path: Path) -> None:
@@ -34,6 +34,15 @@ def test_another_core_runs_all_seeds_and_keeps_what_is_known(tmp_path: Path) -> 
 def run_all(record: Record, digest: str, seeds: int, fault: str = "") -> None:
     for seed in record.rest(seeds):
         record.add(seed, fault, digest)
+    record.save()
+
+
+def test_a_killed_run_repeats_only_its_last_seeds(tmp_path: Path) -> None:
+    record = Record(tmp_path / "seeds.json", "a1", 1000, 1)
+    for seed in record.rest(SAVED_EVERY + 5):
+        record.add(seed, "")
+
+    assert Record(tmp_path / "seeds.json", "a1", 1000, 1).series.done == SAVED_EVERY
 
 
 def test_another_core_with_the_same_histories_continues_with_the_series(tmp_path: Path) -> None:
