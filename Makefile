@@ -153,13 +153,13 @@ chart: setup ## Write the chart's table of values and the plain manifest
 chart-test: setup ## Tests of the chart; builds Helm once, which takes minutes (or KUBE_BIN_DIR=...)
 	$(PYTEST) -n $(WORKERS) charts/weave-net/tests $(ARGS)
 
-sim-ipam: setup ## Random operations on the address rings of small clusters: SEED=106000001 SEEDS=200 OPS=1000; STATE=FILE continues an earlier run
+sim-ipam: setup ## Random operations on the address rings of small clusters: SEED=107000001 SEEDS=200 OPS=1000; STATE=FILE continues an earlier run
 	$(if $(COMPILED)$(STATE),$(call compiled,ipam),$(BIN)/python) -m tests.sim_ipam \
-		--seed $(or $(SEED),106000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
+		--seed $(or $(SEED),107000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
 		--workers $(WORKERS) $(if $(STATE),--state $(abspath $(STATE))) $(ARGS)
 
-explore-ipam: setup ## Visit the states of the address ring of very small clusters, with the real core: MINUTES=3
-	$(BIN)/python -m tests.explore_ipam --minutes $(or $(MINUTES),3)
+explore-ipam: setup ## Visit the states of the address ring of very small clusters, with the real core, compiled: MINUTES=3
+	$(call compiled,ipam) -m tests.explore_ipam --minutes $(or $(MINUTES),3)
 
 test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
 	scripts/install-debian-packages machine

@@ -1,68 +1,63 @@
-"""A small cluster whose steps come in any order: documents, messages, time, crashes, removals.
+"""A small cluster whose steps come in any order: documents, messages, waits, crashes, removals.
 
-Not modelled: gossip drops the documents of a removed peer, which then count for nothing anyway.
-Coordination answers at once and loses nothing. Only a peer that is down is removed. A message
-arrives late or never, but not twice. No machine reboots, and no disk is copied.
+A message arrives late, never, or any number of times. Coordination answers at once and loses
+nothing. Its watch reports only fences. Only a peer that is down is removed, and gossip keeps its
+documents. No machine reboots, and no disk is copied. A peer registers only itself. The timers of
+one state of a peer end in one order.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache
+from itertools import combinations
 from typing import Any, NamedTuple
 
-from tests.explore_ipam.node import Input, Nodes, Snapshot
-from weave_ipam.core.documents import TOPIC_RING, TOPICS_NEEDED, Fence
-from weave_ipam.core.effects import (
-    Effect,
-    Publish,
-    ReadFence,
-    ReadReturns,
-    RegisterReturn,
-    RequestId,
-    SendMessage,
-    WriteFence,
-)
+from tests.explore_ipam.node import TICK, Nodes, Reaction
+from tests.explore_ipam.service import History, Input, Records
+from weave_ipam.core.documents import TOPICS_NEEDED
 from weave_ipam.core.options import FamilyOptions, Options, Seeded
 from weave_ipam.core.records import State
 from weave_ipam.core.results import PeerInfo
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_model.ring import Ended, Epoch, Genesis, RingDocument
+from weave_model.ring import Genesis
 
 UNIVERSE = Prefix.parse("10.0.0.0/30")
-# Version and content of each peer's document, as one peer has it.
-Replica = tuple[tuple[int, RingDocument | None], ...]
+# The number of the input, if a peer has no document.
+NONE = -1
+# The document of one writer at each peer: the rank of its version, and the number of its input.
+Copies = tuple[tuple[int, int], ...]
 
 
 class Budget(NamedTuple):
     """The largest number of each kind of event in one history."""
 
-    requests: int
-    crashes: int
-    removals: int
-    returns: int
+    requests: int = 0
+    crashes: int = 0
+    removals: int = 0
+    returns: int = 0
     lost_states: int = 0
+    # While documents are late, peers begin new claims without end. A history ends if the
+    # current processes have begun more than this together.
+    claims: int = 2
 
 
 class World(NamedTuple):
     """One state of the cluster. For a peer that is down, `nodes` has its last state."""
 
-    nodes: tuple[Snapshot, ...]
+    nodes: tuple[int, ...]
     up: tuple[bool, ...]
-    replicas: tuple[Replica, ...]
-    messages: frozenset[tuple[int, int, Any]]
-    fences: tuple[Fence | None, ...]
-    returns: tuple[int, ...]
+    documents: tuple[Copies, ...]
+    # All messages that were ever sent, with their receivers.
+    messages: frozenset[tuple[PeerName, int]]
+    records: int
     left: Budget
 
 
-class Step(NamedTuple):
-    """The kind of an event, and the peer that it concerns."""
-
-    what: str
-    peer: int
-    detail: Any = None
+# The kind of an event, the peer that it concerns, and the state after it.
+Step = tuple[str, int, World]
 
 
 class Cluster:
@@ -70,225 +65,155 @@ class Cluster:
 
     def __init__(self, peers: int) -> None:
         self.nodes = Nodes()
-        self.names = [PeerName(bytes([2, 0, 0, 0, 0, number + 1])) for number in range(peers)]
+        self._names = [PeerName(bytes([2, 0, 0, 0, 0, number + 1])) for number in range(peers)]
         family = FamilyOptions(UNIVERSE, UNIVERSE)
-        seeds = Seeded(Genesis(tuple(self.names)))
-        self._options = [Options(name, (family,), seeds, str(name), 0.0) for name in self.names]
+        seeds = Seeded(Genesis(tuple(self._names)))
+        self._options = [Options(name, (family,), seeds, str(name), 0.0) for name in self._names]
+        self._started: dict[object, Reaction] = {}
+        self._number = self.nodes.inputs.of
+        self._tick = self._number(TICK)
+        self._peers_input = cache(lambda up: self._number(self._peers(up)))
 
     def first(self, budget: Budget) -> World:
         """All peers run and know each other."""
-        count = len(self.names)
-        started = [self.nodes.start(options, State()) for options in self._options]
-        world = World(
-            tuple(node for node, _ in started),
-            (True,) * count,
-            (((0, None),) * count,) * count,
-            frozenset(),
-            (None,) * count,
-            (-1,) * count,
-            budget,
-        )
-        for peer, (_, effects) in enumerate(started):
-            world = self._feed(self._perform(world, peer, effects), peer)
-        while step := next((s for s in self.steps(world) if s.what == "receive"), None):
-            world = self.take(world, step)
+        count, records = len(self._names), self.nodes.records.of(Records())
+        documents = (((0, NONE),) * count,) * count
+        world = World((NONE,) * count, (True,) * count, documents, frozenset(), records, budget)
+        for peer in range(count):
+            world = self._start(world, peer, NONE)
+        while step := next((each for each in self.steps(world) if each[0] == "receive"), None):
+            world = step[2]
         return world
 
     def steps(self, world: World) -> Iterator[Step]:
         """All events that may happen next."""
         running = [peer for peer, is_up in enumerate(world.up) if is_up]
         for peer in running:
-            yield Step("wait", peer)
-            yield from self._news(world, peer, running)
-            if world.left.requests:
-                for other in running:
-                    if other != peer and world.nodes[other].held:
-                        yield Step("ask", peer, world.nodes[other].held[0].address)
-            if world.left.crashes and len(running) > 1:
-                yield Step("crash", peer)
-            if world.left.lost_states:
-                yield from (Step("lose", peer, other) for other in running)
-            if world.left.removals:
-                yield from (
-                    Step("remove", peer, victim)
-                    for victim, is_up in enumerate(world.up)
-                    if not is_up
-                )
-        for message in world.messages:
-            if world.up[message[1]]:
-                yield Step("deliver", message[1], message)
-        if world.left.returns:
-            yield from (Step("return", peer) for peer, is_up in enumerate(world.up) if not is_up)
+            yield "wait", peer, self._input(world, peer, self._tick)
+            for writer, copies in enumerate(world.documents):
+                for rank, document in {copies[other] for other in running}:
+                    if rank > copies[peer][0] and document != NONE:
+                        after = _stored(world, writer, peer, rank, document)
+                        yield "receive", peer, self._input(after, peer, document)
+            for receiver, message in sorted(world.messages):
+                if receiver == self._names[peer]:
+                    yield "deliver", peer, self._input(world, peer, message)
+            yield from self._requests(world, peer)
+        yield from self._faults(world, running)
 
-    def _news(self, world: World, peer: int, running: list[int]) -> Iterator[Step]:
-        """Each document of which another peer has a newer version."""
-        for writer, (have, _) in enumerate(world.replicas[peer]):
-            news = {world.replicas[other][writer] for other in running if other != peer}
-            for version, document in sorted(news, key=lambda each: each[0]):
-                if version > have and writer != peer:
-                    yield Step("receive", peer, (writer, version, document))
-
-    def take(self, world: World, step: Step) -> World:
-        """The state after a step."""
-        peer, left = step.peer, world.left
-        match step.what:
-            case "wait":
-                return self._input(world, peer, ("tick", ()))
-            case "receive":
-                return self._receive(world, peer, *step.detail)
-            case "deliver":
-                source, _, message = step.detail
-                world = world._replace(messages=world.messages - {step.detail})
-                return self._input(
-                    world, peer, ("gossip.message_received", (self.names[source], message))
-                )
-            case "ask":
-                world = world._replace(left=left._replace(requests=left.requests - 1))
-                key = AttachmentKey("weave", ContainerId(f"c{left.requests}"), "eth0")
-                address = (Prefix.host(Family.IPV4, step.detail),)
-                request = (RequestId(left.requests), key, Workload(), (), address)
-                return self._input(world, peer, ("allocate", request))
-            case "remove":
-                world = world._replace(left=left._replace(removals=left.removals - 1))
-                victim = self.names[step.detail]
-                request_id = RequestId(100 + left.removals)
-                return self._input(world, peer, ("reclaim", (request_id, victim)))
-            case "crash":
-                world = world._replace(left=left._replace(crashes=left.crashes - 1))
-                return self._notice(world._replace(up=_with(world.up, peer, value=False)))
-            case "lose":
-                world = world._replace(left=left._replace(lost_states=left.lost_states - 1))
-                return self._start(self._restore(world, peer, step.detail), peer, State())
-            case _:
-                world = world._replace(left=left._replace(returns=left.returns - 1))
-                return self._start(world, peer, self.nodes.state(world.nodes[peer]))
-
-    def _restore(self, world: World, peer: int, source: int) -> World:
-        """Gives the peer the documents that `source` has. Its own one gets the newest version."""
-        copied = world.replicas[source]
-        own = world.replicas[peer][peer][0] + 1, copied[peer][1]
-        return world._replace(replicas=_with(world.replicas, peer, _with(copied, peer, own)))
-
-    def _start(self, world: World, peer: int, state: State) -> World:
-        node, effects = self.nodes.start(self._options[peer], state)
-        world = world._replace(
-            up=_with(world.up, peer, value=True), nodes=_with(world.nodes, peer, node)
-        )
-        return self._notice(self._feed(self._perform(world, peer, effects), peer))
+    def has_too_many_claims(self, world: World) -> bool:
+        """Whether this state is outside of the scope."""
+        return sum(self.nodes.all[node].claims for node in world.nodes) > world.left.claims
 
     def fault(self, world: World) -> str:
-        """The addresses that two peers may allocate. Empty: there are none."""
-        owners: dict[int, int] = {}
-        for peer, node in enumerate(world.nodes):
-            for prefix in node.held if world.up[peer] else ():
-                for address in range(prefix.address, prefix.end):
-                    if owners.setdefault(address, peer) != peer:
-                        one = Prefix.host(Family.IPV4, address)
-                        return f"{one} may be given by peers {owners[address] + 1} and {peer + 1}"
+        """An address that two peers may allocate. Empty: there is none."""
+        held = {p: self.nodes.all[node].held for p, node in enumerate(world.nodes) if world.up[p]}
+        for one, other in combinations(held, 2):
+            if both := held[one] & held[other]:
+                address = Prefix.host(Family.IPV4, min(both))
+                return f"{address} may be given by peers {one + 1} and {other + 1}"
         return ""
 
-    def key(self, world: World) -> int:
-        """A key that is equal for states that differ only in times and in versions of equal
-        documents.
-        """
-        versions = [
-            sorted({replica[writer][0] for replica in world.replicas})
-            for writer in range(len(self.names))
-        ]
-        ranks = [
-            [versions[writer].index(version) for writer, (version, _) in enumerate(replica)]
-            for replica in world.replicas
-        ]
-        nodes = [(node.key, is_up) for node, is_up in zip(world.nodes, world.up, strict=True)]
-        messages = sorted(self.nodes.number(repr(message)) for message in world.messages)
-        return hash(repr((nodes, ranks, messages, world.fences, world.returns, world.left)))
+    def _requests(self, world: World, peer: int) -> Iterator[Step]:
+        left = world.left
+        for other, is_up in enumerate(world.up):
+            held = self.nodes.all[world.nodes[other]].held
+            if left.requests and is_up and other != peer and held:
+                key = AttachmentKey("weave", ContainerId(f"c{left.requests}"), "eth0")
+                address = (Prefix.host(Family.IPV4, min(held)),)
+                ask = self._number(Input("allocate", (left.requests, key, Workload(), (), address)))
+                yield "ask", peer, self._input(_spent(world, "requests"), peer, ask)
+            if left.removals and not is_up:
+                remove = self._number(Input("reclaim", (100 + left.removals, self._names[other])))
+                yield "remove", peer, self._input(_spent(world, "removals"), peer, remove)
 
-    # Effects
+    def _faults(self, world: World, running: list[int]) -> Iterator[Step]:
+        for peer, is_up in enumerate(world.up):
+            if is_up and world.left.crashes and len(running) > 1:
+                after = _spent(world, "crashes")._replace(up=_with(world.up, peer, value=False))
+                yield "crash", peer, self._notice(after)
+            if not is_up and world.left.returns:
+                after = _spent(world, "returns")._replace(up=_with(world.up, peer, value=True))
+                yield "return", peer, self._notice(self._start(after, peer, world.nodes[peer]))
+            for source in running if is_up and world.left.lost_states else ():
+                after = _restored(_spent(world, "lost_states"), peer, source)
+                yield "lose", peer, self._start(after, peer, NONE)
 
-    def _input(self, world: World, peer: int, step: Input) -> World:
-        node, effects = self.nodes.take(world.nodes[peer], step)
-        return self._perform(world._replace(nodes=_with(world.nodes, peer, node)), peer, effects)
+    def _start(self, world: World, peer: int, store: int) -> World:
+        """Starts a process with the store of this state. `NONE` is an empty store."""
+        last = world.nodes[peer]
+        start = self.nodes.all[last].history.start + 1 if last != NONE else 0
+        documents = tuple(copies[peer][1] for copies in world.documents)
+        key = peer, start, store, documents, world.up, world.records
+        if key not in self._started:
+            state = self.nodes.all[store].state if store != NONE else State()
+            inputs = [
+                self._peers(world.up),
+                *(self.nodes.inputs.values[each] for each in documents if each != NONE),
+                *(Input("gossip.documents_synced", (topic,)) for topic in sorted(TOPICS_NEEDED)),
+                Input("adopt", ((),)),
+            ]
+            history = History(self._options[peer], start, state)
+            self._started[key] = self.nodes.start(history, inputs, world.records)
+        return self._after(world, peer, self._started[key])
 
-    def _perform(self, world: World, peer: int, effects: tuple[Effect, ...]) -> World:
-        for effect in effects:
-            match effect:
-                case Publish(topic, _, RingDocument() as document) if topic == TOPIC_RING:
-                    version = world.replicas[peer][peer][0] + 1
-                    own = _with(world.replicas[peer], peer, (version, document))
-                    world = world._replace(replicas=_with(world.replicas, peer, own))
-                case SendMessage(to, message):
-                    sent = (peer, self.names.index(to), message)
-                    world = world._replace(messages=world.messages | {sent})
-                case ReadFence(victim):
-                    world = self._input(
-                        world,
-                        peer,
-                        ("coordination.fence_read", (victim, self._fence(world, victim))),
-                    )
-                case WriteFence():
-                    world = self._write_fence(world, peer, effect)
-                case RegisterReturn(epoch):
-                    world = world._replace(returns=_with(world.returns, peer, epoch))
-                    world = self._input(world, peer, ("coordination.return_registered", (epoch,)))
-                case ReadReturns(claim):
-                    back = [
-                        Ended(name, Epoch(epoch))
-                        for name, epoch in zip(self.names, world.returns, strict=True)
-                        if epoch >= 0
-                    ]
-                    world = self._input(world, peer, ("coordination.returns_read", (claim, back)))
-                case _:
-                    pass
+    def _input(self, world: World, peer: int, number: int) -> World:
+        return self._after(world, peer, self.nodes.take(world.nodes[peer], number, world.records))
+
+    def _after(self, world: World, peer: int, reaction: Reaction) -> World:
+        nodes, up, documents, messages, records, left = world
+        if not reaction.messages <= messages:
+            messages |= reaction.messages
+        nodes = _with(nodes, peer, reaction.node)
+        world = World(nodes, up, documents, messages, reaction.records, left)
+        for document in reaction.documents:
+            if document != world.documents[peer][peer][1]:
+                world = _stored(world, peer, peer, len(up), document)
+        return world if records == reaction.records else self._watch(world, records)
+
+    def _watch(self, world: World, earlier: int) -> World:
+        """Tells each running peer of its new fence."""
+        before, after = (self.nodes.records.values[each] for each in (earlier, world.records))
+        for peer, name in enumerate(self._names):
+            if world.up[peer] and after.fence_of(name) != before.fence_of(name):
+                seen = Input("coordination.own_fence_seen", (after.fence_of(name),))
+                world = self._input(world, peer, self._number(seen))
         return world
-
-    def _fence(self, world: World, victim: PeerName) -> Fence | None:
-        number = self.names.index(victim)
-        fence = world.fences[number]
-        return fence and fence._replace(is_back=world.returns[number] >= fence.epoch)
-
-    def _write_fence(self, world: World, peer: int, effect: WriteFence) -> World:
-        victim = self.names.index(effect.fence.peer)
-        present = world.fences[victim]
-        if (present.epoch if present is not None else 0) != effect.expected:
-            return self._input(world, peer, ("coordination.fence_raced", (effect.fence.peer,)))
-        world = world._replace(fences=_with(world.fences, victim, effect.fence))
-        if world.up[victim]:
-            world = self._input(
-                world, victim, ("coordination.fence_read", (effect.fence.peer, effect.fence))
-            )
-        return self._input(world, peer, ("coordination.fence_written", (effect.fence,)))
-
-    def _receive(
-        self, world: World, peer: int, writer: int, version: int, document: RingDocument
-    ) -> World:
-        mine = _with(world.replicas[peer], writer, (version, document))
-        world = world._replace(replicas=_with(world.replicas, peer, mine))
-        return self._input(world, peer, self._document(writer, document))
-
-    def _document(self, writer: int, document: RingDocument) -> Input:
-        return "gossip.document_received", (TOPIC_RING, self.names[writer], "4", document)
-
-    def _feed(self, world: World, peer: int) -> World:
-        """The inputs of gossip and the router for a service that starts."""
-        world = self._input(world, peer, ("gossip.peers_changed", (self._peers(world),)))
-        for writer, (_, document) in enumerate(world.replicas[peer]):
-            if document is not None:
-                world = self._input(world, peer, self._document(writer, document))
-        for topic in sorted(TOPICS_NEEDED):
-            world = self._input(world, peer, ("gossip.documents_synced", (topic,)))
-        return self._input(world, peer, ("adopt", ((),)))
 
     def _notice(self, world: World) -> World:
         for peer, is_up in enumerate(world.up):
             if is_up:
-                world = self._input(world, peer, ("gossip.peers_changed", (self._peers(world),)))
+                world = self._input(world, peer, self._peers_input(world.up))
         return world
 
-    def _peers(self, world: World) -> tuple[PeerInfo, ...]:
-        return tuple(
-            PeerInfo(name, reachable=is_up)
-            for name, is_up in zip(self.names, world.up, strict=True)
-        )
+    def _peers(self, up: tuple[bool, ...]) -> Input:
+        peers = tuple(PeerInfo(name, reachable=up[peer]) for peer, name in enumerate(self._names))
+        return Input("gossip.peers_changed", (peers,))
+
+
+def _spent(world: World, event: str) -> World:
+    return world._replace(left=world.left._replace(**{event: getattr(world.left, event) - 1}))
+
+
+def _restored(world: World, peer: int, source: int) -> World:
+    """Gives a peer the documents that `source` has. Its own one gets the newest version."""
+    for writer, copies in enumerate(world.documents):
+        rank, document = copies[source]
+        world = _stored(world, writer, peer, len(copies) if writer == peer else rank, document)
+    return world
+
+
+def _stored(world: World, writer: int, peer: int, rank: int, document: int) -> World:
+    """Gives a peer a document. The number of peers is higher than each rank."""
+    copies = _ranked(_with(world.documents[writer], peer, (rank, document)))
+    return world._replace(documents=_with(world.documents, writer, copies))
+
+
+@cache
+def _ranked(copies: Copies) -> Copies:
+    """Only the order of the versions matters, so ranks have no gaps."""
+    ranks = sorted({rank for rank, _ in copies})
+    return tuple((ranks.index(rank), document) for rank, document in copies)
 
 
 def _with(values: tuple[Any, ...], index: int, value: Any) -> tuple[Any, ...]:

@@ -21,8 +21,11 @@ LEFT_OUT = {
     "Replicas": {"changes", "_geneses"},
     "OwnDocument": {"_settled"},
     "Space": {"changes"},
-    "Advice": {"_counted"},
     "Candidates": {"_owners", "_seen"},
+    # The exploration does not deliver the counts of free addresses.
+    "Advice": {"_counted", "_published", "_waits"},
+    # This counter grows without end. Only a request for the node's own address reads it.
+    "Want": {"rounds"},
 }
 
 
@@ -33,8 +36,9 @@ def key_of(core: Allocator, state: State) -> str:
 
 
 def _fields(part: object) -> dict[str, Any]:
-    """The fields of an object, with or without slots."""
-    slots = getattr(type(part), "__slots__", None)
+    """The fields of an object, compiled or not."""
+    kind = type(part)
+    slots = getattr(kind, "__mypyc_attrs__", None) or getattr(kind, "__slots__", None)
     return vars(part) if slots is None else {name: getattr(part, name) for name in slots}
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import pickle
 from collections.abc import Callable
 
 import pytest
 
 from tests.explore_ipam.cluster import Budget, Cluster
 from tests.explore_ipam.key import key_of
+from tests.explore_ipam.service import Records, Service
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.documents import Fence
 from weave_ipam.core.records import State
@@ -24,8 +24,8 @@ FENCE = Fence(OTHER, Epoch(1), OTHER)
 def claiming() -> tuple[Allocator, State]:
     """A core with a claim, and its store."""
     cluster = Cluster(2)
-    node = cluster.first(Budget(0, 0, 0, 0)).nodes[0]
-    core, state, _ = pickle.loads(cluster.nodes._cores[node.core])
+    history, state, *_ = cluster.nodes.all[cluster.first(Budget()).nodes[0]]
+    core = Service(history, state, Records()).core
     core._takeovers.claimants[Family.IPV4].round = Round(Claim(1, ()), 0.0, 0, [])
     return core, state
 
@@ -58,7 +58,7 @@ def test_a_change_of_the_state_changes_the_key(change: str) -> None:
 
 def test_a_copy_at_a_later_time_has_the_same_key() -> None:
     core, state = claiming()
-    copy = pickle.loads(pickle.dumps(core))
+    copy, _ = claiming()
 
     copy._clock.advance(copy._clock.wall + 1.0)
 

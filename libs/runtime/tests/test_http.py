@@ -163,7 +163,7 @@ async def test_no_connection_stays_open_that_arrives_while_the_server_stops(turn
         async with serving() as server:
             client.connect(("127.0.0.1", server.port))
             client.shutdown(socket.SHUT_WR)
-            client.setblocking(False)  # noqa: FBT003
+            client.setblocking(False)
             for _ in range(turns):
                 await asyncio.sleep(0)
 
