@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from tests.explore_ipam.cluster import Budget, Cluster, World
 
-# The search ends here, at about 3 GB.
+# The search ends here, because it keeps all states in memory.
 MAX_STATES = 6_000_000
 
 
