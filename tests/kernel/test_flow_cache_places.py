@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import pytest
 
@@ -41,9 +42,11 @@ class Host:
     closing: contextlib.ExitStack
     router: Programs | None = None
 
-    def start(self) -> None:
+    def start(self, path: Path = PROGRAMS) -> None:
         """Starts a new process of the router."""
-        self.router = self.space.call(lambda: Programs(PROGRAMS, self.rtnetlink, Nftables()))
+        if self.router is not None:
+            self.router.close()
+        self.router = self.space.call(lambda: Programs(path, self.rtnetlink, Nftables()))
         self.closing.callback(self.router.close)
 
     def arrange(self, wanted: FlowCache = WANTED) -> Found:

@@ -67,6 +67,10 @@ struct counters {
 	__u64 sent, received, local, learned, stale, missed;
 };
 
+struct digest {
+	__u8 sha256[32];
+};
+
 #define MAP(name, kind, entries, key_type, value_type)                                                                         \
 	struct {                                                                                                               \
 		__uint(type, kind);                                                                                            \
@@ -81,6 +85,8 @@ MAP(weave_flows, BPF_MAP_TYPE_LRU_HASH, 16384, struct key, struct flow);
 MAP(weave_peers, BPF_MAP_TYPE_HASH, 4096, __u32, struct peer);
 MAP(weave_note, BPF_MAP_TYPE_PERCPU_ARRAY, 1, __u32, struct note);
 MAP(weave_counters, BPF_MAP_TYPE_PERCPU_ARRAY, 1, __u32, struct counters);
+/* Of the compiled file. Only the next router reads it (kernel/flow_cache/adoption.py). */
+MAP(weave_digest, BPF_MAP_TYPE_ARRAY, 1, __u32, struct digest);
 
 static __always_inline void *only(void *map)
 {

@@ -19,6 +19,7 @@ PEER = struct.Struct("=II")
 # struct note: the bytes before and after the number of the packet. That is 0 in a test run.
 NOTE = struct.Struct("=94s2x8s")
 _CONFIG = struct.Struct("=QII4s4sI2s6sI")
+CONFIG_BYTES = _CONFIG.size
 _KEY = struct.Struct("=16s16s2s2sI")
 _FLOW = struct.Struct("=QIIHH6sH12s64s20s8x")
 # SEAL_FACTOR in state.h.
@@ -41,6 +42,12 @@ class Config:
     mac: bytes = bytes(6)
     unwraps_ipv6: bool = True
     lease_ns: int = LEASE_NS
+
+    @classmethod
+    def after(cls, former: bytes) -> Config:
+        """The first value of a router that adopts the map. Stored connections become invalid."""
+        _, _, epoch, *_, unwraps_ipv6 = _CONFIG.unpack(former)
+        return cls(epoch=epoch, unwraps_ipv6=bool(unwraps_ipv6)).next_epoch()
 
     def next_epoch(self) -> Config:
         """All stored connections become invalid."""

@@ -9,6 +9,7 @@ import ctypes
 import errno
 import os
 import struct
+from collections.abc import Mapping
 from ctypes import POINTER, byref, c_char_p, c_int, c_size_t, c_uint32, c_void_p
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,10 +19,12 @@ from typing import Any
 _LIBRARY = "libbpf.so.1"
 # enum bpf_attach_type. Linux 6.6 and later.
 INGRESS, EGRESS = 46, 47
-# struct bpf_prog_info: the name follows 64 bytes of other fields.
-_INFO = struct.Struct("=64x16s")
-# The kernel allows 64 programs at a device and direction.
-_MAX_PROGRAMS = 64
+# struct bpf_prog_info: the id, the number of maps, the address for their ids, and the name.
+_INFO = struct.Struct("=4xI44xIQ16s")
+# struct bpf_map_info: the size of a value, and the name.
+_MAP_INFO = struct.Struct("=12xI8x16s")
+# The kernel allows 64 programs at a device and direction, and 64 maps in a program.
+_MAX_PROGRAMS = _MAX_MAPS = 64
 
 
 class _TestRun(ctypes.Structure):
@@ -48,10 +51,11 @@ class _TestRun(ctypes.Structure):
 
 @dataclass(frozen=True, slots=True)
 class Attached:
-    """A program at a device."""
+    """A program in the kernel, and the ids of its maps."""
 
     id: int
     name: str
+    maps: frozenset[int] = frozenset()
 
 
 class Library:
@@ -62,10 +66,12 @@ class Library:
             self._lib: Any = ctypes.CDLL(_LIBRARY, use_errno=True)
         except OSError as error:
             raise OSError(errno.ENOENT, "libbpf is missing (Debian package libbpf1)") from error
-        for name in ("bpf_object__open_file", "bpf_object__find_program_by_name"):
-            getattr(self._lib, name).restype = c_void_p
+        for name in ("open_file", "find_program_by_name", "find_map_by_name"):
+            getattr(self._lib, f"bpf_object__{name}").restype = c_void_p
         self._lib.bpf_object__open_file.argtypes = [c_char_p, c_void_p]
         self._lib.bpf_object__find_program_by_name.argtypes = [c_void_p, c_char_p]
+        self._lib.bpf_object__find_map_by_name.argtypes = [c_void_p, c_char_p]
+        self._lib.bpf_map__reuse_fd.argtypes = [c_void_p, c_int]
         self._lib.bpf_object__find_map_fd_by_name.argtypes = [c_void_p, c_char_p]
         for name in ("bpf_object__load", "bpf_object__close", "bpf_program__fd"):
             getattr(self._lib, name).argtypes = [c_void_p]
@@ -77,12 +83,16 @@ class Library:
         # Its messages would go to stderr.
         self._lib.libbpf_set_print(None)
 
-    def load(self, path: Path) -> Loaded:
-        """Loads a compiled file into the kernel."""
+    def load(self, path: Path, maps: Mapping[str, int] | None = None) -> Loaded:
+        """Loads a compiled file into the kernel. `maps`: descriptors of existing maps, by name."""
         found = self._lib.bpf_object__open_file(os.fsencode(path), None)
         if not found:
             raise OSError(ctypes.get_errno(), f"{path}: {os.strerror(ctypes.get_errno())}")
-        if code := self._lib.bpf_object__load(found):
+        code = 0
+        for name, descriptor in (maps or {}).items():
+            declared = self._lib.bpf_object__find_map_by_name(found, name.encode())
+            code = code or self._lib.bpf_map__reuse_fd(declared, descriptor)
+        if code := code or self._lib.bpf_object__load(found):
             self._lib.bpf_object__close(found)
             raise OSError(-code, f"the kernel refuses {path.name}: {os.strerror(-code)}")
         return Loaded(self, found)
@@ -102,7 +112,7 @@ class Library:
         """The programs at a device, in the order in which they run."""
         ids, count, flags = (c_uint32 * _MAX_PROGRAMS)(), c_uint32(_MAX_PROGRAMS), c_uint32()
         self.call("bpf_prog_query", index, direction, 0, byref(flags), ids, byref(count))
-        return [Attached(number, self._name(number)) for number in ids[: count.value]]
+        return [self._by_id(number) for number in ids[: count.value]]
 
     def attach(self, program: int, index: int, direction: int) -> None:
         """Adds a program after all others. It stays when this process exits."""
@@ -116,10 +126,18 @@ class Library:
         finally:
             os.close(program)
 
-    def id_of(self, program: int) -> int:
-        """The id of a loaded program."""
-        (number,) = struct.unpack_from("=4xI", self._info(program))
-        return int(number)
+    def describe(self, program: int) -> Attached:
+        """What the kernel says about a loaded program."""
+        maps = (c_uint32 * _MAX_MAPS)()
+        question = _INFO.pack(0, _MAX_MAPS, ctypes.addressof(maps), b"")
+        number, count, _, name = _INFO.unpack(self.info(program, question))
+        return Attached(number, name.rstrip(b"\0").decode(), frozenset(maps[:count]))
+
+    def info(self, descriptor: int, question: bytes) -> bytes:
+        """Lets the kernel fill in a struct bpf_prog_info or bpf_map_info."""
+        info, length = ctypes.create_string_buffer(question, len(question)), c_uint32(len(question))
+        self.call("bpf_obj_get_info_by_fd", descriptor, info, byref(length))
+        return info.raw
 
     def run(
         self, program: int, packet: bytes, *, context: bytes = b"", flags: int = 0
@@ -142,23 +160,15 @@ class Library:
         self.call("bpf_prog_test_run_opts", program, byref(test))
         return test.retval, output.raw[: test.data_size_out]
 
-    def _name(self, number: int) -> str:
+    def _by_id(self, number: int) -> Attached:
         try:
             program = self.call("bpf_prog_get_fd_by_id", number)
-        except OSError as error:
-            if error.errno == errno.ENOENT:
-                return ""
-            raise
+        except FileNotFoundError:
+            return Attached(number, "")
         try:
-            (name,) = _INFO.unpack_from(self._info(program))
+            return self.describe(program)
         finally:
             os.close(program)
-        return str(name.rstrip(b"\0").decode())
-
-    def _info(self, program: int) -> bytes:
-        info, length = ctypes.create_string_buffer(_INFO.size), c_uint32(_INFO.size)
-        self.call("bpf_obj_get_info_by_fd", program, info, byref(length))
-        return info.raw
 
 
 class Loaded:
@@ -195,6 +205,15 @@ class Map:
 
     def __delitem__(self, key: bytes) -> None:
         self._library.call("bpf_map_delete_elem", self._descriptor, key)
+
+    def bind(self, program: int) -> None:
+        """Keeps this map as long as a program, even if the program does not use it."""
+        self._library.call("bpf_prog_bind_map", program, self._descriptor, None)
+
+    def describe(self) -> tuple[str, int]:
+        """The name of this map, and the size of one value in bytes."""
+        size, name = _MAP_INFO.unpack(self._library.info(self._descriptor, bytes(_MAP_INFO.size)))
+        return name.rstrip(b"\0").decode(), size
 
     def read(self, key: bytes, size: int) -> bytes:
         """The value of a key. `size` is in bytes, for all CPUs together."""

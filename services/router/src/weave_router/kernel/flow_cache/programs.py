@@ -18,10 +18,10 @@ from weave_router.core.planner.switches import TRACKING
 from weave_router.core.rules.ruleset import PATIENCE
 from weave_router.kernel import sysctl
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
-from weave_router.kernel.flow_cache import foreign, layout, places, presence, self_test
-from weave_router.kernel.flow_cache.layout import FIRST, Config
-from weave_router.kernel.flow_cache.library import EGRESS, INGRESS, Library, Loaded
-from weave_router.kernel.flow_cache.places import Clsact, Places, Present, Program, Tcx
+from weave_router.kernel.flow_cache import adoption, foreign, layout, places, presence
+from weave_router.kernel.flow_cache.layout import FIRST
+from weave_router.kernel.flow_cache.library import EGRESS, INGRESS, Library
+from weave_router.kernel.flow_cache.places import Clsact, Places, Present, Tcx
 from weave_router.kernel.netlink import queues
 
 # Exists only within one transaction.
@@ -34,7 +34,7 @@ _TUNNEL = {EGRESS: "weave_to_tunnel"}
 
 class Programs:
     """The programs in the kernel. They continue when this process exits, and the next process
-    replaces them. `invalidate` may run next to all other calls."""
+    adopts them. `invalidate` may run next to all other calls."""
 
     def __init__(self, path: Path, rtnetlink: NetlinkSocket, nft: Nftables) -> None:
         """Raises OSError if the kernel cannot run them."""
@@ -44,19 +44,16 @@ class Programs:
         self._places = places.choose(self._library, rtnetlink)
         _check_tracking()
         _check_timeouts(nft)
-        self._loaded = loaded = self._library.load(path)
-        try:
-            unwraps_ipv6 = self_test.run(self._library, loaded)
-            names = [*_POD.values(), *_UPLINK.values(), *_TUNNEL.values()]
-            self._programs = {name: self._program(loaded, name) for name in names}
-        except OSError:
-            loaded.close()
-            raise
+        names = [*_POD.values(), *_UPLINK.values(), *_TUNNEL.values()]
+        present = self._present(_indexes()).values()
+        running = {number for each in present for ids in each.ours.values() for number in ids}
+        self._held = adoption.load(self._library, path, names, running)
+        loaded = self._held.loaded
         self._settings, self._peers = loaded.map("weave_config"), loaded.map("weave_peers")
         self._counters = loaded.map("weave_counters")
-        # The self-test has counted, too.
+        # The self-test or the former router has counted, too.
         self._counters[FIRST] = bytes(self._counters_size())
-        self._config = Config(unwraps_ipv6=unwraps_ipv6)
+        self._config = self._held.config
         # The MTU of the path to each peer, as the programs know it.
         self._mtus: dict[bytes, int] = {}
         self._lock = threading.Lock()
@@ -66,12 +63,12 @@ class Programs:
         """Closes the descriptors. The programs continue."""
         with self._lock:
             self._is_open = False
-            self._loaded.close()
+            self._held.descriptors.close()
 
     def arrange(self, wanted: FlowCache) -> Found:
         """Runs the programs at the devices of `wanted`, and nowhere else. Raises OSError and
         NftablesError."""
-        indexes = {name: index for index, name in socket.if_nameindex()}
+        indexes = _indexes()
         present = self._present(indexes)
         left_alone = self._left_alone(wanted, present, indexes)
         # It clears the mark of the last rule.
@@ -145,7 +142,9 @@ class Programs:
     def _settle(self, index: int, present: Present, programs: Mapping[int, str]) -> str:
         """Leaves exactly these programs of the router at a device. Returns why it has none."""
         reason = _other_program(present) if programs else ""
-        wanted = {} if reason else {way: self._programs[name] for way, name in programs.items()}
+        wanted = (
+            {} if reason else {way: self._held.programs[name] for way, name in programs.items()}
+        )
         with _may_be_gone():
             try:
                 self._places.change(index, present, wanted)
@@ -164,9 +163,9 @@ class Programs:
                 self._peers[address] = layout.PEER.pack(mtu, 0)
         self._mtus = dict(wanted)
 
-    def _program(self, loaded: Loaded, name: str) -> Program:
-        descriptor = loaded.program(name)
-        return Program(name, descriptor, self._library.id_of(descriptor))
+
+def _indexes() -> dict[str, int]:
+    return {name: index for index, name in socket.if_nameindex()}
 
 
 def _other_program(present: Present) -> str:
