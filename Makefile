@@ -161,10 +161,13 @@ sim-ipam: setup ## Random operations on the address rings of small clusters: SEE
 explore-ipam: setup ## Visit the states of the address ring of very small clusters, with the real core, compiled: MINUTES=3
 	$(call compiled,ipam) -m tests.explore_ipam --minutes $(or $(MINUTES),3)
 
+KERNEL_TESTS = .venv/bin/python -m pytest -q -p no:cacheprovider --color=no $(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py)
+
 test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
 	scripts/install-debian-packages machine
-	scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) .venv/bin/python -m pytest -q -p no:cacheprovider --color=no \
-		$(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py) $(ARGS)
+	@# This compiles the modules, which is much slower in the virtual machine. That one reports any error.
+	-PYTHONDONTWRITEBYTECODE= $(KERNEL_TESTS) --collect-only >/dev/null
+	scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) $(KERNEL_TESTS) $(ARGS)
 
 test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root
 	scripts/install-debian-packages machine
