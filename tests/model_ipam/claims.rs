@@ -59,7 +59,7 @@ impl Protocol {
     pub fn has_waited(&self, state: &State, i: usize) -> bool {
         let named = state.peers[i].documents[i].ended;
         let is_late = |k: usize| {
-            let peer = &state.peers[k];
+            let peer = state.original(k);
             let is_named = named[k] > peer.documents[k].epoch;
             is_named && peer.victim == Victim::Watching && !self.knows_its_end(peer, k)
         };

@@ -4,13 +4,13 @@
 //! all fields, so the compiler rejects a new field that is missing here.
 
 use crate::gossip::Cluster;
-use crate::state::{Document, Grant, Image, Peer, State, PEERS};
+use crate::state::{Document, Grant, Image, Peer, State, ASIDE, PEERS};
 use std::hash::{Hash, Hasher};
 
 /// Equal for states that differ in nothing that a step depends on. Of versions and of the numbers
 /// of claims only the order matters.
 pub fn fingerprint(Cluster { state, published }: &Cluster) -> u64 {
-    let State { peers, records, removed, image, sent, granted, left } = state;
+    let State { peers, records, removed, begun, image, sent, granted, left } = state;
     let mut sent = *sent;
     // For each writer, each number that occurs is one bit.
     let (mut versions, mut claims) = ([0; PEERS], [0; PEERS]);
@@ -31,8 +31,9 @@ pub fn fingerprint(Cluster { state, published }: &Cluster) -> u64 {
         message.number = rank(claims[message.to as usize], message.number);
     }
     let mut sum = Folded(0);
-    let machines = if *image == Image::None { left.peers.into() } else { PEERS };
-    for Peer { is_up, victim, documents, ended, acknowledged, free } in &peers[..machines] {
+    let copy = (*image != Image::None).then(|| &peers[ASIDE]);
+    let machines = peers[..left.peers.into()].iter().chain(copy);
+    for Peer { is_up, victim, documents, ended, acknowledged, free } in machines {
         for (writer, document) in documents[..left.peers.into()].iter().enumerate() {
             sum.write_u64(of_document(document, versions[writer], claims[writer]));
         }
@@ -44,7 +45,7 @@ pub fn fingerprint(Cluster { state, published }: &Cluster) -> u64 {
         sum.write_u8(each.writer);
         sum.write_u64(of_document(&each.document, versions[writer], claims[writer]));
     }
-    (records, image, sent, left).hash(&mut sum);
+    (records, u32::from_le_bytes(*begun), image, sent, left).hash(&mut sum);
     sum.finish()
 }
 

@@ -15,7 +15,7 @@ pub fn check(protocol: &Protocol, state: &State) -> Option<String> {
 /// That is a peer that was removed while it ran, does not reach Coordination, and has no document
 /// that names its removal. docs/operations.md warns the operator of it. A scope without such
 /// removals has no exception.
-fn twice(protocol: &Protocol, state: &State) -> Option<String> {
+pub fn twice(protocol: &Protocol, state: &State) -> Option<String> {
     let mut owned = 0;
     for i in (0..protocol.peers).filter(|&i| state.peers[i].is_up) {
         let peer = state.original(i);

@@ -5,20 +5,19 @@
 
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
-use crate::state::{write, Document, Peer, Record, State, Victim};
+use crate::state::{write, Document, Peer, Record, State, Victim, ASIDE};
 
 impl Protocol {
     /// Is there a life of the peer that no fence has ended?
     pub fn lives(&self, state: &State, i: usize) -> bool {
-        state.peers[i].documents[i].epoch >= state.removed[i]
+        latest_life(state, i) >= state.removed[i]
     }
 
     /// Writes the fence of `victim`, or reads it if another peer has written it.
     pub fn remove(&self, state: &mut State, by: usize, victim: usize) {
         if self.lives(state, victim) {
             state.left.removals -= 1;
-            let epoch = state.peers[victim].documents[victim].epoch + 1;
-            state.removed[victim] = epoch;
+            state.removed[victim] = latest_life(state, victim) + 1;
         }
         let epoch = state.removed[victim];
         state.records[victim] = Record { epoch, registered: 0 };
@@ -33,6 +32,9 @@ impl Protocol {
             _ => state.left.running -= 1,
         }
         state.peers[victim].victim = fate;
+        if state.collides(victim) {
+            state.peers[ASIDE].victim = fate;
+        }
         self.remove(state, by, victim);
     }
 
@@ -56,7 +58,8 @@ impl Protocol {
     pub fn come_back(&self, state: &mut State, i: usize) {
         let peer = &mut state.peers[i];
         let (claim, epoch) = (peer.documents[i].claim, self.ended(peer, i));
-        peer.victim = Victim::No;
+        // A copy may have begun this life already, and a second fence may have ended it.
+        peer.victim = if epoch < state.removed[i] { Victim::Watching } else { Victim::No };
         begin_life(peer, i, epoch);
         if claim != 0 {
             self.begin_claim(peer, i, claim);
@@ -83,8 +86,10 @@ impl Protocol {
 
     pub fn register(&self, state: &mut State, i: usize) {
         if self.defect != Defect::Unregistered {
-            let record = &mut state.records[i];
-            record.registered = record.registered.max(state.peers[i].documents[i].epoch + 1);
+            // Both machines with one name reach Coordination.
+            let life = state.peers[i].documents[i].epoch.max(state.original(i).documents[i].epoch);
+            state.begun[i] = state.begun[i].max(life);
+            state.records[i].registered = state.records[i].registered.max(life + 1);
         }
     }
 
@@ -104,6 +109,11 @@ impl Protocol {
         state.peers[i] = peer;
         self.register(state, i);
     }
+}
+
+/// A copy of a removed peer may have begun a life that the original does not know.
+fn latest_life(state: &State, i: usize) -> u8 {
+    state.begun[i].max(state.original(i).documents[i].epoch)
 }
 
 /// Writes the first document of the life `epoch`, without blocks, grants or a claim.

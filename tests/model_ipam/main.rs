@@ -14,6 +14,7 @@ mod scopes;
 mod search;
 mod state;
 mod steps;
+mod walks;
 
 use fingerprint::fingerprint;
 use gossip::Cluster;
@@ -27,6 +28,8 @@ use std::process::ExitCode;
 
 /// A search without a cap must end before this many states.
 const MOST: usize = 10_000_000;
+/// Random histories in each scope, without and with the large scopes.
+const WALKS: [usize; 2] = [20_000, 500_000];
 
 fn explore(scope: Scope, defect: Defect, limit: usize) -> Outcome {
     Search::new(scope, defect, necessary_moves).run(limit, invariants::check)
@@ -67,9 +70,8 @@ fn result(protocol: &Protocol, mut state: State) -> u64 {
     fingerprint(&Cluster { state, published: Vec::new() })
 }
 
-/// Returns whether the search finds a fault, as it must.
-fn finds(title: &str, scope: Scope, defect: Defect) -> bool {
-    let Outcome { states, seconds, fault, .. } = explore(scope, defect, MOST);
+/// Returns whether a search has found a fault, as it must.
+fn finds(title: &str, Outcome { states, seconds, fault, .. }: Outcome) -> bool {
     match &fault {
         Some((text, way)) => println!(
             "{title}: {text} after {} steps, {states} states, {seconds:.1} s\n    {way:?}",
@@ -98,6 +100,16 @@ fn holds(scope: Scope, cap: Option<usize>) -> bool {
     true
 }
 
+/// Returns whether the invariants hold in `count` random histories.
+fn holds_in_walks(scope: Scope, count: usize) -> bool {
+    let Outcome { states, seconds, fault, .. } = walks::walk(scope, Defect::None, count);
+    match &fault {
+        Some((text, way)) => println!("FAILED: {scope}: {text}\n    {way:?}"),
+        None => println!("{scope}: {count} random histories, {states} steps, {seconds:.1} s"),
+    }
+    fault.is_none()
+}
+
 fn main() -> ExitCode {
     let millions = std::env::args().nth(1);
     let cap =
@@ -107,16 +119,23 @@ fn main() -> ExitCode {
         is_sound &= is_reduced_correctly(scope);
     }
     for &(defect, scope) in scopes::PLANTED {
-        is_sound &= finds(&format!("without one rule ({defect:?})"), scope, defect);
+        is_sound &= finds(&format!("without one rule ({defect:?})"), explore(scope, defect, MOST));
     }
     for &scope in scopes::KNOWN_LIMITS {
-        is_sound &= finds("known limit of the protocol", scope, Defect::None);
+        is_sound &= finds("known limit of the protocol", explore(scope, Defect::None, MOST));
     }
     for &scope in scopes::COMPLETE {
         is_sound &= holds(scope, None);
     }
     for &scope in if cap.is_some() { scopes::LARGE } else { &[] } {
         is_sound &= holds(scope, cap);
+    }
+    for &defect in scopes::FOUND_BY_WALKS {
+        let outcome = walks::walk(scopes::WALKED[0], defect, WALKS[0]);
+        is_sound &= finds(&format!("random histories without one rule ({defect:?})"), outcome);
+    }
+    for &scope in scopes::WALKED {
+        is_sound &= holds_in_walks(scope, WALKS[usize::from(cap.is_some())]);
     }
     ExitCode::from(u8::from(!is_sound))
 }

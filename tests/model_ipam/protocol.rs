@@ -24,6 +24,10 @@ pub struct Protocol {
 }
 
 impl Protocol {
+    pub fn new(scope: Scope, defect: Defect) -> Protocol {
+        Protocol { peers: scope.peers.into(), universe: (1 << scope.addresses) - 1, defect }
+    }
+
     /// Peer 0 owns everything, and all peers know that.
     pub fn start(&self, scope: Scope) -> State {
         let mut state = State { left: scope, ..State::default() };
@@ -114,8 +118,8 @@ impl Protocol {
             }
             Step::CopyDisk(i) => {
                 state.left.copies -= 1;
-                state.peers[ASIDE] =
-                    Peer { acknowledged: Epochs::default(), free: 0, ..before.peers[i] };
+                let Peer { documents, ended, .. } = before.peers[i];
+                state.peers[ASIDE] = Peer { documents, ended, ..Peer::default() };
                 state.image = Image::Stored(i as u8);
             }
             Step::StartCopy(i) => {

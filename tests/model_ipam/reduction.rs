@@ -19,14 +19,20 @@ pub type Move = (Step, State);
 /// Returns the moves that a search follows from a state.
 pub type Moves = fn(&Protocol, &Cluster) -> Vec<Move>;
 
-/// Each event is a move of its own.
-pub fn all_moves(protocol: &Protocol, cluster: &Cluster) -> Vec<Move> {
+/// All that may happen next, including arrivals of documents.
+pub fn all_steps(protocol: &Protocol, cluster: &Cluster) -> Vec<Step> {
     let (state, mut steps) = (&cluster.state, Vec::new());
     protocol.steps(state, &mut steps);
     for i in 0..protocol.peers {
         steps.extend(cluster.published.iter().filter_map(|each| each.arrival(state, i)));
     }
-    steps.into_iter().map(|step| (step, protocol.take(state, step))).collect()
+    steps
+}
+
+/// Each event is a move of its own.
+pub fn all_moves(protocol: &Protocol, cluster: &Cluster) -> Vec<Move> {
+    let steps = all_steps(protocol, cluster);
+    steps.into_iter().map(|step| (step, protocol.take(&cluster.state, step))).collect()
 }
 
 /// Silent arrivals happen only directly before a step that depends on them.

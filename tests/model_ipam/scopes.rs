@@ -103,6 +103,19 @@ const LOST_STATE: Scope = Scope { crashes: 0, removals: 0, lost_states: 1, ..TIN
 const LOST_RECORDS: Scope = Scope { lost_records: 1, ..TINY };
 const COPY: Scope = Scope { copies: 1, switches: 2, ..TINY };
 const THREE_FENCES: Scope = Scope { addresses: 4, crashes: 3, removals: 3, ..TINY };
+/// All faults, except the removal of a peer that runs.
+const ALL_FAULTS: Scope =
+    Scope { addresses: 4, messages: 1, lost_states: 1, lost_records: 1, switches: 1, ..COPY };
+const FULL: Scope = Scope {
+    grants: 3,
+    claims: 4,
+    messages: 3,
+    lost_states: 2,
+    lost_records: 1,
+    copies: 1,
+    switches: 2,
+    ..THREE_FENCES
+};
 /// A donor loses its state while its grant is on the way.
 const LATE_GRANT: Scope = Scope { claims: 2, lost_states: 1, ..TINY };
 /// A peer acknowledges a claim, and then loses its state.
@@ -159,6 +172,8 @@ pub const COMPLETE: &[Scope] = &[
     // Several faults in one history.
     Scope { addresses: 4, crashes: 2, removals: 2, ..TINY },
     Scope { grants: 0, ..THREE_FENCES },
+    Scope { peers: 4, addresses: 4, grants: 0, crashes: 2, removals: 2, ..TINY },
+    Scope { peers: 2, crashes: 0, running: 1, ..COPY },
     Scope { lost_records: 1, ..RUNNING },
     LOST_PROMISE,
     Scope { lost_records: 1, ..LOST_STATE },
@@ -171,6 +186,31 @@ pub const LARGE: &[Scope] = &[
     COPY,
     Scope { grants: 1, ..SMALL },
     THREE_FENCES,
+    Scope { peers: 2, ..ALL_FAULTS },
+];
+
+/// These are too large for the search, so they get random histories. A victim that runs, a lost
+/// state and lost records together are one of the `KNOWN_LIMITS`. So each scope lacks one of them.
+pub const WALKED: &[Scope] = &[
+    FULL,
+    Scope { running: 3, lost_states: 0, ..FULL },
+    Scope { running: 3, lost_records: 0, ..FULL },
+    Scope { peers: 4, ..FULL },
+    Scope { peers: 4, running: 3, lost_states: 0, ..FULL },
+    Scope { peers: 4, running: 3, lost_records: 0, ..FULL },
+];
+
+/// Random histories of the first of these scopes must show each of these defects.
+pub const FOUND_BY_WALKS: &[Defect] = &[
+    Defect::Hasty,
+    Defect::Twice,
+    Defect::Rivals,
+    Defect::Trusting,
+    Defect::Revenant,
+    Defect::Unregistered,
+    Defect::Legacy,
+    Defect::Stale,
+    Defect::Restless,
 ];
 
 /// The search visits these with and without the reduction. Each kind of step occurs in one of them.

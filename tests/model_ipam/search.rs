@@ -33,8 +33,7 @@ pub struct Search {
 
 impl Search {
     pub fn new(scope: Scope, defect: Defect, moves: Moves) -> Search {
-        let protocol =
-            Protocol { peers: scope.peers.into(), universe: (1 << scope.addresses) - 1, defect };
+        let protocol = Protocol::new(scope, defect);
         let first = Cluster { state: protocol.start(scope), published: Vec::new() };
         Search { protocol, first, moves }
     }

@@ -5,9 +5,8 @@ use crate::scopes::Scope;
 
 /// Peers in the model at most; a smaller scope leaves the last ones out.
 pub const PEERS: usize = 4;
-/// The place of a copied disk, or of the machine that the other peers do not reach. Its scope must
-/// leave it free.
-pub const ASIDE: usize = PEERS - 1;
+/// The place of a copied disk, or of the machine that the other peers do not reach.
+pub const ASIDE: usize = PEERS;
 /// Open grants of one peer at most.
 const GRANTS: usize = 3;
 /// Acknowledgements in the network at most.
@@ -106,10 +105,12 @@ pub enum Image {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
 pub struct State {
-    pub peers: [Peer; PEERS],
+    pub peers: [Peer; PEERS + 1],
     pub records: [Record; PEERS],
     /// The latest fence of each peer, also after Coordination has lost it.
     pub removed: Epochs,
+    /// The latest life that each peer has registered, also after Coordination has lost it.
+    pub begun: Epochs,
     pub image: Image,
     /// The network. A message stays here, so it may arrive at any later time, often, or never.
     pub sent: [Option<Acknowledgement>; MESSAGES],

@@ -92,9 +92,10 @@ impl Protocol {
     /// The steps of one peer. They must not depend on the documents that other peers have received,
     /// except by `knows_its_end`. reduction.rs relies on that.
     pub fn steps_of(&self, state: &State, i: usize, found: &mut Vec<Step>) {
+        let epoch = state.peers[i].documents[i].epoch;
         if state.peers[i].is_up {
             self.steps_of_running(state, i, found);
-        } else if self.lives(state, i) || state.records[i].epoch >= state.removed[i] {
+        } else if epoch.max(state.records[i].epoch) >= state.removed[i] {
             found.push(Step::Restart(i));
         }
     }
@@ -110,7 +111,7 @@ impl Protocol {
             found.push(Step::StopCopy(i));
             found.extend((left.switches > 0).then(|| Step::Switch(i)));
         }
-        let is_registered = state.records[i].registered > 0;
+        let is_registered = state.records[i].registered > peer.documents[i].epoch;
         let forgets = self.defect == Defect::Unregistered;
         let is_known = peer.documents[i].epoch == 0 || is_registered || forgets;
         if left.crashes > 0 && !state.collides(i) && (is_known || peer.victim != Victim::No) {
