@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends
 from services.router.tests.router_world import SECRET, World
 from weave_router import documents
@@ -91,3 +93,36 @@ async def test_last_secrets_stay_when_the_mesh_has_none_any_more(world: World) -
         router.node.encryption.learn_secrets(())
 
         assert router.node.encryption.secrets == (SECRET,)
+
+
+@pytest.mark.parametrize("mode", [Mode.PERMISSIVE, Mode.ON])
+async def test_no_new_key_is_accepted_while_the_mesh_has_no_secret(
+    world: World, mode: Mode
+) -> None:
+    async with world.router(encryption=mode) as router:
+        node = router.node
+        node.encryption.learn_secrets(())
+        tell_secrets(router)
+
+        await eventually(lambda: any("no secret any more" in p.text for p in node.problems))
+        assert KEY not in world.kernel.wireguard.tunnels.get("weave-wg", {})
+        assert bool(node.problems.stopping()) == (mode is Mode.ON)
+
+        node.encryption.learn_secrets((SECRET,))
+        tell_secrets(router, SECRET.id)
+
+        await eventually(lambda: secret_of_peer(world) == SECRET)
+        await eventually(lambda: not any("no secret" in p.text for p in node.problems))
+
+
+async def test_session_stays_when_the_mesh_has_no_secret_any_more(world: World) -> None:
+    world.kernel.wireguard.answering.add(KEY)
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        tell_secrets(router, SECRET.id)
+        await eventually(lambda: router.node.encryption.is_encrypted(PEER))
+
+        router.node.encryption.learn_secrets(())
+        router.encryptor.refresh()
+        await eventually(lambda: bool(list(router.node.problems)))
+
+        assert router.node.encryption.is_encrypted(PEER)

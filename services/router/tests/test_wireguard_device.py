@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
@@ -189,3 +190,25 @@ def test_ranges_are_replaced_only_if_one_goes_away() -> None:
         kept.append(played.peers[KEY].keeps_ranges)
 
     assert kept == [False, True, True, False]
+
+
+@pytest.mark.parametrize("step_s", [3600, -3600])
+@pytest.mark.parametrize("handshake", ["seen before", "just before", "after"])
+def test_session_has_its_usual_length_when_the_clock_is_set(
+    monkeypatch: pytest.MonkeyPatch, step_s: int, handshake: str
+) -> None:
+    played: Any = PlayedClient()
+    device, real_time, start = WireguardDevices(played), time.time, 100_000
+    tunnels = [Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())]
+    device.arrange("weave-wg", tunnels, start)
+    at = start + (step_s if handshake == "after" else 0)
+    played.peers[KEY] = replace(played.peers[KEY], handshake_at=at)
+    if handshake == "seen before":
+        device.arrange("weave-wg", tunnels, start + 1)
+
+    monkeypatch.setattr(time, "time", lambda: real_time() + step_s)
+
+    for seconds in (2, 170):
+        assert device.arrange("weave-wg", tunnels, start + step_s + seconds).answered == {KEY}
+        assert played.peers[KEY].endpoint.port == WIREGUARD_PORTS[0]
+    assert not device.arrange("weave-wg", tunnels, start + step_s + 190).answered

@@ -50,7 +50,7 @@ class ModeKeeper:
                 raise Conflict("this node sends packets without a tunnel: turn `direct` off first")
             if reason := self._node.cannot_encrypt():
                 raise Conflict(reason)
-            if self._facts.secrets == ():
+            if self._facts.secrets == () or self._facts.keys.are_frozen:
                 raise Conflict("the mesh has no secret: set WEAVE_PASSWORD on all nodes first")
         if not self._node.mesh.knows_endpoints:
             raise NotReady("the other nodes are not known yet: wait until this node is ready")

@@ -18,6 +18,10 @@ PATIENCE_S = 5.0
 _CUT = "no packets pass to other nodes"
 _CLEAR = "packets are not encrypted"
 _OLD_KEYS = "the keys cannot change"
+_FROZEN = (
+    "the mesh has no secret any more, so this node accepts no new keys:"
+    " set WEAVE_PASSWORD on all nodes"
+)
 
 
 class SupportKeeper:
@@ -76,5 +80,9 @@ class SupportKeeper:
         return True
 
     def _report(self, effect: str, reason: str) -> None:
-        problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=effect == _CUT)]
-        self._node.problems.tell("encryption", problems if reason else [])
+        mode, problems = self._facts.mode, []
+        if reason:
+            problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=effect == _CUT)]
+        elif self._facts.keys.are_frozen and mode is not Mode.OFF:
+            problems = [Problem("not-encrypted", _FROZEN, stops_pods=mode is Mode.ON)]
+        self._node.problems.tell("encryption", problems)

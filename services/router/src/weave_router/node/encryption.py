@@ -60,6 +60,8 @@ class Keys:
     # The public key of the device, and of that for the next keys; empty: it has none yet.
     public: bytes = b""
     next_public: bytes = b""
+    # The mesh has lost its secret, so any host can publish a key. The devices take no new ones.
+    are_frozen: bool = False
     # How many changes of keys have ended, and whether one is in progress.
     round: int = 0
     is_changing: bool = False
@@ -97,6 +99,10 @@ class Keys:
     def take_next(self) -> None:
         """The next keys replace the old ones."""
         self.public, self.next_public, self.moved = self.next_public, b"", frozenset()
+
+    def freeze(self, *, is_frozen: bool) -> None:
+        """Takes whether the devices must accept no new key of a peer."""
+        self.are_frozen = is_frozen
 
     def forget(self) -> None:
         """The node has no key that it may publish."""
@@ -192,6 +198,7 @@ class Encryption:
         """Takes the secrets of the mesh. The last ones stay if there are none any more, because
         packets must stay encrypted."""
         self.secrets = secrets or self.secrets or ()
+        self.keys.freeze(is_frozen=self.secrets != secrets)
 
     def learn_devices(self, devices: Sequence[Device], *, are_peers_known: bool) -> bool:
         """Takes the state of the devices. Returns whether tunnels may change after it."""
@@ -247,6 +254,8 @@ class Encryption:
     def secret_with(self, offer: Offer) -> MeshSecret | None:
         """The secret for the pre-shared key with the node that publishes this. None: there is no
         common one."""
+        if self.keys.are_frozen:
+            return None
         return common_secret(self.secrets or (), offer.secret_ids)
 
     def is_encrypted(self, peer: PeerName) -> bool:

@@ -14,6 +14,7 @@ from weave_router.core.planner.underlay_search import Place, Search
 from weave_router.core.planner.wireguard import Found, Tunnel, by_key
 from weave_router.core.rules.closed_ports import SPARE_PORT, wireguard_port
 from weave_router.core.shared_keys import pair_key
+from weave_router.kernel.host.session_clock import SessionClock
 
 # Also keeps a session open while no packets pass. So a session proves that the peer answers.
 _KEEPALIVE_S = 25
@@ -29,6 +30,7 @@ _MOST_DEVICES = 2
 class _Times:
     """What happened when to the peers of one device, by key."""
 
+    clock: SessionClock = field(default_factory=SessionClock)
     met: dict[bytes, float] = field(default_factory=dict)
     searches: dict[bytes, Search] = field(default_factory=dict)
     # When the router last replaced an address that was not the peer's own, or none.
@@ -101,6 +103,10 @@ class WireguardDevices:
             key = os.urandom(KEY_BYTES)
             self._wireguard.set_private_key(name, key, port)
             found = self._wireguard.device(name)
+        times = self._times.setdefault(name, _Times())
+        while len(self._times) > _MOST_DEVICES:
+            del self._times[next(iter(self._times))]
+        found, now = times.clock.steady(found, now)
         searches = {} if tunnels is None else self._arrange_peers(name, found, port, tunnels, now)
         answered = [p for p in found.peers.values() if now - p.handshake_at < _SESSION_S]
         return Found(
@@ -109,7 +115,7 @@ class WireguardDevices:
             is_process=self._is_process,
             by_tcp=frozenset(key for key, search in searches.items() if search.is_by_tcp),
             unreached=frozenset(key for key, search in searches.items() if search.is_unreached),
-            sources=self._times.get(name, _Times()).sources(answered),
+            sources=times.sources(answered),
             places={key: search.place for key, search in searches.items() if search.place},
         )
 
@@ -117,11 +123,9 @@ class WireguardDevices:
         self, name: str, found: Device, port: int, tunnels: Collection[Tunnel], now: float
     ) -> Mapping[bytes, Search]:
         """Gives the device exactly these peers. Returns how the search for each one stands."""
-        times = self._times.setdefault(name, _Times())
+        times = self._times[name]
         known = by_key(tunnels)
         times.follow(known, now)
-        while len(self._times) > _MOST_DEVICES:
-            del self._times[next(iter(self._times))]
         wanted = {
             key: _peer(
                 tunnel,
