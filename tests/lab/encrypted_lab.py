@@ -38,7 +38,7 @@ def encrypted_lab(
 ) -> Iterator[Lab]:
     """Nodes that have encrypted since they booted, with a pod on each. `wiring` changes the network
     between them before the services start. All services get the `variables`."""
-    environment = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "on", **(variables or {})}
+    environment = {"WEAVE_PASSWORD": secret, **(variables or {})}
     in_user_space = not WireguardDevices.is_possible()
     if in_user_space:
         environment["WEAVE_SLEEVE_SOCKET"] = f"/run/weave/{_SLEEVE_SOCKET}"

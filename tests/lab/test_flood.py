@@ -37,7 +37,8 @@ def links(node: Node) -> int:
 
 
 def test_restarted_peer_gets_its_links_while_another_host_floods_the_mesh_port() -> None:
-    spec = LabSpec(name="t-flood", nodes=3, environment={"WEAVE_PASSWORD": "a-long-shared-secret"})
+    environment = {"WEAVE_PASSWORD": "a-long-shared-secret", "WEAVE_ENCRYPTION": "off"}
+    spec = LabSpec(name="t-flood", nodes=3, environment=environment)
     with Lab.up(spec) as lab:
         hosts = [host for node in lab.nodes() for host in addresses(node)]
         command = ["ip", "netns", "exec", lab.layout.wire_netns, sys.executable, "-c", FLOOD]

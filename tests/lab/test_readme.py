@@ -93,6 +93,7 @@ def test_services_on_plain_hosts_start_as_documented() -> None:
     variables = dict(re.findall(r'^ +(\w+)="?([^"\n]*)"?$', page, re.MULTILINE))
     (program,) = re.findall(r"ExecStart=(.*)%i", page)
     (names,) = re.findall(r"weave-net@\{(.*)\}", page)
+    (sleeve,) = re.findall(r"ExecStart=(.*weave_sleeve .*)", page)
     with contextlib.ExitStack() as stack:
         # The processes end with the lab. The code that waits for them must run first.
         services = contextlib.ExitStack()
@@ -101,8 +102,8 @@ def test_services_on_plain_hosts_start_as_documented() -> None:
         for node in lab.nodes():
             (peer,) = (other.address for other in lab.nodes() if other.name != node.name)
             environment = {**node.environment(), **variables, "KUBE_PEERS": peer}
-            for name in names.split(","):
-                command = [*node.enter(), *f"{program}{name}".split()]
+            for line in [*(program + name for name in names.split(",")), sleeve]:
+                command = [*node.enter(), *line.split()]
                 services.enter_context(
                     subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL)
                 )
@@ -110,6 +111,7 @@ def test_services_on_plain_hosts_start_as_documented() -> None:
         assert until_it_works(n1, ATTACH)
         address = until_it_works(n2, ATTACH)
         assert until_it_works(n1, f"ip netns exec try ping -c1 -W1 {address.partition('/')[0]}")
+        assert until_it_works(n1, "weave status connections | grep 'established encrypted'")
 
 
 def until_it_works(node: Node, script: str) -> str:

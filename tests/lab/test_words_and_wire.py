@@ -47,7 +47,7 @@ def weave(node: Node, *argv: str) -> str:
 
 @pytest.mark.parametrize("secret", ["", SECRET], ids=["without a secret", "with a secret"])
 def test_reported_encryption_matches_captured_packets(secret: str, tmp_path: Path) -> None:
-    environment = {"WEAVE_PASSWORD": secret} if secret else {}
+    environment = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "off"} if secret else {}
     spec = LabSpec(name="t-words", nodes=2, environment=environment)
     capture = tmp_path / "wire.pcap"
     with Lab.create(spec) as lab, captured(lab, capture):

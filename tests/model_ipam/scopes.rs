@@ -147,6 +147,8 @@ pub const KNOWN_LIMITS: &[Scope] = &[
     Scope { crashes: 1, removals: 2, ..CUT_OFF },
     Scope { lost_states: 1, ..CUT_OFF },
     Scope { lost_records: 1, ..LOST_PROMISE },
+    // Here a claim waits forever instead, for a life that only a copy has begun.
+    Scope { peers: 2, running: 1, ..ALL_FAULTS },
 ];
 
 /// The search must visit all states of these.

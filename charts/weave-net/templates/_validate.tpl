@@ -71,7 +71,7 @@
   "WEAVE_ENCRYPTION" "encryption" "WEAVE_SLEEVE_SOCKET" "encryption" "WEAVE_RESERVE_MTU" "reserveMtu"
   "WEAVE_TRUSTED_SUBNETS" "trustedSubnets" "WEAVE_KUBE_TRUSTED_SUBNETS" "trustedSubnets"
   "CONN_LIMIT" "mesh.connLimit" "WEAVE_CLUSTER_ID" "mesh.clusterId"
-  "WEAVE_PASSWORD" "mesh.secret.existingSecret" "WEAVE_PASSWORD_PREVIOUS" "mesh.secret.existingSecret"
+  "WEAVE_PASSWORD" "encryption=on and mesh.secret.existingSecret" "WEAVE_PASSWORD_PREVIOUS" "mesh.secret.existingSecret"
   "EXPECT_NPC" "networkPolicy.enabled" "WEAVE_UNKNOWN_PODS" "networkPolicy.unknownPods"
   "WEAVE_POD_SOURCE" "networkPolicy.podSource" "WEAVE_STAGING" "networkPolicy.staging"
   "WEAVE_STORE_URL" "store" "WEAVE_CHAIN" "cni.hostPort and cni.bandwidth" "WEAVE_EXCLUSIVE" "cni.exclusive"

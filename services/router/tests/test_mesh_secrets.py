@@ -6,8 +6,10 @@ import pytest
 
 from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends
 from services.router.tests.router_world import SECRET, World
+from weave_model.errors import Conflict
 from weave_router import documents
 from weave_router.core.encryption import Mode, Offer
+from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.shared_keys import NO_SECRET, MeshSecret
 from weave_router.router import Router
@@ -126,3 +128,16 @@ async def test_session_stays_when_the_mesh_has_no_secret_any_more(world: World) 
         await eventually(lambda: bool(list(router.node.problems)))
 
         assert router.node.encryption.is_encrypted(PEER)
+
+
+async def test_keys_do_not_change_while_the_mesh_has_no_secret(world: World) -> None:
+    async with world.router(encryption=Mode.ON) as router:
+        tell_secrets(router, SECRET.id)
+        await eventually(lambda: bool(router.node.encryption.keys.public))
+        router.node.encryption.learn_secrets(())
+        offer = Offer(Mode.ON, KEY, progress=Progress(2))
+        router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
+
+        assert not router.encryptor.keys.step()
+        with pytest.raises(Conflict, match="no secret"):
+            router.encryptor.keys.rotate()

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import time
+
 from prometheus_client import generate_latest
 from prometheus_client.registry import CollectorRegistry
 
+from services.router.tests.encryption import KEY, PEER, tell_endpoint
 from services.router.tests.router_world import World, attach
 from services.router.tests.worlds import NAMES
+from weave_router.core.encryption import Mode
 from weave_router.core.paths.liveness import State
-from weave_router.core.paths.prober import Verdict
+from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner.inputs import Path, PathKind
 from weave_router.core.state import Route
 from weave_router.crowding import Crowding
 from weave_router.metrics import RouterCollector
 from weave_router.problems import Problem
 from weave_router.router import Router
-
-# A fixture.
+from weave_runtime.testing.waiting import eventually
 
 
 def scraped(world: World, router: Router) -> dict[str, float]:
@@ -79,3 +82,34 @@ async def test_metrics_count_dropped_packets_by_reason(world: World) -> None:
         scraped(world, router)
         await router.reconciler.settled()
         assert scraped(world, router)[name] == 7
+
+
+async def test_metrics_name_a_peer_until_it_is_encrypted(world: World) -> None:
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        name, mesh = "weave_unencrypted_peer", router.node.mesh
+        mesh.learn_present([PEER])
+        tell_endpoint(router)
+        series = f'{name}{{peer="{mesh.title(PEER)}",reason="no_answer"}}'
+        await eventually(lambda: series in scraped(world, router))
+
+        world.kernel.wireguard.answering.add(KEY)
+        router.encryptor.refresh()
+
+        await eventually(lambda: not any(name in each for each in scraped(world, router)))
+
+
+async def test_an_encrypted_path_is_established_after_an_encrypted_probe(world: World) -> None:
+    world.kernel.wireguard.answering.add(KEY)
+    labels = '{{encryption="yes",state="{}",type="vxlan"}}'.format
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        paths, before = router.node.paths, time.monotonic()
+        paths.learn_verdicts({PEER: Verdict(State.UP)})
+        paths.measure_by(lambda _: Quality(passed_at=before))
+
+        tell_endpoint(router)
+        await eventually(lambda: router.node.encryption.is_encrypted(PEER))
+        await eventually(lambda: not router.node.fast_path.is_there)
+        assert connections(world, router) == {labels("pending"): 1}
+
+        paths.measure_by(lambda _: Quality(passed_at=time.monotonic()))
+        assert connections(world, router) == {labels("established"): 1}

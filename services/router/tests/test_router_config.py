@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_router.config import Config
+from weave_router.config import Config, with_implied_options
 from weave_runtime.config import ConfigError, load
 
 
@@ -30,3 +30,23 @@ def test_config_error_has_the_option_and_the_reason(argument: str, message: str)
     assert message in str(caught.value)
     assert argument.partition("=")[0].removeprefix("--") in str(caught.value)
     assert "\n" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "environ", "mode"),
+    [
+        ([], {}, "on"),
+        ([], {"WEAVE_ENCRYPTION": ""}, "on"),
+        ([], {"WEAVE_PASSWORD_OPTIONAL": "perhaps"}, "on"),
+        ([], {"WEAVE_PASSWORD_OPTIONAL": "true"}, "off"),
+        ([], {"WEAVE_PASSWORD": ""}, "off"),
+        ([], {"WEAVE_ENCRYPTION": "off"}, "off"),
+        (["--encryption=permissive"], {}, "permissive"),
+    ],
+)
+def test_a_secret_turns_encryption_on_unless_a_mode_is_given(
+    arguments: list[str], environ: dict[str, str], mode: str
+) -> None:
+    implied = with_implied_options({"WEAVE_PASSWORD": "quick-sphinx-of-onyx", **environ})
+
+    assert load(Config, arguments, implied).encryption.value == mode

@@ -198,7 +198,7 @@ def test_session_has_its_usual_length_when_the_clock_is_set(
     monkeypatch: pytest.MonkeyPatch, step_s: int, handshake: str
 ) -> None:
     played: Any = PlayedClient()
-    device, real_time, start = WireguardDevices(played), time.time, 100_000
+    device, real_time, start = WireguardDevices(played), time.time, int(time.time())
     tunnels = [Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())]
     device.arrange("weave-wg", tunnels, start)
     at = start + (step_s if handshake == "after" else 0)

@@ -11,12 +11,13 @@ from weave_runtime.late_imports import defer_rare_modules
 def main() -> int:
     """Reads the options, and returns the exit status."""
     defer_rare_modules()
-    from weave_router.config import Config
+    from weave_router.config import Config, with_implied_options
     from weave_router.wiring import run
     from weave_runtime import process
     from weave_runtime.config import load_or_exit
 
-    config = load_or_exit(Config, sys.argv[1:], os.environ, prog="python -m weave_router")
+    environ = with_implied_options(os.environ)
+    config = load_or_exit(Config, sys.argv[1:], environ, prog="python -m weave_router")
     return process.run(run, config, service="router", has_fast_loop=True)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import socket
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -98,7 +99,8 @@ class Config(StoreOptions):
     encryption: Mode = option(
         Mode.OFF,
         env="WEAVE_ENCRYPTION",
-        help="experimental encryption between nodes: off, permissive (if the peer can) or on",
+        help="experimental encryption between nodes: off, permissive (if the peer can) or on; "
+        "with WEAVE_PASSWORD the default is on",
     )
     trusted_subnets: tuple[Prefix, ...] = option(
         (),
@@ -155,7 +157,10 @@ class Config(StoreOptions):
 
     def __post_init__(self) -> None:
         if self.direct and self.encryption is not Mode.OFF:
-            raise ValueError("option direct: packets without a tunnel cannot be encrypted")
+            raise ValueError(
+                "option direct: packets without a tunnel cannot be encrypted; "
+                "set WEAVE_ENCRYPTION=off"
+            )
         if (count := len(self.trusted_subnets)) > MAX_SUBNETS:
             raise ValueError(
                 f"option trusted-subnets: {count} subnets, at most {MAX_SUBNETS} are allowed"
@@ -164,3 +169,16 @@ class Config(StoreOptions):
         if len(families) != len(set(families)):
             ranges = ", ".join(map(str, self.ipalloc_range))
             raise ValueError(f"option ipalloc-range: {ranges} has two ranges of one family")
+
+
+def with_implied_options(environ: Mapping[str, str]) -> Mapping[str, str]:
+    """Returns the environment with the mode `on` if it has a mesh secret and no mode, as in Weave
+    Net. An optional secret does not count, because other nodes may lack it."""
+    try:
+        is_optional = parse_bool(environ.get("WEAVE_PASSWORD_OPTIONAL") or "false")
+    except ValueError:
+        # gossip reports this value.
+        is_optional = False
+    if not environ.get("WEAVE_PASSWORD") or is_optional or environ.get("WEAVE_ENCRYPTION"):
+        return environ
+    return {**environ, "WEAVE_ENCRYPTION": Mode.ON.value}

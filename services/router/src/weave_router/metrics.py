@@ -17,7 +17,7 @@ from weave_router.core.attach.attachments import Phase
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.inputs import PathKind
 from weave_router.crowding import Crowding
-from weave_router.paths.path_status import PathState, path_statuses
+from weave_router.paths.path_status import PathState, path_statuses, why_not_encrypted
 from weave_router.problems import Kind
 from weave_router.router import Router
 
@@ -35,6 +35,7 @@ class RouterCollector(Collector):
         """All metric families, each complete."""
         router, node = self._router, self._router.node
         yield self._connections()
+        yield self._unencrypted()
         yield _gauge(
             "weave_trusted_peers",
             "Peers that get unencrypted packets of pods, because they are in a trusted subnet.",
@@ -136,6 +137,19 @@ class RouterCollector(Collector):
         for way in ("sent", "received", "local"):
             packets.add_metric([way], getattr(counters, way))
         yield packets
+
+    def _unencrypted(self) -> Family:
+        """Only peers with a fault have a series, so a healthy cluster of any size has none."""
+        family = GaugeMetricFamily(
+            "weave_unencrypted_peer",
+            "1: no encrypted packets pass to this peer, although encryption is not off.",
+            labels=["peer", "reason"],
+        )
+        node = self._router.node
+        for peer in node.others:
+            if reason := why_not_encrypted(node, peer.name):
+                family.add_metric([node.mesh.title(peer.name), reason.name.lower()], 1)
+        return family
 
     def _connections(self) -> Family:
         """Peers by state and path, like the overlay connections of Weave Net."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Executor
 
@@ -128,6 +129,8 @@ class Encryptor:
             await self._reconciler.settled()
             self._facts.apply(wanted)
             self._facts.trust.apply(trust)
+            inside = (peer for peer, each in wanted.stages.items() if each.is_encrypted)
+            self._node.paths.learn_encrypted(inside, time.monotonic())
             # The next step to the chosen mode may depend on it.
             self._wake.set()
 

@@ -31,6 +31,8 @@ class KeyKeeper:
         facts, mesh = self._facts, self._node.mesh
         if facts.mode is Mode.OFF or not facts.keys.public:
             raise Conflict("this node does not encrypt packets, so it has no keys to change")
+        if facts.keys.are_frozen:
+            raise Conflict("the mesh has no secret: set WEAVE_PASSWORD on all nodes first")
         if facts.keys.round >= MAX_KEY_ROUND:
             raise Conflict(
                 "the number of changes is at its limit: turn encryption off, and boot all nodes"
@@ -53,7 +55,7 @@ class KeyKeeper:
     def step(self) -> bool:
         """Takes the next step of a change, if it costs no packet. True: there was one."""
         facts, mesh = self._facts, self._node.mesh
-        if facts.is_pending or not mesh.knows_endpoints:
+        if facts.is_pending or facts.keys.are_frozen or not mesh.knows_endpoints:
             return False
         others = {
             peer: endpoint.offer.progress

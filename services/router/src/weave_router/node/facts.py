@@ -102,6 +102,12 @@ class Paths:
     # The latest measurements of the path to a peer.
     quality: Callable[[PeerName], Quality] = lambda _: Quality()
     ports: PortFacts = field(default_factory=PortFacts)
+    # Since when the tunnel to a peer is inside WireGuard, on the clock of the probes.
+    encrypted_since: Mapping[PeerName, float] = field(default_factory=dict)
+
+    def learn_encrypted(self, peers: Iterable[PeerName], now: float) -> None:
+        """Takes the peers whose tunnels are inside WireGuard."""
+        self.encrypted_since = {peer: self.encrypted_since.get(peer, now) for peer in peers}
 
     def measure_by(self, quality: Callable[[PeerName], Quality]) -> None:
         """Sets the function that returns the latest measurements."""

@@ -76,6 +76,10 @@ def path_statuses(node: Node) -> list[PathStatus]:
         underlay = end[1] if end is not None else None
         answers = verdict.state is State.UP or _is_without_tunnel(node, kind)
         quality = node.paths.quality(peer.name) if answers else Quality()
+        since = node.paths.encrypted_since.get(peer.name, 0.0)
+        if answers and kind is PathKind.VXLAN and quality.passed_at < since:
+            # The answered probes were not encrypted.
+            verdict = Verdict()
         statuses.append(
             PathStatus(
                 peer=peer.name,

@@ -59,6 +59,7 @@ class Liveness:
         self.state = State.UNKNOWN
         # Smoothed. 0: not measured yet.
         self.rtt_s = 0.0
+        self.passed_at = 0.0
         self.next_at = first_at
         self._rng = rng
         self._is_waiting = False
@@ -98,6 +99,7 @@ class Liveness:
     def answered(self, now: float, rtt_s: float, interval_s: float) -> None:
         """Takes an answer, in time or late."""
         self.rtt_s = self.rtt_s + _RTT_GAIN * (rtt_s - self.rtt_s) if self.rtt_s else rtt_s
+        self.passed_at = max(self.passed_at, now - rtt_s)
         self._is_waiting = False
         self._losses = 0
         self._note(is_lost=False)

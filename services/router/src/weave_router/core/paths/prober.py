@@ -63,6 +63,8 @@ class Quality:
     # 0: not measured yet.
     rtt_s: float = 0.0
     loss_percent: int = 0
+    # When the last probe that got an answer was sent.
+    passed_at: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +215,7 @@ class Prober:
         path = self._paths.get(peer)
         if path is None:
             return Quality()
-        return Quality(path.liveness.rtt_s, path.liveness.loss_percent)
+        return Quality(path.liveness.rtt_s, path.liveness.loss_percent, path.liveness.passed_at)
 
     def _target(self, peer: PeerName) -> Target | None:
         path = self._paths.get(peer)

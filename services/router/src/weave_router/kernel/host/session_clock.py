@@ -25,17 +25,23 @@ class SessionClock:
         """Returns the device and `now` with such times."""
         shifts = self._shift, round(_boot_time() - self._booted_at)
         known, self._handshakes, self._shift = self._handshakes, {}, shifts[1]
-        now, peers = now - self._shift, dict(device.peers)
+        # The caller may have read `now` just before the clock was set.
+        now -= _nearest(shifts, now - time.time() + self._shift)
+        peers = dict(device.peers)
         for key, peer in device.peers.items():
             at, shift = known.get(key, (0, 0))
             if at != peer.handshake_at:
                 # This handshake is recent, but the clock may have been set before or after it.
                 at = peer.handshake_at
-                _, shift = min((abs(at - each - now), each) for each in shifts)
+                shift = _nearest(shifts, at - now)
             self._handshakes[key] = at, shift
             if at and shift:
                 peers[key] = replace(peer, handshake_at=at - shift)
         return replace(device, peers=peers), now
+
+
+def _nearest(shifts: tuple[int, int], difference: float) -> int:
+    return min(shifts, key=lambda each: abs(difference - each))
 
 
 def _boot_time() -> float:

@@ -95,7 +95,7 @@ class WireguardDevices:
         """Gives a device a key if it has none, and exactly these peers. None: the peers are not
         known, so those of the device stay. Raises OSError.
 
-        The private key is new for each device. Only the kernel keeps it.
+        The private key is new for each device. It is never written to a disk.
         """
         port = wireguard_port(naming.wireguard_round(name) or 0)
         found = self._wireguard.device(name)
