@@ -6,6 +6,11 @@ import os
 import subprocess
 import sys
 
+import pytest
+
+from weave_model.prefix import Prefix
+from weave_sleeve.router_link import parse_block
+
 LATE = "from weave_sleeve.__main__ import import_on_first_use; import_on_first_use('inspect')"
 
 
@@ -34,3 +39,14 @@ def test_late_module_works_when_it_is_used() -> None:
     printed = run(LATE, "import inspect", "print(inspect.isclass(int), inspect.ismodule(int))")
 
     assert printed == "True False\n"
+
+
+@pytest.mark.parametrize("text", ["10.32.0.0/12", "10.0.0.1", "0.0.0.0/0", "fd00::/64", "fe80::1"])
+def test_blocks_are_read_as_with_ipaddress(text: str) -> None:
+    assert parse_block(str(Prefix.parse(text))) == Prefix.parse(text)
+
+
+@pytest.mark.parametrize("text", ["", "10.32/12", "10.0.0.1/8", "10.0.0.0/33", "::/-1", "::/"])
+def test_wrong_blocks_are_refused(text: str) -> None:
+    with pytest.raises(ValueError, match=r"."):
+        parse_block(text)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from weave_model.prefix import Prefix
@@ -67,12 +68,13 @@ def encode_setup(setup: WireGuardSetup) -> bytes:
     return _line(said)
 
 
-def decode_setup(line: bytes) -> WireGuardSetup:
-    """The reverse of `encode_setup`. Raises ValueError without the content, which has keys."""
+def decode_setup(line: bytes, parse: Callable[[str], Prefix] = Prefix.parse) -> WireGuardSetup:
+    """The reverse of `encode_setup`. `parse` reads a block. Raises ValueError without the content,
+    which has keys."""
     try:
         said = json.loads(line)
         private_key = _key(said["privateKey"]) if "privateKey" in said else b""
-        peers = tuple(map(_peer, said["peers"]))
+        peers = tuple(_peer(each, parse) for each in said["peers"])
         hosts = tuple(map(str, said["hosts"]))
         return WireGuardSetup(str(said["device"]), int(said["mtu"]), peers, private_key, hosts)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -112,12 +114,12 @@ def _said(peer: WireGuardPeer) -> dict[str, Any]:
     return {**said, "sharedKey": peer.shared_key.hex()} if peer.shared_key else said
 
 
-def _peer(said: dict[str, Any]) -> WireGuardPeer:
+def _peer(said: dict[str, Any], parse: Callable[[str], Prefix] = Prefix.parse) -> WireGuardPeer:
     if not isinstance(said["blocks"], list) or not isinstance(said["underlay"], str):
         raise TypeError
     return WireGuardPeer(
         _key(said["key"]),
-        tuple(map(Prefix.parse, said["blocks"])),
+        tuple(map(parse, said["blocks"])),
         said["underlay"],
         int(said["port"]),
         int(said["keepAlive"]),

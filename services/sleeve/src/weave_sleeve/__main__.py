@@ -5,6 +5,7 @@ ROUTER is the socket where the router gives devices to this process. LIBRARY has
 
 from __future__ import annotations
 
+import ctypes
 import sys
 
 _DEFAULTS = "/run/weave/sleeve/router.sock", "/usr/libexec/weave/sleeve.so"
@@ -17,9 +18,15 @@ def main() -> None:
         sys.exit(__doc__)
     # `dataclasses` imports it. Python 3.11 uses it only for classes without a docstring.
     import_on_first_use("inspect")
+    # Other modules import these, for functions that this process does not call.
+    import_on_first_use("ipaddress")
+    import_on_first_use("selectors")
+    router, library = *given, *_DEFAULTS[len(given) :]
+    # Before `hashlib` sets up libcrypto.
+    ctypes.CDLL(library).secrets_set_up()
     from weave_sleeve.process import run
 
-    run(*given, *_DEFAULTS[len(given) :])
+    run(router, library)
 
 
 def import_on_first_use(name: str) -> None:

@@ -19,6 +19,7 @@ import socket
 from collections.abc import Iterator
 from dataclasses import astuple, dataclass
 
+from weave_model.prefix import Prefix
 from weave_model.wireguard import WireGuardSetup, WireGuardState, decode_setup, encode_state
 
 _CHUNK = 65536
@@ -91,4 +92,14 @@ class RouterLink:
         if not content:
             raise ConnectionResetError("the router has closed the connection")
         *lines, self._unread = (self._unread + content).split(b"\n")
-        yield from map(decode_setup, lines)
+        yield from (decode_setup(line, parse_block) for line in lines)
+
+
+def parse_block(text: str) -> Prefix:
+    """Reads `ADDRESS/LENGTH` without `ipaddress`, which takes 0.2 MB. Raises ValueError."""
+    address, _, length = text.partition("/")
+    try:
+        packed = socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
+    except OSError:
+        raise ValueError(f"{text!r} is not an address range") from None
+    return Prefix.from_bytes(packed, int(length))
