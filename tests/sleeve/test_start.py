@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from services.sleeve.tests.library import LIBRARY
+
 SCRIPT = Path(__file__).parents[2] / "images" / "start-sleeve"
 PATIENCE_S = 60.0
 
@@ -31,7 +33,7 @@ def router(tmp_path: Path) -> Iterator[socket.socket]:
 @pytest.fixture
 def script(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    command = [str(SCRIPT), str(tmp_path / "router.sock")]
+    command = [str(SCRIPT), str(tmp_path / "router.sock"), str(LIBRARY)]
     with subprocess.Popen(
         command, env={**os.environ, "PATH": path}, start_new_session=True
     ) as process:
