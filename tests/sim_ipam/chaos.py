@@ -269,7 +269,8 @@ class Chaos:
         no other has met is unknown, until a claim waits for it.
         """
         # In earlier seeds a peer sees no registrations, so each request may end only one life.
-        for number in self.books.up() * (3 if self.stage.is_newest else 8):
+        # A new seed without state refuses requests for 60 s, which are up to three attempts.
+        for number in self.books.up() * (4 if self.stage.is_newest else 8):
             calls = {victim: self.world.reclaim(number, victim) for victim in dead}
             self.world.run(20.0)
             dead = [v for v in dead if not isinstance(calls[v].outcome, Reclaimed)]
