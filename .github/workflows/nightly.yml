@@ -1,4 +1,4 @@
-# Explores the address ring for longer than each push can wait. A fault is printed with the steps that lead to it.
+# Checks that take longer than each push can wait: the states of the address ring, and a cluster with the WireGuard of the kernel.
 name: nightly
 on:
   schedule:
@@ -19,3 +19,15 @@ jobs:
       - run: make explore-ipam MINUTES=30
       - run: scripts/install-debian-packages model
       - run: make model MILLIONS=20
+  encrypted-cluster:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: debian:bookworm
+      # The file server of the virtual machine needs it.
+      options: --privileged
+    steps:
+      - run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make test-debian-cluster
