@@ -121,7 +121,7 @@ def test_only_packets_of_the_trusted_pair_are_readable(lab: Lab, tmp_path: Path)
 
 def test_status_says_which_peer_is_not_encrypted_and_why(lab: Lab) -> None:
     n1 = lab.node("n1")
-    until(lambda: "pending" not in weave(n1, "status", "connections"))
+    until(lambda: "a probe" if "pending" in weave(n1, "status", "connections") else "")
 
     lines = weave(n1, "status", "connections").splitlines()
     said = weave(n1, "encryption", "status")
