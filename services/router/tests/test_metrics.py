@@ -17,6 +17,7 @@ from weave_router.core.planner.inputs import Path, PathKind
 from weave_router.core.state import Route
 from weave_router.crowding import Crowding
 from weave_router.metrics import RouterCollector
+from weave_router.paths.path_status import PathState, path_statuses
 from weave_router.problems import Problem
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
@@ -113,3 +114,18 @@ async def test_an_encrypted_path_is_established_after_an_encrypted_probe(world: 
 
         paths.measure_by(lambda _: Quality(passed_at=time.monotonic()))
         assert connections(world, router) == {labels("established"): 1}
+
+
+async def test_a_relayed_path_waits_for_an_encrypted_probe_of_its_relay(world: World) -> None:
+    relay = NAMES[2]
+    async with world.router() as router:
+        paths = router.node.paths
+        paths.choose({PEER: Path(PathKind.RELAY, via=relay)}, changes=1)
+        paths.learn_encrypted([relay], now=10.0)
+
+        def states(passed_at: float) -> list[PathState]:
+            paths.measure_by(lambda peer: Quality(passed_at=passed_at if peer == relay else 0.0))
+            return [each.state for each in path_statuses(router.node)]
+
+        assert states(9.0) == [PathState.PENDING]
+        assert states(11.0) == [PathState.ESTABLISHED]

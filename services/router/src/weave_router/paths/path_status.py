@@ -76,15 +76,13 @@ def path_statuses(node: Node) -> list[PathStatus]:
         underlay = end[1] if end is not None else None
         answers = verdict.state is State.UP or _is_without_tunnel(node, kind)
         quality = node.paths.quality(peer.name) if answers else Quality()
-        since = node.paths.encrypted_since.get(peer.name, 0.0)
-        if answers and kind is PathKind.VXLAN and quality.passed_at < since:
-            # The answered probes were not encrypted.
+        if answers and kind is PathKind.VXLAN and _lacks_encrypted_probe(node, peer.name):
             verdict = Verdict()
         statuses.append(
             PathStatus(
                 peer=peer.name,
                 kind=kind,
-                state=PathState.FAILED if blocked else _state(node, kind, verdict),
+                state=PathState.FAILED if blocked else _state(node, kind, verdict, path.via),
                 via=path.via,
                 underlay=underlay,
                 mtu=mtu if kind is not PathKind.NONE else 0,
@@ -140,12 +138,19 @@ def why_not_encrypted(node: Node, peer: PeerName) -> Reason | None:
     return why_not_with_peer(offer, has_secret=has_secret, has_session=peer in facts.sessions)
 
 
-def _state(node: Node, kind: PathKind, verdict: Verdict) -> PathState:
+def _lacks_encrypted_probe(node: Node, hop: PeerName) -> bool:
+    """The tunnel is inside WireGuard, but all answered probes are older than that."""
+    since = node.paths.encrypted_since.get(hop)
+    return since is not None and node.paths.quality(hop).passed_at < since
+
+
+def _state(node: Node, kind: PathKind, verdict: Verdict, via: PeerName | None) -> PathState:
     if kind is PathKind.NONE:
         return PathState.FAILED
     if kind is PathKind.RELAY:
         # A relay is chosen only if both halves of the path answer.
-        return PathState.ESTABLISHED
+        is_pending = via is not None and _lacks_encrypted_probe(node, via)
+        return PathState.PENDING if is_pending else PathState.ESTABLISHED
     if verdict.state is State.UNKNOWN:
         return PathState.PENDING
     if _is_without_tunnel(node, kind):
