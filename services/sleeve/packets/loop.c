@@ -79,6 +79,15 @@ static int receive(struct device *device, struct incoming *incoming, struct poll
 	return received.bytes;
 }
 
+/* Returns whether there is a backlog now. A real-time policy that the operator has set stays. */
+static bool choose_policy(struct pace *pace, int bytes, bool had_backlog)
+{
+	bool has_backlog = pace_carried(pace, bytes, device_now());
+	if (has_backlog != had_backlog && sched_getscheduler(0) == (had_backlog ? SCHED_BATCH : SCHED_OTHER))
+		sched_setscheduler(0, has_backlog ? SCHED_BATCH : SCHED_OTHER, &(struct sched_param){0});
+	return has_backlog;
+}
+
 void device_carry_packets(struct device *device)
 {
 	struct sender sender = {.device = device, .outgoing = outgoing_new(), .ended = eventfd(0, EFD_CLOEXEC)};
@@ -88,8 +97,9 @@ void device_carry_packets(struct device *device)
 	if (sender.ended < 0)
 		abort();
 	int64_t forgot_at = 0;
-	for (bool has_keys = false;;) {
-		has_keys = wait_for(sources, &pace, has_keys ? KEEP_MS : -1);
+	for (bool has_keys = false, has_backlog = false;;) {
+		has_keys = wait_for(sources, &pace, has_backlog ? PACE_BACKLOG_MS : has_keys ? KEEP_MS : -1);
+		has_backlog = choose_policy(&pace, 0, has_backlog);
 		if (!has_keys || device_now() - forgot_at >= KEEP_MS * 1000000ll) {
 			forgot_at = device_now();
 			incoming_forget(incoming);
@@ -110,6 +120,7 @@ void device_carry_packets(struct device *device)
 		int sent = outgoing_turn(device, sender.outgoing);
 		if (sent < 0)
 			break;
+		has_backlog = choose_policy(&pace, sent + received, has_backlog);
 		if (sent >= BUSY_BYTES && received >= BUSY_BYTES && !pthread_create(&sender.thread, NULL, send_while_busy, &sender))
 			sources[TUN].fd = sender.ended;
 	}

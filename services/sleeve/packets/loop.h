@@ -4,7 +4,7 @@
 #include "device.h"
 
 /* A turn ends when nothing waits, or at one of these limits. Then the other direction has its turn. */
-enum { TURN_READS = 64, TURN_BYTES = 256 << 10 };
+enum { TURN_READS = 64, TURN_BYTES = 1 << 20 };
 
 struct outgoing *outgoing_new(void);
 void outgoing_free(struct outgoing *outgoing);

@@ -34,3 +34,10 @@ void pace_wasted(struct pace *pace)
 	if (pace->credit > 0)
 		pace->credit = 0;
 }
+
+bool pace_carried(struct pace *pace, int bytes, int64_t now)
+{
+	if (bytes >= PACE_BACKLOG_BYTES)
+		pace->backlog_until = now + PACE_BACKLOG_MS * 1000000ll;
+	return now < pace->backlog_until;
+}

@@ -14,7 +14,15 @@ enum { PACE_REST = 500000 };
 
 struct pace {
 	int credit; /* zero at first */
+	int64_t backlog_until;
 };
+
+/* With a backlog, the loop lets other programs finish their turn (SCHED_BATCH). It then finds more packets at once. Without a
+ * backlog that would only delay packets. */
+enum { PACE_BACKLOG_BYTES = 128 << 10, PACE_BACKLOG_MS = 5 };
+
+/* The loop has carried these bytes in one turn. Returns whether it has a backlog. */
+bool pace_carried(struct pace *pace, int bytes, int64_t now);
 
 bool pace_is_quick(const struct pace *pace);
 

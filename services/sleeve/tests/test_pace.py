@@ -16,7 +16,7 @@ def looks(gaps: Iterable[int], *, is_busy: bool = False) -> list[bool]:
     """Whether the loop looks in each gap between packets. `is_busy`: a look loses the processor."""
     library = ctypes.CDLL(str(LIBRARY))
     library.pace_is_quick.restype = ctypes.c_bool
-    pace = ctypes.byref(ctypes.c_int())
+    pace = (ctypes.c_int64 * 2)()
     found = []
     for gap in gaps:
         found.append(library.pace_is_quick(pace))
@@ -52,10 +52,21 @@ def test_loop_looks_seldom_when_other_programs_need_the_processor() -> None:
 def test_loop_stops_to_look_after_junk() -> None:
     library = ctypes.CDLL(str(LIBRARY))
     library.pace_is_quick.restype = ctypes.c_bool
-    pace = ctypes.byref(ctypes.c_int())
+    pace = (ctypes.c_int64 * 2)()
     while not library.pace_is_quick(pace):
         library.pace_slept(pace, ctypes.c_int64(50_000))
 
     library.pace_wasted(pace)
 
     assert not library.pace_is_quick(pace)
+
+
+def test_backlog_begins_with_a_large_turn_and_ends_by_itself() -> None:
+    carried = ctypes.CDLL(str(LIBRARY)).pace_carried
+    carried.restype = ctypes.c_bool
+    pace = (ctypes.c_int64 * 2)()
+    turns = {0: 65_000, 100: 200_000, 5000: 100, 5100: 0}
+
+    found = [carried(pace, size, ctypes.c_int64(at * 1000)) for at, size in turns.items()]
+
+    assert found == [False, True, True, False]
