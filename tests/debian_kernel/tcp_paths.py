@@ -10,11 +10,11 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 
-from services.gossip.tests.tcp_path.nodes import local_socket
+from services.gossip.tests.tcp_path.nodes import local_socket, tls
 from tests.debian_kernel.encrypted_nodes import arrange
 from tests.debian_kernel.pings import PATIENCE_S
 from tests.kernel.cluster import Node
-from weave_gossip.tcp_path.orders import Order, write_order
+from weave_gossip.tcp_path.orders import Event, Order, Report, read_event, write_order
 from weave_model.prefix import Family, format_address
 from weave_router.core.planner.underlay_search import SILENCE_S, TcpPath
 from weave_router.core.planner.wireguard import Tunnel
@@ -29,7 +29,7 @@ def tcp_path(near: Node, far: Node) -> Iterator[int]:
     """Gives the port of the loopback device where the path of the first node begins."""
     with ExitStack() as stack:
         ends = [(node, stack.enter_context(tcp)) for node, tcp in _connect(near, far)]
-        ports = []
+        ports, processes = [], []
         for node, tcp in ends:
             local = stack.enter_context(node.netns.call(partial(local_socket, _WIREGUARD)))
             ports.append(local.getsockname()[1])
@@ -39,8 +39,10 @@ def tcp_path(near: Node, far: Node) -> Iterator[int]:
                 process = subprocess.Popen(command, stdin=theirs.fileno())
             stack.callback(process.wait, PATIENCE_S)
             # The process exits when its input does.
-            stack.enter_context(ours)
-            write_order(ours, Order(1), tcp.fileno(), local.fileno())
+            processes.append(stack.enter_context(ours))
+            order = Order(1, tls=tls(is_dialler=node is near))
+            write_order(ours, order, tcp.fileno(), local.fileno())
+        assert [read_event(each) for each in processes] == [Report(1, Event.OPENED)] * 2
         yield ports[0]
 
 

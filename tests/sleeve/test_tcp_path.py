@@ -70,9 +70,9 @@ def test_wireguard_takes_tcp_and_goes_back_to_udp(
         wait_until(lambda: bool(b.found(without_udp(to_a)).by_tcp))
 
         # The first handshake has passed over UDP, too.
-        assert read_event(near.orders) == (1, Event.UDP_PASSES)
+        assert read_event(near.orders).event is Event.UDP_PASSES
         write_end(near.orders, 1)
-        assert read_event(near.orders) == (1, Event.ENDED)
+        assert read_event(near.orders).event is Event.ENDED
         a.found(replace(to_b, tcp=replace(tcp, is_udp_open=True)))
 
         # The other node learns the new place from an empty packet. Until then some are lost.

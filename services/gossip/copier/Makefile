@@ -2,10 +2,11 @@
 CC ?= cc
 CFLAGS ?= -O2
 STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror -fPIC
+SOURCES := copier.c connection.c tls.c queue.c framing.c
 
-build/copier.so: copier.c framing.c framing.h Makefile
+build/copier.so: $(SOURCES) connection.h tls.h queue.h framing.h Makefile
 	@mkdir -p build
-	$(CC) $(STRICT) $(CFLAGS) -shared -s -o $@.$$$$ copier.c framing.c && mv $@.$$$$ $@
+	$(CC) $(STRICT) $(CFLAGS) -shared -s -o $@.$$$$ $(SOURCES) -lssl -lcrypto -pthread && mv $@.$$$$ $@
 
 # For tests: random input. Memory errors and undefined behaviour end the program.
 build/fuzz: fuzz.c framing.c framing.h Makefile

@@ -1,6 +1,8 @@
 /* Copies datagrams between WireGuard on this node and the connections of TCP paths (docs/adr/0020). Python opens and ends the
  * paths, and handles all other descriptors that it waits for. One thread calls these functions. */
+#include "connection.h"
 #include "framing.h"
+#include "queue.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -16,7 +18,7 @@
 #endif
 
 enum {
-	BUFFER = 1 << 18,
+	BUFFER = LONGEST_READ + CONNECTION_BYTES + 2 * TLS_RECORD,
 	MOST_READS = 64, /* before other paths get their turn */
 	/* The kernel puts a descriptor behind the others when it has reported it. With more at once, one that Python handles and
 	 * that is always ready would keep all behind it waiting. */
@@ -26,15 +28,14 @@ enum {
 };
 
 /* Why `copier_run` returns. */
-enum reason { TIME_IS_OVER, OTHER_DESCRIPTOR, PATH_ENDED, HANDSHAKE };
+enum reason { TIME_IS_OVER, OTHER_DESCRIPTOR, PATH_ENDED, HANDSHAKE, PATH_OPENED };
 
 struct path {
-	int connection, local;
+	struct connection connection;
+	int local;
+	struct queue queue;
 	int64_t used; /* when a datagram came last, from any side, in nanoseconds of the monotonic clock */
-	/* What a full connection did not take. Then datagrams of WireGuard wait in the socket, and the kernel drops those for which
-	 * it has no room. */
-	uint8_t *unsent;
-	size_t unsent_at, unsent_length;
+	bool waits_for_room, waits_for_datagrams; /* what epoll reports */
 	uint8_t *rest; /* the beginning of a datagram from the other node */
 	size_t rest_length;
 };
@@ -92,18 +93,35 @@ static bool receive(struct path *path, const uint8_t *bytes, size_t length)
 	return true;
 }
 
-/* `began`: the first bytes of the other node, which were read already. False if they make no sense. */
-int copier_add(struct copier *copier, int connection, int local, const uint8_t *began, size_t length)
+/* While the connection is full, datagrams of WireGuard wait in their socket. The kernel drops those for which it has no room. */
+static void choose_events(const struct copier *copier, struct path *path)
+{
+	bool is_full = path->connection.unsent, takes_datagrams = !is_full && connection_is_open(&path->connection);
+	if (is_full != path->waits_for_room)
+		watch(copier, EPOLL_CTL_MOD, path->connection.socket, is_full ? EPOLLIN | EPOLLOUT : EPOLLIN);
+	if (takes_datagrams != path->waits_for_datagrams)
+		watch(copier, takes_datagrams ? EPOLL_CTL_ADD : EPOLL_CTL_DEL, path->local, EPOLLIN);
+	path->waits_for_room = is_full;
+	path->waits_for_datagrams = takes_datagrams;
+}
+
+/* The kernel doubles the value, after it has applied net.core.rmem_max. */
+static void limit_queue(const struct path *path)
+{
+	int half = (int)(path->queue.limit / 2);
+	setsockopt(path->local, SOL_SOCKET, SO_RCVBUF, &half, sizeof half);
+}
+
+/* The path owns `tls`, which may be NULL. `began`: the first bytes of the other node, which were read already. False if they
+ * make no sense. The caller then removes the path. */
+int copier_add(struct copier *copier, int connection, int local, struct tls *tls, const uint8_t *began, size_t length)
 {
 	int on = 1, highest = connection > local ? connection : local;
 	struct path *path = calloc(1, sizeof *path);
 	if (!path)
 		abort();
-	*path = (struct path){.connection = connection, .local = local, .used = now()};
-	if (!receive(path, began, length)) {
-		free(path);
-		return false;
-	}
+	*path = (struct path){.connection = {.socket = connection, .tls = tls}, .local = local, .queue.limit = QUEUE_LEAST, .used = now()};
+	limit_queue(path);
 	if (highest >= copier->count) {
 		copier->paths = realloc(copier->paths, sizeof *copier->paths * (size_t)(highest + 1));
 		if (!copier->paths)
@@ -114,8 +132,10 @@ int copier_add(struct copier *copier, int connection, int local, const uint8_t *
 	copier->paths[connection] = copier->paths[local] = path;
 	setsockopt(local, SOL_UDP, UDP_GRO, &on, sizeof on);
 	watch(copier, EPOLL_CTL_ADD, connection, EPOLLIN);
-	watch(copier, EPOLL_CTL_ADD, local, EPOLLIN);
-	return true;
+	struct bytes text = {copier->buffer, 0, BUFFER};
+	bool is_good = connection_take(&path->connection, began, length, &text) && receive(path, text.start, text.length);
+	choose_events(copier, path);
+	return is_good;
 }
 
 void copier_remove(struct copier *copier, int connection)
@@ -123,10 +143,10 @@ void copier_remove(struct copier *copier, int connection)
 	struct path *path = copier->paths[connection];
 	if (copier->held == path)
 		copier->held = NULL;
-	watch(copier, EPOLL_CTL_DEL, path->connection, 0);
+	watch(copier, EPOLL_CTL_DEL, connection, 0);
 	watch(copier, EPOLL_CTL_DEL, path->local, 0);
-	copier->paths[path->connection] = copier->paths[path->local] = NULL;
-	free(path->unsent);
+	copier->paths[connection] = copier->paths[path->local] = NULL;
+	connection_free(&path->connection);
 	free(path->rest);
 	free(path);
 }
@@ -135,6 +155,13 @@ void copier_remove(struct copier *copier, int connection)
 int64_t copier_unused(const struct copier *copier, int connection)
 {
 	return now() - copier->paths[connection]->used;
+}
+
+/* Why TLS has ended the path. NULL: it has not. */
+const char *copier_failure(const struct copier *copier, int connection)
+{
+	const struct tls *tls = copier->paths[connection]->connection.tls;
+	return tls ? tls_failure(tls) : NULL;
 }
 
 void copier_free(struct copier *copier)
@@ -146,26 +173,11 @@ void copier_free(struct copier *copier)
 /* False at the end of the connection. */
 static bool put(const struct copier *copier, struct path *path, const uint8_t *bytes, size_t length)
 {
-	ssize_t sent = send(path->connection, bytes, length, MSG_DONTWAIT | MSG_NOSIGNAL);
-	if (sent < 0 && errno != EAGAIN)
-		return false;
-	size_t done = sent < 0 ? 0 : (size_t)sent;
-	if (path->unsent) {
-		path->unsent_at += done;
-		if (done == length) {
-			free(path->unsent);
-			path->unsent = NULL;
-			watch(copier, EPOLL_CTL_ADD, path->local, EPOLLIN);
-			watch(copier, EPOLL_CTL_MOD, path->connection, EPOLLIN);
-		}
-	} else if (done < length) {
-		path->unsent_at = 0;
-		path->unsent_length = length - done;
-		path->unsent = copy_of(bytes + done, path->unsent_length);
-		watch(copier, EPOLL_CTL_DEL, path->local, 0);
-		watch(copier, EPOLL_CTL_MOD, path->connection, EPOLLIN | EPOLLOUT);
-	}
-	return true;
+	bool is_good = connection_write(&path->connection, bytes, length);
+	if (queue_sent(&path->queue, (int64_t)length, path->connection.unsent, path->used))
+		limit_queue(path);
+	choose_events(copier, path);
+	return is_good;
 }
 
 static bool is_handshake(const uint8_t *datagram, size_t length)
@@ -177,7 +189,7 @@ static bool is_handshake(const uint8_t *datagram, size_t length)
 static enum reason send_datagrams(struct copier *copier, struct path *path)
 {
 	size_t used = 0;
-	for (int reads = 0; reads < MOST_READS && used + LONGEST_READ <= BUFFER; reads++) {
+	for (int reads = 0; reads < MOST_READS && used + LONGEST_READ <= CONNECTION_BYTES; reads++) {
 		uint8_t *next = copier->buffer + used;
 		ssize_t length = datagrams_read(path->local, next);
 		if (length < 0 && errno == EAGAIN)
@@ -199,25 +211,25 @@ static enum reason send_datagrams(struct copier *copier, struct path *path)
 /* From the other node to WireGuard. */
 static bool receive_datagrams(struct copier *copier, struct path *path)
 {
-	size_t before = path->rest_length;
-	if (before)
-		memcpy(copier->buffer, path->rest, before);
-	ssize_t length = recv(path->connection, copier->buffer + before, BUFFER - before, MSG_DONTWAIT);
-	if (length <= 0)
-		return length < 0 && errno == EAGAIN;
+	struct bytes text = {copier->buffer, path->rest_length, BUFFER};
+	if (text.length)
+		memcpy(text.start, path->rest, text.length);
 	free(path->rest);
 	path->rest = NULL;
-	return receive(path, copier->buffer, before + (size_t)length);
+	return connection_read(&path->connection, &text) && receive(path, text.start, text.length);
 }
 
 static enum reason serve(struct copier *copier, struct path *path, int descriptor, uint32_t events)
 {
 	if (descriptor == path->local)
 		return send_datagrams(copier, path);
-	if (events & EPOLLOUT && path->unsent &&
-	    !put(copier, path, path->unsent + path->unsent_at, path->unsent_length - path->unsent_at))
+	bool was_open = connection_is_open(&path->connection);
+	if (events & EPOLLOUT && !connection_flush(&path->connection))
 		return PATH_ENDED;
-	return !(events & ~(uint32_t)EPOLLOUT) || receive_datagrams(copier, path) ? TIME_IS_OVER : PATH_ENDED;
+	if (events & ~(uint32_t)EPOLLOUT && !receive_datagrams(copier, path))
+		return PATH_ENDED;
+	choose_events(copier, path);
+	return !was_open && connection_is_open(&path->connection) ? PATH_OPENED : TIME_IS_OVER;
 }
 
 /* Copies until Python has to do something, or `until`. `descriptor`: the one it concerns; that of the connection for a path.
@@ -228,7 +240,7 @@ int copier_run(struct copier *copier, int64_t until, int *descriptor, uint8_t *h
 	struct path *held = copier->held;
 	copier->held = NULL;
 	if (held && !put(copier, held, copier->buffer, copier->held_length)) {
-		*descriptor = held->connection;
+		*descriptor = held->connection.socket;
 		return PATH_ENDED;
 	}
 	for (;;) {
@@ -246,7 +258,7 @@ int copier_run(struct copier *copier, int64_t until, int *descriptor, uint8_t *h
 			enum reason reason = serve(copier, path, *descriptor, events[number].events);
 			if (reason == TIME_IS_OVER)
 				continue;
-			*descriptor = path->connection;
+			*descriptor = path->connection.socket;
 			memcpy(handshake, copier->handshake, BEGIN);
 			return reason;
 		}

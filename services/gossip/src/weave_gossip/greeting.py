@@ -38,6 +38,8 @@ class Greeting:
     datagram_port: int = 0
     # The peer that asks for this path. None: it has an earlier release.
     datagram_peer: PeerName | None = None
+    # TLS follows the verdict about this path.
+    datagram_tls: bool = False
 
 
 @dataclass(frozen=True, slots=True)

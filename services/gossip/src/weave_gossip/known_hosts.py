@@ -21,7 +21,10 @@ class KnownHosts:
         peers: Mapping[PeerName, PeerView],
         targets: Callable[[], Iterable[str]],
         clock: Callable[[], float],
+        without: str | None = None,
     ) -> None:
+        """`without`: peers with this feature do not count."""
+        self._without = without
         self._peers = peers
         self._targets = targets
         self._clock = clock
@@ -37,7 +40,7 @@ class KnownHosts:
 
     def _find(self) -> Iterable[str]:
         for peer in self._peers.values():
-            for address in peer.underlay_addresses:
-                yield address_text(address)
+            if self._without not in peer.features:
+                yield from map(address_text, peer.underlay_addresses)
         for text in self._targets():
             yield parse_target(text, 1).host

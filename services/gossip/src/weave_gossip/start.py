@@ -10,7 +10,7 @@ import random
 from weave_gossip import ignored
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.config import Config
-from weave_gossip.core.facts import PeerFacts
+from weave_gossip.core.facts import TCP_PATH_TLS, PeerFacts
 from weave_gossip.core.mesh import Mesh
 from weave_gossip.core.options import StartState
 from weave_gossip.greeting import MAX_PROTOCOL, MIN_PROTOCOL
@@ -53,6 +53,7 @@ def make_facts(
 ) -> PeerFacts:
     """What this peer publishes about itself."""
     return PeerFacts(
+        features=(TCP_PATH_TLS,),
         nickname=settings.nickname,
         instance=os.urandom(INSTANCE_BYTES),
         listen_port=settings.port,

@@ -18,6 +18,7 @@ from weave_gossip import __version__
 from weave_gossip.address_changes import AddressChanges
 from weave_gossip.config import Config
 from weave_gossip.coordination.backend import Coordination
+from weave_gossip.core.facts import TCP_PATH_TLS
 from weave_gossip.driver import Driver
 from weave_gossip.greeting import Greeting
 from weave_gossip.kernel_identity import name_in_kernel
@@ -124,7 +125,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         known_hosts = KnownHosts(
             views.peers.items, lambda: driver.ask(lambda mesh: mesh.queries.targets()), now
         )
-        tcp_paths = TcpPaths(known_hosts, partial(find_member, driver))
+        earlier_hosts = KnownHosts(views.peers.items, tuple, now, without=TCP_PATH_TLS)
+        tcp_paths = TcpPaths(earlier_hosts, partial(find_member, driver))
         stack.push_async_callback(tcp_paths.close)
         network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths)
         stack.push_async_callback(network.shut_down)

@@ -24,6 +24,7 @@ from weave_gossip.tcp_path.process import Process
 from weave_gossip.tcp_path.proof import Member, prove
 from weave_model.errors import Absent
 from weave_model.target import Target
+from weave_runtime.testing.waiting import eventually
 
 GATEWAY, PORT = "192.0.2.1", 6785
 
@@ -78,6 +79,7 @@ async def test_path_belongs_to_the_peer_and_not_to_its_gateway(mesh: Mesh) -> No
     with pytest.raises(Absent):
         await mesh.paths.find(None, neighbour.name, [Target(GATEWAY, 6783)], PORT)
     assert sorted(order.is_behind_nat for order in mesh.orders) == [False, True]
+    assert {o.tls.peer for o in mesh.orders if o.tls} == {str(peer.name), str(mesh.side.name)}
 
 
 async def test_each_peer_behind_a_gateway_has_its_own_limit(mesh: Mesh) -> None:
@@ -88,6 +90,19 @@ async def test_each_peer_behind_a_gateway_has_its_own_limit(mesh: Mesh) -> None:
     with pytest.raises(NoTcpPath, match="already has 8 such connections"):
         await mesh.dial(peer)
     await mesh.dial(neighbour)
+
+
+async def test_handshakes_at_the_same_time_do_not_pass_the_limit(
+    mesh: Mesh, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    both_ends = asyncio.Barrier(2 * 10)
+    ended: list[int] = []
+    monkeypatch.setattr(Process, "carry", lambda *_: both_ends.wait())
+    monkeypatch.setattr(Process, "end", lambda _, number: ended.append(number))
+
+    await asyncio.gather(*(mesh.dial(mesh.peers[0]) for _ in range(10)))
+
+    await eventually(lambda: len(ended) == 2)
 
 
 async def test_paths_through_gateways_have_a_common_limit(
@@ -111,6 +126,14 @@ async def test_peer_of_an_earlier_release_needs_only_a_known_address(mesh: Mesh)
 
     assert decode_verdict(await read_message(plain)) is None
     plain.abort()
+
+
+async def test_path_to_a_peer_of_an_earlier_release_has_no_tls(mesh: Mesh) -> None:
+    dialler = TcpPaths((), lambda _: Member(b"", (), has_tls=False))
+
+    # The listener is of this release, so it shows what the dialler has asked for.
+    with pytest.raises(NoTcpPath, match="must use TLS"):
+        await dialler.find(mesh.peers[0], mesh.side.name, [mesh.target], PORT)
 
 
 async def test_unknown_peer_gets_no_path(mesh: Mesh, make_side: MakeSide) -> None:

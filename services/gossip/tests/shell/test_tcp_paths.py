@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -14,12 +15,14 @@ from services.gossip.tests.shell.calls import Nodes, start_all
 from services.gossip.tests.shell.cluster import PATIENCE_S, Node
 from services.gossip.tests.shell.handshakes import MakeSide, MakeStreams
 from weave.gossip.v1 import gossip_pb2
-from weave_gossip.codec.handshake import decode_verdict
+from weave_gossip.codec.handshake import decode_greeting, decode_verdict, encode_greeting
 from weave_gossip.core.messages import Refusal
-from weave_gossip.link.framing import read_message
+from weave_gossip.errors import LinkError, NoTcpPath
+from weave_gossip.link.dialler import reach
+from weave_gossip.link.framing import PlainStream, encode_message, read_message
 from weave_gossip.link.handshake import Greeted, greet
 from weave_gossip.tcp_path import paths
-from weave_gossip.tcp_path.orders import Event, Order
+from weave_gossip.tcp_path.orders import Event, Order, Report
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths, Udp
 from weave_gossip.tcp_path.proof import Member
 from weave_model.errors import Absent
@@ -87,6 +90,52 @@ async def test_path_ends_when_the_caller_has_found_udp_open(
         await node.gossip.FindTcpPath(request, timeout=PATIENCE_S)
 
 
+@pytest.mark.parametrize(
+    ("has_name", "reason"), [(True, "this peer must use TLS"), (False, "is not known")]
+)
+async def test_host_of_a_peer_cannot_pretend_an_earlier_release(
+    nodes: Nodes, has_name: bool, reason: str
+) -> None:
+    """Each process on a node can send this greeting. It needs no secret."""
+    node, other = members = nodes(2)
+    await start_all(members, password=SECRET)
+    name = PeerName.parse(await other.name()) if has_name else None
+    plain = await reach("127.0.0.1", node.config.port)
+    copied = decode_greeting(await read_message(plain))
+
+    plain.write(
+        encode_message(encode_greeting(replace(copied, datagram_port=6785, datagram_peer=name)))
+    )
+    refusal = decode_verdict(await read_message(plain))
+    plain.abort()
+
+    assert refusal is not None
+    assert reason in refusal.reason
+
+
+async def test_failed_tls_gives_a_reason_and_no_path(
+    make_side: MakeSide, wireguard: socket.socket
+) -> None:
+    dialler, listener, wanted = (make_side(number, "a") for number in (1, 2, 3))
+    near, far = (TcpPaths((), lambda _: Member(b"", [HOST])) for _ in range(2))
+    port, served = wireguard.getsockname()[1], []
+
+    async def serve(plain: PlainStream) -> None:
+        with pytest.raises(LinkError, match="TLS failed"):
+            await far.accept(plain, listener, HOST, await greet(plain, listener, outbound=False))
+
+    async with await asyncio.start_server(
+        lambda *ends: served.append(asyncio.create_task(serve(PlainStream(*ends)))), "127.0.0.1"
+    ) as server:
+        with pytest.raises(NoTcpPath, match="TLS failed: the certificate names another peer"):
+            await near.find(dialler, wanted.name, [Target(*server.sockets[0].getsockname())], port)
+        await asyncio.gather(*served, near.close())
+
+    with pytest.raises(Absent):
+        await far.find(None, dialler.name, [Target(HOST, 6783)], port)
+    await far.close()
+
+
 async def test_no_path_without_a_secret(nodes: Nodes, wireguard: socket.socket) -> None:
     members = nodes(2)
     await start_all(members)
@@ -143,7 +192,7 @@ async def test_refused_host_learns_the_reason(
 class PlayedProcess:
     """Tells what happens to paths, and carries nothing."""
 
-    def __init__(self, on_event: Callable[[int, Event], None], _: Callable[[], None]) -> None:
+    def __init__(self, on_event: Callable[[Report], None], _: Callable[[], None]) -> None:
         self.tell = on_event
         self.running: list[int] = []
 
@@ -176,10 +225,10 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
         return await tcp_paths.find(None, sides[0].name, [Target(HOST, 6783)], 6785, udp)
 
     # A firewall blocks one direction, and the answer to the copy of a handshake has passed it.
-    process.tell(process.running[0], Event.UDP_PASSES)
+    process.tell(Report(process.running[0], Event.UDP_PASSES))
     assert not (await known(Udp.BLOCKED)).is_udp_open
     assert not (await known()).is_udp_open
-    process.tell(process.running[0], Event.UDP_PASSES)
+    process.tell(Report(process.running[0], Event.UDP_PASSES))
 
     assert (await known()).is_udp_open
     assert process.running == []

@@ -129,7 +129,7 @@ async def test_tls_reports_a_refused_certificate_to_the_dialler_at_the_first_rea
     """With TLS 1.3 the client's handshake has already ended, so the first read fails."""
     here, there = await make_streams()
     right = contexts_of("one")
-    liar = TlsContexts(_context_of_liar(), right.listening)
+    liar = replace(right, dialling=_context_of_liar())
 
     dialler, _, outcomes = await shake_hands(here, there, liar, right)
 

@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
+from services.gossip.tests.shell.sides import credentials
 from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import Order, write_order
+from weave_gossip.tcp_path.orders import Event, Order, Report, Tls, read_event, write_order
 
 Address = tuple[str, int]
 HERE, THERE = "127.0.0.1", "127.0.0.2"
@@ -39,6 +40,13 @@ def connection(here: str = HERE, there: str = THERE) -> tuple[socket.socket, soc
         return dialled, server.accept()[0]
 
 
+def tls(*, is_dialler: bool, secret: str = "a") -> Tls:
+    """For one end of a path between the peers "dialler" and "listener"."""
+    own, peer = ("dialler", "listener") if is_dialler else ("listener", "dialler")
+    issued = credentials(secret, "", own)
+    return Tls(issued.authority, issued.chain, peer, is_dialler)
+
+
 @dataclass(frozen=True)
 class End:
     """One end of a path: where WireGuard sends to, and what the process tells gossip."""
@@ -59,7 +67,9 @@ def joined(*wireguards: Address, is_behind_nat: bool = False) -> Iterator[list[E
             stack.enter_context(theirs)
             ours.settimeout(PATIENCE_S)
             with tcp, local_socket(target) as local:
-                order = Order(1, is_behind_nat=is_behind_nat and not ends)
+                order = Order(
+                    1, is_behind_nat=is_behind_nat and not ends, tls=tls(is_dialler=not ends)
+                )
                 write_order(ours, order, tcp.fileno(), local.fileno())
                 path = local.getsockname()
             forwarder = threading.Thread(target=Forwarder(theirs).run)
@@ -67,4 +77,5 @@ def joined(*wireguards: Address, is_behind_nat: bool = False) -> Iterator[list[E
             stack.callback(forwarder.join, PATIENCE_S)
             stack.callback(ours.close)
             ends.append(End(path, ours, forwarder))
+        assert [read_event(end.orders) for end in ends] == [Report(1, Event.OPENED)] * 2
         yield ends

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import socket
 import subprocess
 from pathlib import Path
@@ -41,7 +42,7 @@ def test_other_work_does_not_stop_a_path() -> None:
         wireguard.bind(("127.0.0.1", 0))
         with local_socket(wireguard.getsockname()) as local:
             copier.watch(always_ready.fileno())
-            copier.add(near.fileno(), local.fileno(), b"")
+            copier.add(near.fileno(), local.fileno(), b"", None)
             wireguard.sendto(b"ping" * 8, local.getsockname())
             far.setblocking(False)
 
@@ -50,3 +51,19 @@ def test_other_work_does_not_stop_a_path() -> None:
 
             assert far.recv(100)[2:] == b"ping" * 8
             copier.remove(near.fileno())
+
+
+def test_queue_holds_what_the_path_carries_in_ten_milliseconds() -> None:
+    library = ctypes.CDLL(str(COPIER / "build" / "copier.so"))
+    queue, ticks = (ctypes.c_int64 * 4)(), iter(range(1, 1000))
+
+    def limit_after(bytes_in_a_ms: int, *, is_full: bool) -> int:
+        for _ in range(200):
+            now = ctypes.c_int64(next(ticks) * 1_000_000)
+            library.queue_sent(queue, ctypes.c_int64(bytes_in_a_ms), is_full, now)
+        return int(queue[0])
+
+    assert limit_after(500_000, is_full=False) == 5_000_000
+    assert limit_after(100, is_full=False) == 5_000_000
+    assert limit_after(5_000_000, is_full=False) == 8 << 20
+    assert limit_after(100, is_full=True) == 1 << 20

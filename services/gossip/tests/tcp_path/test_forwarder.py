@@ -79,7 +79,7 @@ def test_answer_by_udp_reaches_wireguard_and_gossip(
         there.sendto(answer(b"here"), outside)
 
         assert here.recv(_LARGEST) == answer(b"here")
-        assert read_event(near.orders) == (1, Event.UDP_PASSES)
+        assert read_event(near.orders).event is Event.UDP_PASSES
 
 
 def test_node_behind_nat_finds_udp_although_the_other_one_begins_all_handshakes(
@@ -95,14 +95,14 @@ def test_node_behind_nat_finds_udp_although_the_other_one_begins_all_handshakes(
         there.sendto(packet(b"mine"), outside)
 
         assert here.recv(_LARGEST) == packet(b"mine")
-        assert read_event(near.orders) == (1, Event.UDP_PASSES)
+        assert read_event(near.orders).event is Event.UDP_PASSES
 
 
 def test_process_ends_with_its_last_path(devices: Devices) -> None:
     with joined(*(device.getsockname() for device in devices)) as (near, far):
         far.orders.close()
 
-        assert read_event(near.orders) == (1, Event.ENDED)
+        assert read_event(near.orders).event is Event.ENDED
         near.forwarder.join(PATIENCE_S)
         assert not near.forwarder.is_alive()
 
@@ -113,7 +113,7 @@ def test_path_ends_when_the_other_node_sends_no_datagrams(devices: Devices) -> N
 
         Forwarder(theirs).run()
 
-        assert read_event(ours) == (1, Event.ENDED)
+        assert [read_event(ours).event for _ in range(2)] == [Event.OPENED, Event.ENDED]
 
 
 def test_path_without_its_sockets_ends(devices: Devices) -> None:
@@ -127,7 +127,7 @@ def test_path_without_its_sockets_ends(devices: Devices) -> None:
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
-        assert read_event(ours) == (1, Event.ENDED)
+        assert read_event(ours).event is Event.ENDED
 
 
 def as_stream(datagrams: list[bytes]) -> bytes:

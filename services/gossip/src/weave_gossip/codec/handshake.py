@@ -32,6 +32,7 @@ def encode_greeting(greeting: Greeting) -> bytes:
         secret_optional=greeting.secret_optional,
         datagram_port=greeting.datagram_port,
         datagram_peer=greeting.datagram_peer or b"",
+        datagram_tls=greeting.datagram_tls,
     ).SerializeToString()
 
 
@@ -49,6 +50,7 @@ def decode_greeting(data: bytes) -> Greeting:
         secret_optional=message.secret_optional,
         datagram_port=message.datagram_port,
         datagram_peer=PeerName(message.datagram_peer) if message.datagram_peer else None,
+        datagram_tls=message.datagram_tls,
     )
 
 

@@ -10,6 +10,9 @@ from weave_model.peer import PeerName
 # How many bytes of a key a list of links contains. Enough to tell two keys of one peer apart.
 TAG_BYTES = 4
 
+# A feature: the peer uses TLS on its TCP paths for packets of pods.
+TCP_PATH_TLS = "tcp-path-tls"
+
 
 @dataclass(frozen=True, slots=True)
 class PeerFacts:

@@ -87,12 +87,13 @@ class Agreed:
 
 @dataclass(frozen=True, slots=True)
 class Greeted:
-    """The result of the greetings. The last two fields are those of the other greeting."""
+    """The result of the greetings. The last three fields are those of the other greeting."""
 
     agreement: Agreement
     digest: bytes
     datagram_port: int
     datagram_peer: PeerName | None
+    datagram_tls: bool
 
 
 async def set_up(plain: PlainStream, side: Side, *, outbound: bool, epoch: int = 0) -> Agreed:
@@ -140,12 +141,17 @@ async def agree(
 
 
 async def greet(
-    plain: PlainStream, side: Side, *, outbound: bool, datagram_port: int = 0
+    plain: PlainStream,
+    side: Side,
+    *,
+    outbound: bool,
+    datagram_port: int = 0,
+    datagram_tls: bool = True,
 ) -> Greeted:
     """Exchanges the greetings. See `set_up`."""
     mine = replace(side.greeting, nonce=os.urandom(NONCE_BYTES), datagram_port=datagram_port)
     if datagram_port:
-        mine = replace(mine, datagram_peer=side.own_hello(0).name)
+        mine = replace(mine, datagram_peer=side.own_hello(0).name, datagram_tls=datagram_tls)
     my_bytes = encode_greeting(mine)
     async with step("greeting"):
         plain.write(encode_message(my_bytes))
@@ -164,7 +170,8 @@ async def greet(
             await tell(plain, encode_refusal(outcome))
         raise LinkError(outcome)
     both = (my_bytes, their_bytes) if outbound else (their_bytes, my_bytes)
-    return Greeted(outcome, greeting_digest(*both), theirs.datagram_port, theirs.datagram_peer)
+    request = theirs.datagram_port, theirs.datagram_peer, theirs.datagram_tls
+    return Greeted(outcome, greeting_digest(*both), *request)
 
 
 async def _read_hello(stream: ByteStream) -> tuple[Hello, bytes]:
@@ -224,13 +231,14 @@ async def tell(stream: ByteStream, message: bytes) -> None:
 
 
 @asynccontextmanager
-async def step(name: str) -> AsyncIterator[None]:
+async def step(name: str, seconds: float | None = None) -> AsyncIterator[None]:
     """One step with its deadline. Turns errors of the network into LinkError."""
+    seconds = seconds or STEP_S
     try:
-        async with asyncio.timeout(STEP_S):
+        async with asyncio.timeout(seconds):
             yield
     except TimeoutError as error:
-        reason = f"no {name} within {STEP_S:g} s"
+        reason = f"no {name} within {seconds:g} s"
         raise LinkError(Refusal(RefusalCode.TIMEOUT, reason)) from error
     except asyncio.IncompleteReadError as error:
         raise LinkError(CLOSED_BY_PEER) from error

@@ -26,6 +26,8 @@ class TlsContexts:
 
     dialling: ssl.SSLContext
     listening: ssl.SSLContext
+    # The process for TCP paths makes a context of its own.
+    credentials: Credentials
 
 
 class TlsStream:
@@ -150,7 +152,7 @@ def make_contexts(credentials: Credentials) -> TlsContexts:
     listening = _context(ssl.PROTOCOL_TLS_SERVER, credentials)
     # Links last long, so tickets to resume a session are useless.
     listening.num_tickets = 0
-    return TlsContexts(dialling, listening)
+    return TlsContexts(dialling, listening, credentials)
 
 
 def _context(protocol: int, credentials: Credentials) -> ssl.SSLContext:

@@ -51,6 +51,8 @@ class Forwarder:
         path = self._paths[number]
         if stop.reason is Reason.PATH_ENDED:
             self._end(number)
+        elif stop.reason is Reason.PATH_OPENED:
+            write_event(self._orders, number, Event.OPENED)
         elif stop.reason is Reason.HANDSHAKE:
             path.try_udp(stop.handshake, time.monotonic())
         elif path.receive_by_udp():
@@ -65,15 +67,17 @@ class Forwarder:
             return
         try:
             path = self._open(sockets, order)
-        except (OSError, ValueError):
+        except (OSError, ValueError) as error:
             for each in sockets:
                 each.close()
-            write_event(self._orders, number, Event.ENDED)
+            write_event(self._orders, number, Event.ENDED, str(error))
             return
         self._copier.watch(path.outside.fileno())
         self._paths[number] = path
         for each in (path.connection, path.outside):
             self._numbers[each.fileno()] = number
+        if order.tls is None:
+            write_event(self._orders, number, Event.OPENED)
 
     def _open(self, sockets: list[socket.socket], order: Order) -> Path:
         """Raises OSError if the connection has broken, and ValueError if a socket is missing or the
@@ -82,7 +86,7 @@ class Forwarder:
         connection, local = sockets
         path = Path(connection, local, Trial(time.monotonic(), is_behind_nat=order.is_behind_nat))
         try:
-            self._copier.add(connection.fileno(), local.fileno(), order.began)
+            self._copier.add(connection.fileno(), local.fileno(), order.began, order.tls)
         except ValueError:
             path.close()
             raise
@@ -95,9 +99,9 @@ class Forwarder:
 
     def _end(self, number: int) -> None:
         path = self._paths.pop(number)
-        self._copier.remove(path.connection.fileno())
+        failure = self._copier.remove(path.connection.fileno())
         self._copier.forget(path.outside.fileno())
         for each in (path.connection, path.outside):
             del self._numbers[each.fileno()]
         path.close()
-        write_event(self._orders, number, Event.ENDED)
+        write_event(self._orders, number, Event.ENDED, failure)

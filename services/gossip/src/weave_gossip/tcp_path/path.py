@@ -13,8 +13,6 @@ _BATCH = 64
 # How many bytes wait here when the network is slower than the pods. All later ones would wait for
 # them.
 _MOST_UNSENT = 1 << 17
-# Room for the datagrams that WireGuard sends at once.
-_BUFFER_BYTES = 1 << 19
 # Python has no name for this option.
 _TCP_NOTSENT_LOWAT = 25
 
@@ -33,7 +31,6 @@ class Path:
         host, port = connection.getpeername()[0], local.getpeername()[1]
         connection.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _MOST_UNSENT)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        local.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
         self.outside = socket.socket(connection.family, socket.SOCK_DGRAM)
         self.outside.setblocking(False)
         self.outside.connect((host, port))

@@ -17,11 +17,10 @@ from weave_gossip.link.framing import (
     MAX_GREETING_BYTES,
     PlainStream,
     encode_message,
-    network_refusal,
     read_message,
 )
 from weave_gossip.link.handshake import Greeted, Side, greet, step, tell
-from weave_gossip.tcp_path.orders import Event, Order
+from weave_gossip.tcp_path.orders import Event, Order, Report, Tls
 from weave_gossip.tcp_path.process import Process
 from weave_gossip.tcp_path.proof import Members, check_proof, prove
 from weave_model.errors import Absent, Invalid
@@ -37,10 +36,13 @@ _LOOPBACK = "127.0.0.1"
 _MOST_FROM_HOST = 8
 # A member can invent peers, and each path takes two UDP ports of this host.
 _MOST_THROUGH_GATEWAYS = 2048
+# Both nodes may have to start their process first. The router waits for 15 s.
+_TLS_S = 12.0
 _NO_SECRET = Refusal(
     RefusalCode.SECRET_MISSING,
     "only encrypted packets take TCP, and there is no secret",
 )
+_NO_TLS = Refusal(RefusalCode.TAMPERED, "this peer must use TLS")
 
 
 class Udp(enum.Enum):
@@ -84,11 +86,11 @@ class TcpPath:
 class TcpPaths:
     """Opens and accepts paths. A path ends when WireGuard does not use it any more."""
 
-    def __init__(self, known_hosts: Container[str], members: Members) -> None:
+    def __init__(self, earlier_hosts: Container[str], members: Members) -> None:
         """Only `members` may open a path to this node. A peer of an earlier release does not tell
-        its name, so it must be at one of the `known_hosts`."""
+        its name, so it must be at one of the `earlier_hosts`."""
         self._members = members
-        self._known_hosts = known_hosts
+        self._earlier_hosts = earlier_hosts
         self._paths: dict[int, TcpPath] = {}
         self._numbers = itertools.count(1)
         self._process = Process(self._on_event, self._paths.clear)
@@ -135,7 +137,8 @@ class TcpPaths:
             await tell(plain, encode_verdict(path))
             raise LinkError(path)
         plain.write(encode_message(encode_verdict(None)))
-        await self._add(plain, path)
+        peer = greeted.datagram_peer if greeted.datagram_tls else None
+        await self._add(plain, path, _tls(side, greeted, peer, is_dialler=False) if peer else None)
         log.info("<-[%s] TCP path for packets of pods accepted", host)
 
     async def close(self) -> None:
@@ -152,9 +155,11 @@ class TcpPaths:
             return Refusal(RefusalCode.MALFORMED, reason)
         path, peer = TcpPath(host, greeted.datagram_port), greeted.datagram_peer
         member = self._members(peer) if peer is not None else None
-        if member is None and (peer is not None or host not in self._known_hosts):
+        if member is None and (peer is not None or host not in self._earlier_hosts):
             # Any host can choose the name, so it stays out of the log.
             return Refusal(RefusalCode.UNSPECIFIED, f"the peer at {host} is not known")
+        if member is not None and member.has_tls and not greeted.datagram_tls:
+            return _NO_TLS
         if member is not None and host not in member.hosts:
             if refusal := await check_proof(plain, side, greeted, member.key):
                 return refusal
@@ -174,7 +179,11 @@ class TcpPaths:
     async def _dial(self, side: Side, peer: PeerName, target: Target, port: int) -> TcpPath:
         plain = await reach(target.host, target.port)
         try:
-            greeted = await greet(plain, side, outbound=True, datagram_port=port)
+            member = self._members(peer)
+            has_tls = member is None or member.has_tls
+            greeted = await greet(
+                plain, side, outbound=True, datagram_port=port, datagram_tls=has_tls
+            )
             if greeted.agreement.key_id is None:
                 raise LinkError(_NO_SECRET)
             refusal = await _read_verdict(plain)
@@ -184,40 +193,49 @@ class TcpPaths:
                 refusal = await _read_verdict(plain)
             if refusal is not None:
                 raise LinkError(refusal, told_by_peer=True)
-            path = await self._add(plain, TcpPath(target.host, port, is_behind_nat=is_behind_nat))
+            path = TcpPath(target.host, port, is_behind_nat=is_behind_nat)
+            await self._add(
+                plain, path, _tls(side, greeted, peer, is_dialler=True) if has_tls else None
+            )
         except BaseException:
             plain.abort()
             raise
         log.info("->[%s] TCP path for packets of pods opened", target)
         return path
 
-    async def _add(self, plain: PlainStream, path: TcpPath) -> TcpPath:
-        """Leaves the connection to the process. Returns the path with its local port."""
+    async def _add(self, plain: PlainStream, path: TcpPath, tls: Tls | None) -> None:
+        """Leaves the connection to the process, and gives the path its local port."""
         connection, began = await plain.give_away()
-        local = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        try:
-            local.bind((_LOOPBACK, 0))
-            local.connect((_LOOPBACK, path.port))
-            path = replace(path, local_port=local.getsockname()[1])
-            order = Order(next(self._numbers), began, path.is_behind_nat)
-            await self._process.carry(order, connection, local)
-        except OSError as error:
-            raise LinkError(network_refusal(error)) from error
-        finally:
-            connection.close()
-            local.close()
+        order = Order(next(self._numbers), began, path.is_behind_nat, tls=tls)
+        async with step("TLS", _TLS_S):
+            with connection, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as local:
+                local.bind((_LOOPBACK, 0))
+                local.connect((_LOOPBACK, path.port))
+                path.local_port = local.getsockname()[1]
+                await self._process.carry(order, connection, local)
+        # Other handshakes may have ended in the meantime. They do not count before that, because
+        # they need no certificate.
+        if tls is not None and not tls.is_dialler and (refusal := self._limit(path)):
+            self._process.end(order.number)
+            raise LinkError(refusal)
         self._paths[order.number] = path
-        return path
 
-    def _on_event(self, number: int, event: Event) -> None:
-        path = self._paths.get(number)
+    def _on_event(self, report: Report) -> None:
+        path = self._paths.get(report.number)
         if path is None:
             return
-        if event is Event.UDP_PASSES:
+        if report.event is Event.UDP_PASSES:
             path.is_udp_open = True
-        else:
-            log.info("TCP path for packets of pods to %s has ended", path.host)
-            del self._paths[number]
+        elif report.event is Event.ENDED:
+            why = f": {report.failure}" if report.failure else ""
+            log.info("TCP path for packets of pods to %s has ended%s", path.host, why)
+            del self._paths[report.number]
+
+
+def _tls(side: Side, greeted: Greeted, peer: PeerName, *, is_dialler: bool) -> Tls:
+    assert greeted.agreement.key_id is not None
+    credentials = side.contexts[greeted.agreement.key_id].credentials
+    return Tls(credentials.authority, credentials.chain, str(peer), is_dialler)
 
 
 async def _read_verdict(plain: PlainStream) -> Refusal | None:
