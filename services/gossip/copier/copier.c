@@ -254,7 +254,9 @@ int copier_run(struct copier *copier, int64_t until, int *descriptor, uint8_t *h
 			struct path *path = *descriptor < copier->count ? copier->paths[*descriptor] : NULL;
 			if (!path)
 				return OTHER_DESCRIPTOR;
-			path->used = time;
+			/* A handshake that never ends must not keep its path. */
+			if (connection_is_open(&path->connection))
+				path->used = time;
 			enum reason reason = serve(copier, path, *descriptor, events[number].events);
 			if (reason == TIME_IS_OVER)
 				continue;

@@ -22,16 +22,29 @@ struct sender {
 	int ended; /* an eventfd, which the thread writes to at its end */
 };
 
+/* Returns whether there is a backlog now. A real-time policy that the operator has set stays. */
+static bool choose_policy(struct pace *pace, int bytes, bool had_backlog)
+{
+	bool has_backlog = pace_carried(pace, bytes, device_now());
+	if (has_backlog != had_backlog && sched_getscheduler(0) == (had_backlog ? SCHED_BATCH : SCHED_OTHER))
+		sched_setscheduler(0, has_backlog ? SCHED_BATCH : SCHED_OTHER, &(struct sched_param){0});
+	return has_backlog;
+}
+
 static void *send_while_busy(void *given)
 {
 	const struct sender *sender = given;
 	struct pollfd tun = {.fd = sender->device->tun, .events = POLLIN};
 	int64_t busy_at = device_now();
+	struct pace pace = {0};
+	/* A thread begins with the policy of the one that started it. */
+	bool has_backlog = choose_policy(&pace, 0, true);
 	while (device_now() - busy_at < CALM_MS * 1000000ll) {
-		poll(&tun, 1, CALM_MS);
+		poll(&tun, 1, has_backlog ? PACE_BACKLOG_MS : CALM_MS);
 		int sent = outgoing_turn(sender->device, sender->outgoing);
 		if (sent < 0)
 			break;
+		has_backlog = choose_policy(&pace, sent, has_backlog);
 		if (sent >= BUSY_BYTES)
 			busy_at = device_now();
 	}
@@ -79,15 +92,6 @@ static int receive(struct device *device, struct incoming *incoming, struct poll
 	return received.bytes;
 }
 
-/* Returns whether there is a backlog now. A real-time policy that the operator has set stays. */
-static bool choose_policy(struct pace *pace, int bytes, bool had_backlog)
-{
-	bool has_backlog = pace_carried(pace, bytes, device_now());
-	if (has_backlog != had_backlog && sched_getscheduler(0) == (had_backlog ? SCHED_BATCH : SCHED_OTHER))
-		sched_setscheduler(0, has_backlog ? SCHED_BATCH : SCHED_OTHER, &(struct sched_param){0});
-	return has_backlog;
-}
-
 void device_carry_packets(struct device *device)
 {
 	struct sender sender = {.device = device, .outgoing = outgoing_new(), .ended = eventfd(0, EFD_CLOEXEC)};
@@ -112,6 +116,7 @@ void device_carry_packets(struct device *device)
 		/* While the second thread has the TUN device, this one waits for its end instead. */
 		if (sources[TUN].fd == sender.ended) {
 			eventfd_t count;
+			has_backlog = choose_policy(&pace, received, has_backlog);
 			if (!sources[TUN].revents || eventfd_read(sender.ended, &count))
 				continue;
 			pthread_join(sender.thread, NULL);

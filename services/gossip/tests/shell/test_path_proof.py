@@ -126,6 +126,11 @@ async def test_peer_of_an_earlier_release_needs_only_a_known_address(mesh: Mesh)
 
     assert decode_verdict(await read_message(plain)) is None
     plain.abort()
+    await eventually(lambda: bool(mesh.orders))
+    assert mesh.orders[0].tls is None
+    # A peer of this release has the same address.
+    with pytest.raises(Absent):
+        await mesh.paths.find(None, mesh.peers[0].name, [Target(GATEWAY, 6783)], PORT)
 
 
 async def test_path_to_a_peer_of_an_earlier_release_has_no_tls(mesh: Mesh) -> None:

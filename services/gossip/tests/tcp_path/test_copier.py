@@ -55,10 +55,10 @@ def test_other_work_does_not_stop_a_path() -> None:
 
 def test_queue_holds_what_the_path_carries_in_ten_milliseconds() -> None:
     library = ctypes.CDLL(str(COPIER / "build" / "copier.so"))
-    queue, ticks = (ctypes.c_int64 * 4)(), iter(range(1, 1000))
+    queue, ticks = (ctypes.c_int64 * 4)(), iter(range(1, 2000))
 
     def limit_after(bytes_in_a_ms: int, *, is_full: bool) -> int:
-        for _ in range(200):
+        for _ in range(400):
             now = ctypes.c_int64(next(ticks) * 1_000_000)
             library.queue_sent(queue, ctypes.c_int64(bytes_in_a_ms), is_full, now)
         return int(queue[0])

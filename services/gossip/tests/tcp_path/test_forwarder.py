@@ -26,7 +26,7 @@ from services.gossip.tests.tcp_path.nodes import (
 )
 from weave_gossip.tcp_path import trial
 from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import Event, Order, read_event, write_order
+from weave_gossip.tcp_path.orders import Event, Order, read_event, write_end, write_order
 
 _LARGEST = 65535
 _UDP_SEGMENT = 103
@@ -114,6 +114,18 @@ def test_path_ends_when_the_other_node_sends_no_datagrams(devices: Devices) -> N
         Forwarder(theirs).run()
 
         assert [read_event(ours).event for _ in range(2)] == [Event.OPENED, Event.ENDED]
+
+
+def test_process_reads_all_orders_before_it_ends(devices: Devices) -> None:
+    with ordered(devices[0]) as (ours, theirs, far):
+        write_end(ours, 1)
+        with local_socket(devices[0].getsockname()) as local:
+            write_order(ours, Order(2, began=bytes(9)), far.fileno(), local.fileno())
+
+        Forwarder(theirs).run()
+        ours.setblocking(False)
+
+        assert [read_event(ours).number for _ in range(3)] == [1, 1, 2]
 
 
 def test_path_without_its_sockets_ends(devices: Devices) -> None:

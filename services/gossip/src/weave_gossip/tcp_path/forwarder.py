@@ -33,13 +33,19 @@ class Forwarder:
         with contextlib.closing(self._copier), contextlib.suppress(EOFError, ConnectionError):
             self._take_order()
             next_tick = time.monotonic() + _TICK_S
-            while self._paths:
+            while self._paths or self._has_order():
                 self._handle(self._copier.run(next_tick - time.monotonic()))
                 if time.monotonic() >= next_tick:
                     next_tick = time.monotonic() + _TICK_S
                     self._end_unused()
         for path in self._paths.values():
             path.close()
+
+    def _has_order(self) -> bool:
+        try:
+            return bool(self._orders.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
+        except BlockingIOError:
+            return False
 
     def _handle(self, stop: Stop) -> None:
         if stop.reason is Reason.TIME_IS_OVER:

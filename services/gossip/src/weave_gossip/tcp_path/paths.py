@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from weave_gossip.codec.handshake import decode_verdict, encode_verdict
 from weave_gossip.core.messages import Refusal, RefusalCode
 from weave_gossip.errors import LinkError, NoTcpPath
+from weave_gossip.link.credentials import Credentials
 from weave_gossip.link.dialler import reach
 from weave_gossip.link.framing import (
     MAX_GREETING_BYTES,
@@ -67,6 +68,8 @@ class TcpPath:
     peer: PeerName | None = None
     # This node is behind a gateway.
     is_behind_nat: bool = False
+    # The name in the certificate of the other node. None: the path has no TLS.
+    certified: PeerName | None = None
 
     @property
     def end(self) -> PeerName | str:
@@ -110,6 +113,9 @@ class TcpPaths:
         targets = list(targets)
         ends = {peer, *(target.host for target in targets)}
         known = {n: p for n, p in self._paths.items() if p.port == port and p.end in ends}
+        if self._has_tls(peer):
+            # A former node may have had the same address.
+            known = {n: p for n, p in known.items() if p.certified == peer}
         for path in known.values():
             path.learn(udp)
         if any(path.is_udp_open for path in known.values()):
@@ -137,8 +143,7 @@ class TcpPaths:
             await tell(plain, encode_verdict(path))
             raise LinkError(path)
         plain.write(encode_message(encode_verdict(None)))
-        peer = greeted.datagram_peer if greeted.datagram_tls else None
-        await self._add(plain, path, _tls(side, greeted, peer, is_dialler=False) if peer else None)
+        await self._add(plain, path, _credentials(side, greeted), outbound=False)
         log.info("<-[%s] TCP path for packets of pods accepted", host)
 
     async def close(self) -> None:
@@ -164,11 +169,17 @@ class TcpPaths:
             if refusal := await check_proof(plain, side, greeted, member.key):
                 return refusal
             path.peer = peer
+        path.certified = peer if greeted.datagram_tls else None
         return self._limit(path) or path
+
+    def _has_tls(self, peer: PeerName) -> bool:
+        member = self._members(peer)
+        return member is None or member.has_tls
 
     def _limit(self, path: TcpPath) -> Refusal | None:
         others = self._paths.values()
-        if sum(other.end == path.end for other in others) >= _MOST_FROM_HOST:
+        same = ((each.end, each.certified) == (path.end, path.certified) for each in others)
+        if sum(same) >= _MOST_FROM_HOST:
             reason = f"this host already has {_MOST_FROM_HOST} such connections"
         elif path.peer and sum(bool(other.peer) for other in others) >= _MOST_THROUGH_GATEWAYS:
             reason = f"{_MOST_THROUGH_GATEWAYS} such connections already come through gateways"
@@ -179,8 +190,7 @@ class TcpPaths:
     async def _dial(self, side: Side, peer: PeerName, target: Target, port: int) -> TcpPath:
         plain = await reach(target.host, target.port)
         try:
-            member = self._members(peer)
-            has_tls = member is None or member.has_tls
+            has_tls = self._has_tls(peer)
             greeted = await greet(
                 plain, side, outbound=True, datagram_port=port, datagram_tls=has_tls
             )
@@ -194,18 +204,22 @@ class TcpPaths:
             if refusal is not None:
                 raise LinkError(refusal, told_by_peer=True)
             path = TcpPath(target.host, port, is_behind_nat=is_behind_nat)
-            await self._add(
-                plain, path, _tls(side, greeted, peer, is_dialler=True) if has_tls else None
-            )
+            path.certified = peer if has_tls else None
+            await self._add(plain, path, _credentials(side, greeted), outbound=True)
         except BaseException:
             plain.abort()
             raise
         log.info("->[%s] TCP path for packets of pods opened", target)
         return path
 
-    async def _add(self, plain: PlainStream, path: TcpPath, tls: Tls | None) -> None:
+    async def _add(
+        self, plain: PlainStream, path: TcpPath, own: Credentials, *, outbound: bool
+    ) -> None:
         """Leaves the connection to the process, and gives the path its local port."""
         connection, began = await plain.give_away()
+        tls = (
+            Tls(own.authority, own.chain, str(path.certified), outbound) if path.certified else None
+        )
         order = Order(next(self._numbers), began, path.is_behind_nat, tls=tls)
         async with step("TLS", _TLS_S):
             with connection, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as local:
@@ -215,7 +229,7 @@ class TcpPaths:
                 await self._process.carry(order, connection, local)
         # Other handshakes may have ended in the meantime. They do not count before that, because
         # they need no certificate.
-        if tls is not None and not tls.is_dialler and (refusal := self._limit(path)):
+        if not outbound and (refusal := self._limit(path)):
             self._process.end(order.number)
             raise LinkError(refusal)
         self._paths[order.number] = path
@@ -232,10 +246,9 @@ class TcpPaths:
             del self._paths[report.number]
 
 
-def _tls(side: Side, greeted: Greeted, peer: PeerName, *, is_dialler: bool) -> Tls:
+def _credentials(side: Side, greeted: Greeted) -> Credentials:
     assert greeted.agreement.key_id is not None
-    credentials = side.contexts[greeted.agreement.key_id].credentials
-    return Tls(credentials.authority, credentials.chain, str(peer), is_dialler)
+    return side.contexts[greeted.agreement.key_id].credentials
 
 
 async def _read_verdict(plain: PlainStream) -> Refusal | None:

@@ -82,6 +82,7 @@ class Process:
         return ours
 
     def _listen(self, orders: socket.socket) -> None:
+        """Reads only one event. So `carry` returns before the end of its path is reported."""
         try:
             report = read_event(orders)
         except BlockingIOError:
