@@ -68,7 +68,7 @@ def install(cluster: Cluster, values: Object) -> None:
 def kill_processes(cluster: Cluster, module: str) -> int:
     """Kills a service of the agents on all nodes. Returns the number of processes."""
     # The process ids are those of the node's namespace, so no other process is found.
-    command = ["pkill", "-9", "--count", "-f", f"^python3 -m {module}( |$)"]
+    command = ["pkill", "-9", "--count", "-f", f"^python3 -(m|c from) {module}( |$|.__main__)"]
     return sum(int(node.exec(*command, check=False)) for node in cluster.nodes)
 
 

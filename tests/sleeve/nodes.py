@@ -40,8 +40,10 @@ class Carriers:
         """Starts the process of a node. It needs no privilege, and may be in any namespace."""
         library = str(PACKETS / "build" / "sleeve.so")
         options = [str(self.socket(number)), library]
+        # As in images/start-sleeve.
+        start = "from weave_sleeve.__main__ import main; main()"
         self.running[number] = subprocess.Popen(
-            [sys.executable, "-m", "weave_sleeve", *options], env=os.environ | byte_code()
+            [sys.executable, "-c", start, *options], env=os.environ | byte_code()
         )
 
     def kill(self, number: int) -> None:

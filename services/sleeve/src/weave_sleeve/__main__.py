@@ -21,6 +21,7 @@ def main() -> None:
     # Other modules import these, for functions that this process does not call.
     import_on_first_use("ipaddress")
     import_on_first_use("selectors")
+    import_on_first_use("warnings")
     router, library = *given, *_DEFAULTS[len(given) :]
     # Before `hashlib` sets up libcrypto.
     ctypes.CDLL(library).secrets_set_up()
