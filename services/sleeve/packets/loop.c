@@ -2,8 +2,11 @@
  * This thread finds it without waking another one. A second thread takes over the sending when both directions are busy. */
 #include "loop.h"
 
+#include "code.h"
 #include "pace.h"
 
+#include <gcrypt.h>
+#include <openssl/crypto.h>
 #include <poll.h>
 #include <sched.h>
 #include <stdlib.h>
@@ -100,6 +103,9 @@ void device_carry_packets(struct device *device)
 	struct pace pace = {0};
 	if (sender.ended < 0)
 		abort();
+	/* Both libraries have set up their ciphers now. */
+	code_release((void *)OPENSSL_init_crypto);
+	code_release((void *)gcry_check_version);
 	int64_t forgot_at = 0;
 	for (bool has_keys = false, has_backlog = false;;) {
 		has_keys = wait_for(sources, &pace, has_backlog ? PACE_BACKLOG_MS : has_keys ? KEEP_MS : -1);

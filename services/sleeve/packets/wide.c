@@ -1,10 +1,9 @@
 #include "wide.h"
 
+#include "code.h"
+
 #ifdef __x86_64__
 #include <intel-ipsec-mb.h>
-#include <link.h>
-#include <sys/mman.h>
-#include <unistd.h>
 
 enum { TAG = 16 };
 
@@ -14,18 +13,6 @@ static struct {
 	chacha_poly_enc_dec_update_t encrypt, decrypt;
 	chacha_poly_finalize_t end;
 } functions;
-
-/* The library tests all its ciphers at the start, and that maps 3 MB of its code. The kernel maps again what is used later. */
-static int release_code(struct dl_phdr_info *library, size_t size, void *function)
-{
-	(void)size;
-	for (const ElfW(Phdr) *part = library->dlpi_phdr; part < library->dlpi_phdr + library->dlpi_phnum; part++) {
-		uintptr_t start = library->dlpi_addr + part->p_vaddr, before = start % (uintptr_t)getpagesize();
-		if (part->p_type == PT_LOAD && !(part->p_flags & PF_W) && (uintptr_t)function - start < part->p_memsz)
-			madvise((void *)(start - before), before + part->p_memsz, MADV_DONTNEED);
-	}
-	return 0;
-}
 
 __attribute__((constructor)) static void find_functions(void)
 {
@@ -46,7 +33,8 @@ __attribute__((constructor)) static void find_functions(void)
 		}
 	}
 	free_mb_mgr(manager);
-	dl_iterate_phdr(release_code, (void *)functions.begin);
+	/* The library tests all its ciphers at the start, and that maps 3 MB of its code. */
+	code_release((void *)functions.begin);
 }
 
 bool wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag)
