@@ -137,6 +137,7 @@ def test_records_stay_whole_on_a_slow_network(listener: Listener) -> None:
 
 def test_key_changes_after_many_records(listener: Listener) -> None:
     context, types = dialler(), set()
+    # Only this private hook of `ssl` shows a change of keys, and it has no type.
     context._msg_callback = lambda *message: types.add(message[4])  # type: ignore[attr-defined]
 
     with context.wrap_socket(listener.far) as far:
