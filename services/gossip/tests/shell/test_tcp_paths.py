@@ -243,3 +243,18 @@ def test_only_a_handshake_counts_through_a_gateway(gateway: dict[str, Any]) -> N
     path.learn(Udp.BLOCKED)
 
     assert path.is_udp_open
+
+
+async def test_invented_peers_share_the_limit_of_their_host(
+    make_streams: MakeStreams, make_side: MakeSide, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(paths, "Process", PlayedProcess)
+    monkeypatch.setattr(paths, "_MOST_FROM_HOST", 1)
+    tcp_paths = TcpPaths((), lambda _: Member(b"", [HOST]))
+    listener, first, second = (make_side(number, "a") for number in (1, 2, 3))
+
+    assert await ask(await make_streams(), (first, listener), tcp_paths, 6785) is None
+    refusal = await ask(await make_streams(), (second, listener), tcp_paths, 6785)
+
+    assert refusal is not None
+    assert "already has 1" in refusal.reason

@@ -178,8 +178,9 @@ class TcpPaths:
 
     def _limit(self, path: TcpPath) -> Refusal | None:
         others = self._paths.values()
-        same = ((each.end, each.certified) == (path.end, path.certified) for each in others)
-        if sum(same) >= _MOST_FROM_HOST:
+        # Paths without TLS need no certificate, so they must not use up the limit of the others.
+        alike = (each for each in others if bool(each.certified) == bool(path.certified))
+        if sum(each.end == path.end for each in alike) >= _MOST_FROM_HOST:
             reason = f"this host already has {_MOST_FROM_HOST} such connections"
         elif path.peer and sum(bool(other.peer) for other in others) >= _MOST_THROUGH_GATEWAYS:
             reason = f"{_MOST_THROUGH_GATEWAYS} such connections already come through gateways"
