@@ -149,7 +149,15 @@ livenessProbe:
 {{/* YAML reads `on` and `off` without quotes as true and false. */}}
 {{- define "weave-net.encryption" -}}
 {{- $mode := .Values.encryption }}
+{{- if kindIs "map" $mode }}{{ $mode = $mode.mode }}{{ end }}
 {{- if kindIs "bool" $mode }}{{ ternary "on" "off" $mode }}{{ else }}{{ $mode }}{{ end }}
+{{- end }}
+
+{{/* `true` or `false`: whether the MTU of pods leaves room for encryption. */}}
+{{- define "weave-net.reservesMtu" -}}
+{{- $wanted := .Values.reserveMtu | default false }}
+{{- if kindIs "map" .Values.encryption }}{{ $wanted = dig "reserveMtu" $wanted .Values.encryption }}{{ end }}
+{{- and $wanted .Values.mesh.secret.enabled (not .Values.direct) (ne (toString .Values.fastPath) "auto") }}
 {{- end }}
 
 {{/*

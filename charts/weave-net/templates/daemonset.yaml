@@ -240,7 +240,7 @@ spec:
             {{- with .Values.trustedSubnets }}
             - {name: WEAVE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
             {{- end }}
-            - {name: WEAVE_RESERVE_MTU, value: {{ and (.Values.reserveMtu | default false) .Values.mesh.secret.enabled (not .Values.direct) (ne (toString .Values.fastPath) "auto") | quote }}}
+            - {name: WEAVE_RESERVE_MTU, value: {{ include "weave-net.reservesMtu" . | quote }}}
             {{- if $encrypts }}
             # Where the kernel has no WireGuard, the pods of weave-net-sleeve do its work.
             - {name: WEAVE_SLEEVE_SOCKET, value: /run/weave/sleeve/router.sock}

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.k8s.rendering import agent, containers, environment, one, render
+from tests.k8s.rendering import Refused, agent, containers, environment, one, render
 from weave_lab import services
 
 SERVICES = {"gossip": 56786, "ipam": 56787, "router": 56784, "npc": 56781, "cni-shim": 0}
@@ -101,7 +101,9 @@ def test_namespaces_of_later_pods_reach_the_router() -> None:
     assert environment(containers()["router"])["WEAVE_PROC_SYS"] == "/host/proc/sys"
 
 
-@pytest.mark.parametrize(("value", "mode"), [("permissive", "permissive"), (True, "on")])
+@pytest.mark.parametrize(
+    ("value", "mode"), [("permissive", "permissive"), (True, "on"), ({"mode": True}, "on")]
+)
 def test_router_gets_the_mode_of_encryption(value: object, mode: str) -> None:
     """YAML reads `on` without quotes as true."""
     found = containers({"encryption": value})
@@ -114,6 +116,8 @@ def test_router_gets_the_mode_of_encryption(value: object, mode: str) -> None:
     [
         ({}, "true"),
         ({"reserveMtu": False}, "false"),
+        ({"encryption": {"mode": "on"}}, "true"),
+        ({"encryption": {"mode": "on", "reserveMtu": False}}, "false"),
         ({"direct": True}, "false"),
         ({"fastPath": "auto"}, "false"),
         ({"mesh": {"secret": {"enabled": False}}}, "false"),
@@ -123,6 +127,12 @@ def test_mtu_is_reserved_where_encryption_can_be_turned_on(
     values: dict[str, object], reserves: str
 ) -> None:
     assert environment(containers(values)["router"])["WEAVE_RESERVE_MTU"] == reserves
+
+
+def test_long_form_of_encryption_needs_a_mode() -> None:
+    """It replaces the short form in an upgrade. A default mode would turn encryption off."""
+    with pytest.raises(Refused, match="mode"):
+        render({"encryption": {"reserveMtu": False}})
 
 
 def test_trusted_subnets_reach_the_router_and_the_writer_of_events() -> None:
