@@ -25,6 +25,7 @@ C = TypeVar("C", bound=CommonOptions)
 GRACE_S = 10.0
 # How long tasks and exporters may take after the grace period before the process is killed.
 _LAST_RESORT_S = 5
+_PR_SET_DUMPABLE = 4
 
 log = logging.getLogger(__name__)
 
@@ -153,6 +154,11 @@ def forbid_core_dumps() -> None:
     # With 0, Linux still gives the dump to a program that the host has chosen (core_pattern).
     if hard != 0:
         resource.setrlimit(resource.RLIMIT_CORE, (1, hard))
+    else:
+        # This also hides the process from debuggers, and the import costs memory.
+        import ctypes
+
+        ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, ctypes.c_ulong(0))
 
 
 def _remove_state(state_dir: Path) -> None:

@@ -6,6 +6,7 @@ takes half a megabyte or more, and packets wait while a new process imports it.
 
 from __future__ import annotations
 
+import ctypes
 import os
 import resource
 import signal
@@ -25,6 +26,7 @@ _RETRY_S = 0.1
 _STAY_S = 30.0
 # A device does something at least once a second.
 _HANGS_S = 60.0
+_PR_SET_DUMPABLE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +86,8 @@ def forbid_core_dumps() -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_CORE)
     if hard != 0:
         resource.setrlimit(resource.RLIMIT_CORE, (1, hard))
+    else:
+        ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, ctypes.c_ulong(0))
 
 
 def carry(carrier: Carrier) -> None:
