@@ -11,6 +11,7 @@ from itertools import permutations
 import pytest
 
 from tests.lab.encrypted_lab import PATIENCE_S, encrypted_lab, router_of, until, wait
+from tests.lab.test_encrypted_cluster import no_clear_packet
 from weave.router.v1 import router_pb2
 from weave_lab import Lab
 from weave_lab.layout import NETNS_ROOT, UNDERLAY_IPV4
@@ -98,7 +99,7 @@ def test_pods_reach_each_other_through_gateways(lab: Lab) -> None:
         until(partial(is_lost, source, target))
 
     # The routers look at the peers of WireGuard every ten seconds.
-    with flowing(pairs, interval_s=1.0, late_s=10.0) as stop:
+    with no_clear_packet(lab), flowing(pairs, interval_s=1.0, late_s=10.0) as stop:
         time.sleep(25)
         assert [each.lost for each in stop()] == [0] * len(pairs)
 
@@ -114,14 +115,22 @@ def test_no_relayed_packet_is_lost_while_the_keys_change(lab: Lab) -> None:
         assert [each.lost for each in stop()] == [0]
 
 
-def test_packets_take_tcp_if_a_gateway_blocks_udp(lab: Lab) -> None:
-    """No node knows the address of the gateway. This test is the last one: the way back needs a
-    handshake, which can take two minutes."""
+def test_packets_take_tcp_while_a_gateway_blocks_udp(lab: Lab) -> None:
+    """No node knows the address of the gateway. So the way back needs a handshake, which can take
+    two minutes."""
     n1, n2, n3 = (node.pod("a") for node in lab.nodes())
+    gateway = entering(gateway_netns(lab.layout.name, "n1"))
     until(partial(is_lost, n1, n3))
 
-    run(*entering(gateway_netns(lab.layout.name, "n1")), "nft", "-f", "-", text=NO_UDP)
+    def all_pods_reach_each_other() -> None:
+        for source, target in permutations((n1, n2, n3), 2):
+            until(partial(is_lost, source, target))
 
-    assert is_lost(n1, n3)
-    for source, target in permutations((n1, n2, n3), 2):
-        until(partial(is_lost, source, target))
+    with no_clear_packet(lab):
+        run(*gateway, "nft", "-f", "-", text=NO_UDP)
+        assert is_lost(n1, n3)
+        all_pods_reach_each_other()
+
+        run(*gateway, "nft", "delete table ip firewall")
+        wait(lab, lambda status: all(p.kind != router_pb2.PATH_KIND_TCP for p in status.paths))
+        all_pods_reach_each_other()

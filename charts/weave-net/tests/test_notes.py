@@ -20,6 +20,7 @@ def test_notes_name_the_limits_of_the_protection() -> None:
 
     assert "Packets of pods are NOT encrypted between nodes." in said
     assert "NOT encrypted" not in notes({"encryption": "on"})
+    assert "weave encryption status" in notes({"encryption": "on"})
     assert "to nodes that cannot" in notes({"encryption": "permissive"})
     assert "NetworkPolicy is NOT enforced" not in said
     assert "NetworkPolicy is NOT enforced" in without_policies

@@ -208,3 +208,30 @@ async def test_node_stays_off_if_no_range_has_the_family_of_its_tunnels(world: W
         await eventually(lambda: any("need an IPv6 range" in p.text for p in router.node.problems))
 
         assert router.node.encryption.mode is Mode.OFF
+
+
+@pytest.mark.parametrize("option", [Mode.OFF, Mode.ON])
+@pytest.mark.parametrize("obstacle", ["load the module", "MTU of 1240"])
+async def test_upgrade_to_on_leaves_a_node_that_cannot_encrypt_not_ready(
+    option: Mode, obstacle: str
+) -> None:
+    """Otherwise the rollout would end well, with unencrypted packets. A node with the former option
+    stays ready, because its own upgrade may bring sleeve."""
+    world = narrow_world()
+    world.kernel.wireguard.is_possible = False
+    async with world.router() as router:
+        tell(router, Mode.OFF)
+        await router.reconciler.settled()
+
+    async with world.router(encryption=option) as router:
+        if "MTU" in obstacle:
+            add_ipv6(router)
+        tell(router, Mode.PERMISSIVE, choice=Choice(1, Mode.ON))
+        await eventually(lambda: any(obstacle in p.text for p in router.node.problems))
+
+        assert router.node.encryption.mode is not Mode.ON
+        assert (obstacle in router.not_ready()) is (option is Mode.ON)
+
+        router.encryptor.modes.choose(Mode.OFF)
+        router.encryptor.refresh()
+        await eventually(lambda: obstacle not in router.not_ready())

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 
 import pytest
 
 from services.router.tests.encryption import KEY, PEER, tell_endpoint
 from services.router.tests.router_world import World
+from services.router.tests.worlds import NAMES
+from weave_model.prefix import Prefix
 from weave_router.core.chosen_mode import Choice
-from weave_router.core.encryption import Mode
+from weave_router.core.encryption import Mode, Offer
+from weave_router.core.planner import routes
+from weave_router.core.planner.inputs import Path, PathKind
 from weave_router.core.unencrypted import Reason
 from weave_router.encryption.reason_keeper import PATIENCE_S, ReasonKeeper
-from weave_router.paths.path_status import path_statuses
+from weave_router.paths.path_status import path_statuses, why_not_encrypted
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
+
+THIRD = NAMES[2]
 
 
 def reason(router: Router) -> Reason | None:
@@ -82,3 +89,34 @@ async def test_lasting_reason_is_a_problem_and_is_logged_once(
         node.encryption.choose(Choice(1, Mode.OFF))
         keeper.step(PATIENCE_S + 2)
         assert not list(node.problems)
+
+
+async def test_reason_of_a_relayed_peer_names_the_unencrypted_half(world: World) -> None:
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        node = router.node
+        node.paths.choose({THIRD: Path(PathKind.RELAY, via=PEER)}, changes=1)
+        tell_endpoint(router)
+        await eventually(lambda: why_not_encrypted(node, THIRD) is Reason.NO_RELAY)
+
+        world.kernel.wireguard.answering.add(KEY)
+        node.learn_endpoints({PEER: replace(node.mesh.endpoints[PEER], sends_clear=True)})
+        router.encryptor.refresh()
+        await eventually(lambda: why_not_encrypted(node, THIRD) is Reason.RELAY)
+
+
+@pytest.mark.parametrize(
+    ("third", "chosen", "relays"),
+    [(Mode.ON, Mode.ON, False), (Mode.PERMISSIVE, Mode.ON, True), (Mode.ON, Mode.OFF, True)],
+)
+async def test_relay_sends_no_packet_of_a_strict_node_unencrypted(
+    world: World, third: Mode, chosen: Mode, *, relays: bool
+) -> None:
+    """The peer has lost its key. The third node may not know that yet."""
+    async with world.router(encryption=Mode.PERMISSIVE) as router:
+        node = router.node
+        node.encryption.choose(Choice(1, chosen))
+        tell_endpoint(router, Mode.PERMISSIVE, b"")
+        keyless = node.mesh.endpoints[PEER]
+        node.learn_endpoints({PEER: keyless, THIRD: replace(keyless, offer=Offer(third))})
+
+        assert routes.relayed(node.inputs()) == ([] if relays else [Prefix.parse("10.40.0.0/13")])

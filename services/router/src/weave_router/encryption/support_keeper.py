@@ -82,7 +82,8 @@ class SupportKeeper:
     def _report(self, effect: str, reason: str) -> None:
         mode, problems = self._facts.mode, []
         if reason:
-            problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=effect == _CUT)]
+            stops_pods = effect == _CUT or (effect == _CLEAR and self._facts.is_required)
+            problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=stops_pods)]
         elif self._facts.keys.are_frozen and mode is not Mode.OFF:
             problems = [Problem("not-encrypted", _FROZEN, stops_pods=mode is Mode.ON)]
         self._node.problems.tell("encryption", problems)

@@ -265,6 +265,7 @@ class Node:
             held_trust=self.encryption.trust.held,
             trusted=self.encryption.trust.accepted,
             trusting=self.encryption.trust.mutual,
+            has_strict_peer=self.encryption.has_strict_peer(self.mesh.endpoints.values()),
             has_spare_port={p: each.has_spare_port for p, each in self.mesh.endpoints.items()},
             spare=frozenset(filter(self.takes_spare_port, self.paths.ports.choice.spare)),
             reopened=self.paths.ports.choice.reopened,

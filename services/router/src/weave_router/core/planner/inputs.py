@@ -128,6 +128,8 @@ class Inputs:
     # Peers whose unencrypted packets pass in mode `on`, and those of them that accept ours, too.
     trusted: frozenset[PeerName] = frozenset()
     trusting: frozenset[PeerName] = frozenset()
+    # A peer is `on`. So no relayed packet may leave this node unencrypted.
+    has_strict_peer: bool = False
     # `Endpoint.has_spare_port` of the peers whose document is known.
     has_spare_port: Mapping[PeerName, bool] = field(default_factory=dict)
     # Unencrypted packets to these peers take the spare port.

@@ -69,13 +69,16 @@ def relayed(inputs: Inputs) -> list[Prefix] | None:
     """Blocks that this node relays no packets to. None: still unknown.
 
     Their owners are reached through a relay, or they get unencrypted packets as trusted peers.
+    While a peer is `on`, the same holds for all other owners that get unencrypted packets.
     """
     if inputs.rings is None or inputs.peers is None:
         return None
     return [
         block
         for name, blocks in blocks_by_owner(inputs.rings).items()
-        if inputs.paths.get(name, Path()).kind is PathKind.RELAY or name in inputs.trusting
+        if inputs.paths.get(name, Path()).kind is PathKind.RELAY
+        or name in inputs.trusting
+        or (inputs.has_strict_peer and name != inputs.options.name and name not in inputs.encrypted)
         for block in blocks
     ]
 

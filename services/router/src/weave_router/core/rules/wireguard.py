@@ -110,4 +110,9 @@ def _guard_clear(encryption: Encryption) -> list[str]:
         # A pod of this node may have an address in a block of another node.
         f"oifgroup {naming.POD_GROUP} accept",
         *(f"{HEADER[f]} daddr @remote{f} oifname != {allowed} drop" for f in Family),
+        # Addresses without a known owner. The host itself may have a network inside the universe.
+        *(
+            f"iifgroup {naming.POD_GROUP} {HEADER[f]} daddr @universe{f} oifname != {allowed} drop"
+            for f in Family
+        ),
     ]
