@@ -60,8 +60,8 @@ impl Protocol {
         let named = state.peers[i].documents[i].ended;
         let is_late = |k: usize| {
             let peer = state.original(k);
-            let is_named = named[k] > peer.documents[k].epoch;
-            is_named && peer.victim == Victim::Watching && !self.knows_its_end(peer, k)
+            // News of an earlier removal is not enough. The peer would begin a life that is over.
+            peer.victim == Victim::Watching && named[k] > self.ended(peer, k)
         };
         self.defect == Defect::Impatient || !(0..self.peers).any(is_late)
     }

@@ -6,6 +6,7 @@ mod claims;
 mod documents;
 mod fingerprint;
 mod gossip;
+mod histories;
 mod invariants;
 mod lives;
 mod protocol;
@@ -63,9 +64,9 @@ fn is_reduced_correctly(scope: Scope) -> bool {
 /// The fingerprint of a state without the parts that silent arrivals change.
 fn result(protocol: &Protocol, mut state: State) -> u64 {
     for (i, peer) in state.peers[..protocol.peers].iter_mut().enumerate() {
-        let (own, knows_its_end) = (peer.documents[i], protocol.knows_its_end(peer, i));
+        let (own, ended) = (peer.documents[i], protocol.ended(peer, i));
         (peer.documents, peer.ended) = Default::default();
-        (peer.documents[i], peer.ended[i]) = (own, u8::from(peer.is_up && knows_its_end));
+        (peer.documents[i], peer.ended[i]) = (own, if peer.is_up { ended } else { 0 });
     }
     fingerprint(&Cluster { state, published: Vec::new() })
 }
@@ -110,11 +111,21 @@ fn holds_in_walks(scope: Scope, count: usize) -> bool {
     fault.is_none()
 }
 
+/// Returns whether this history has a fault only if the claimant does not wait.
+fn is_late_return_safe() -> bool {
+    let [fault, control] = [Defect::None, Defect::Impatient]
+        .map(|defect| walks::replay(scopes::WALKED[2], defect, &histories::late_return()));
+    let is_safe = fault.is_none() && control.is_some();
+    let verdict = if is_safe { "" } else { "FAILED: " };
+    println!("{verdict}fault of a late return: {fault:?}; without the wait: {control:?}");
+    is_safe
+}
+
 fn main() -> ExitCode {
     let millions = std::env::args().nth(1);
     let cap =
         millions.map(|text| (text.parse::<f64>().expect("millions of states") * 1e6) as usize);
-    let mut is_sound = true;
+    let mut is_sound = is_late_return_safe();
     for &scope in scopes::COMPARED {
         is_sound &= is_reduced_correctly(scope);
     }

@@ -81,7 +81,7 @@ fn knowledge(state: &State, i: usize) -> [[u8; 4]; 2] {
 fn is_silent(protocol: &Protocol, before: &State, after: &State, i: usize) -> bool {
     let (before, after) = (&before.peers[i], &after.peers[i]);
     before.documents[i].version == after.documents[i].version
-        && (!after.is_up || protocol.knows_its_end(before, i) == protocol.knows_its_end(after, i))
+        && (!after.is_up || protocol.ended(before, i) == protocol.ended(after, i))
 }
 
 /// Do silent arrivals at the peer `i` lead from one state to the other? It tries only one order. A

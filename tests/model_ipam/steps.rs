@@ -90,7 +90,7 @@ impl Protocol {
     }
 
     /// The steps of one peer. They must not depend on the documents that other peers have received,
-    /// except by `knows_its_end`. reduction.rs relies on that.
+    /// except for news of their own removal. reduction.rs relies on that.
     pub fn steps_of(&self, state: &State, i: usize, found: &mut Vec<Step>) {
         let epoch = state.peers[i].documents[i].epoch;
         if state.peers[i].is_up {
@@ -119,7 +119,8 @@ impl Protocol {
         }
         if self.has_stopped(peer, i) {
             found.push(Step::Return(i));
-        } else if peer.victim != Victim::No && state.records[i].epoch > peer.documents[i].epoch {
+        }
+        if peer.victim != Victim::No && state.records[i].epoch > self.ended(peer, i) {
             found.push(Step::ReadFence(i));
         }
         if self.stands_still(state, i) {

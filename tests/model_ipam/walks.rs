@@ -69,6 +69,13 @@ pub fn walk(scope: Scope, defect: Defect, count: usize) -> Outcome {
     Outcome { seconds: began.elapsed().as_secs_f64(), ..outcome }
 }
 
+/// Follows the possible steps of a history. Returns the invariant that does not hold.
+pub fn replay(scope: Scope, defect: Defect, way: &[Step]) -> Option<String> {
+    let (protocol, mut rest) = (Protocol::new(scope, defect), way.iter());
+    let first = Cluster { state: protocol.start(scope), published: Vec::new() };
+    follow(&protocol, &first, |steps| rest.find_map(|wanted| closest(steps, wanted))).1
+}
+
 /// Takes the steps that `choose` selects. Only the last state is checked for lost space.
 fn follow(
     protocol: &Protocol,
