@@ -35,6 +35,20 @@ def test_install_writes_the_executable_under_both_names(source: Path, tmp_path: 
         assert stat.S_IMODE(path.stat().st_mode) == 0o755
 
 
+def test_install_repairs_an_executable_after_it_was_found_intact(
+    source: Path, tmp_path: Path
+) -> None:
+    target = tmp_path / "bin/weave-net"
+    for _ in range(2):
+        install_executable(source, target.parent)
+    target.write_bytes(OLD)
+    os.utime(target, (0, target.stat().st_mtime + 1))
+
+    install_executable(source, target.parent)
+
+    assert target.read_bytes() == NEW
+
+
 def test_s11_install_replaces_a_running_executable_by_rename(source: Path, tmp_path: Path) -> None:
     """A process that has the old file open continues with it."""
     bin_dir = tmp_path / "bin"

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import filecmp
 import os
+import stat
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,15 +20,16 @@ def install_executable(source: Path, bin_dir: Path, *, replaces_others: bool = T
     A file of another network with this name is renamed. Without `replaces_others` it stays. Raises
     Invalid or NotReady with the path.
     """
+    outdated = [name for name in host_files.EXECUTABLES if not _is_copy(bin_dir / name, source)]
+    if not outdated:
+        return
     try:
         content = source.read_bytes()
     except OSError as error:
         raise Invalid(f"--executable {source} cannot be read: {error.strerror}") from error
-    for name in host_files.EXECUTABLES:
+    for name in outdated:
         target = bin_dir / name
         try:
-            if _is(target, content, 0o755):
-                continue
             if os.path.lexists(target) and not host_files.is_our_executable(target):
                 if not replaces_others:
                     continue
@@ -112,6 +115,15 @@ class HostFiles:
     def remove_executable(self) -> list[Path]:
         """See `remove_executable`."""
         return remove_executable(self.executable.parent)
+
+
+def _is_copy(path: Path, source: Path) -> bool:
+    """This check runs every few seconds. `filecmp` reads the files only after a change."""
+    try:
+        is_executable = path.lstat().st_mode == stat.S_IFREG | 0o755
+        return is_executable and filecmp.cmp(path, source, shallow=False)
+    except OSError:
+        return False
 
 
 def _is(path: Path, content: bytes, mode: int) -> bool:
