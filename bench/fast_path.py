@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import statistics
 import time
@@ -56,7 +57,28 @@ def rows(
         _add_nat(n2, "prerouting", f"meta l4proto {{ tcp, udp }} {translation}")
         service = replace(between, service=SERVICE)
         found += _compare("through a Service", service, by_hand, (1.25, 0.8), rounds, tell)
+        with handmade.underlay() as bare:
+            found += _limits(between, bare, by_hand, rounds, tell)
     return [*found, _memory()]
+
+
+def _limits(
+    ours: Way, bare: Way, by_hand: Way, rounds: int, tell: Callable[[str], None]
+) -> list[Row]:
+    """What this machine allows. These rows have no goal.
+
+    With a core for each end, the slower end sets the rate. On one core, all work counts.
+    """
+    cores = os.sched_getaffinity(0)
+    pairs = (("TCP on the bare underlay", bare, by_hand), ("fast TCP between nodes", ours, bare))
+    found = [row for pair in pairs for row in throughput.compare(*pair, rounds, tell)]
+    os.sched_setaffinity(0, {min(cores)})
+    try:
+        for measure, way, _ in pairs:
+            found += throughput.compare(f"{measure}, on one core,", way, by_hand, rounds, tell)
+    finally:
+        os.sched_setaffinity(0, cores)
+    return [replace(row, goal=None) for row in found]
 
 
 def _memory() -> Row:

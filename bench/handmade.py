@@ -65,6 +65,22 @@ def vxlan(mtu: int = MTU) -> Iterator[Way]:
             subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
 
 
+@contextlib.contextmanager
+def underlay() -> Iterator[Way]:
+    """Two hosts on the bridge of `vxlan`, which must exist. They have no pod, tunnel or rule. So
+    their packets take only the part of the path that each pod network needs."""
+    hosts = {number: _node(number) for number in (3, 4)}
+    try:
+        for number, host in hosts.items():
+            _ip("netns", "add", host)
+            _plug(number)
+            _batch(host, f"link set eth0 mtu {MTU}")
+        yield Way("the bare underlay", _enter(hosts[4]), _enter(hosts[3]), f"{UNDERLAY}.4")
+    finally:
+        for host in hosts.values():
+            subprocess.run(["ip", "netns", "del", host], check=False, capture_output=True)
+
+
 def encrypt(mtu: int, wireguard_go: Path | None = None) -> None:
     """Leads the tunnels of both nodes into WireGuard. Needs the command `wg`.
 
@@ -101,17 +117,20 @@ def make_bare(wire: str) -> None:
         _run(*_enter(wire), "sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}=0")
 
 
-def _make(number: int, other: int, mtu: int) -> None:
-    node, pod = _node(number), _pod(number)
+def _plug(number: int) -> None:
     _batch(
         WIRE,
-        f"link add n{number} type veth peer name eth0 netns {node}",
+        f"link add n{number} type veth peer name eth0 netns {_node(number)}",
         f"link set n{number} master wire up",
     )
+    _batch(_node(number), f"addr add {UNDERLAY}.{number}/24 dev eth0", "link set eth0 up")
+
+
+def _make(number: int, other: int, mtu: int) -> None:
+    node, pod = _node(number), _pod(number)
+    _plug(number)
     _batch(
         node,
-        f"addr add {UNDERLAY}.{number}/24 dev eth0",
-        "link set eth0 up",
         f"link add vx address {_mac(number)} mtu {mtu} type vxlan id {VNI} dstport 4789"
         " nolearning df set ttl 64",
         f"addr add {PODS}.{number}.0/32 dev vx",
