@@ -23,31 +23,40 @@ def retransmissions(way: Way, mbit: int, switch: Callable[[], None]) -> Row:
     """Counts during `switch`, and then for the same time without it: a slow machine causes
     retransmissions, too. Raises BenchError."""
     with _streaming(way, mbit):
-        began, before = time.monotonic(), counters(way.client, "Tcp")
+        began, before = time.monotonic(), _segments(way)
         switch()
-        seconds, after = time.monotonic() - began, counters(way.client, "Tcp")
+        seconds, after = time.monotonic() - began, _segments(way)
         time.sleep(seconds)
-        later = counters(way.client, "Tcp")
-    (repeated, sent), (repeated_later, sent_later) = (
-        [new[name] - old[name] for name in ("RetransSegs", "OutSegs")]
+        later = _segments(way)
+    (repeated, sent, spurious), (repeated_later, sent_later, _) = (
+        [new[name] - old[name] for name in ("RetransSegs", "OutSegs", "TCPDSACKRecvSegs")]
         for old, new in ((before, after), (after, later))
     )
     if not sent_later:
         raise BenchError("the TCP stream did not survive the switch")
     return Row(
         f"TCP retransmissions in this switch of {seconds:.0f} s, at {mbit} Mbit/s",
-        f"{repeated} of {sent} segments",
+        f"{repeated} of {sent} segments; {spurious} arrived twice",
         f"{repeated_later} of {sent_later} without a switch",
         repeated,
         _GOAL,
     )
 
 
-def counters(enter: Sequence[str], protocol: str) -> dict[str, int]:
-    """The counters of /proc/net/snmp, by name. `enter` is the command that leads to a pod."""
-    lines = subprocess.check_output([*enter, "cat", "/proc/net/snmp"], text=True).splitlines()
-    names, values = (line.split()[1:] for line in lines if line.startswith(f"{protocol}:"))
-    return dict(zip(names, map(int, values), strict=True))
+def _segments(way: Way) -> dict[str, int]:
+    """The receiver reports segments that arrived twice (RFC 2883). They were late, but not lost."""
+    return counters(way.client, "Tcp", "TcpExt")
+
+
+def counters(enter: Sequence[str], *protocols: str) -> dict[str, int]:
+    """The kernel's SNMP counters, by name. `enter` is the command that leads to a pod."""
+    command = [*enter, "cat", "/proc/net/snmp", "/proc/net/netstat"]
+    lines = subprocess.check_output(command, text=True).splitlines()
+    found: dict[str, int] = {}
+    for protocol in protocols:
+        names, values = (line.split()[1:] for line in lines if line.startswith(f"{protocol}:"))
+        found |= zip(names, map(int, values), strict=True)
+    return found
 
 
 @contextlib.contextmanager
