@@ -68,7 +68,7 @@ def main() -> int:
     if options.real_curve_s is None:
         inside = f"{sys.executable} -m bench.many_peers --real-curve-s {_curve_s()}"
         status = subprocess.call([_MACHINE, "-bi" if options.b else "-i", inside])
-        rows = sleeve_peers.rows(_PEERS, _REKEY_S, _CPU_GOAL_PERCENT)
+        rows = sleeve_peers.rows(_PEERS, _REKEY_S)
         rows += wireguard_codec.rows(_PEERS)
     else:
         status, rows = 0, _rows(*_measure(), speed=_curve_s() / options.real_curve_s)

@@ -1,7 +1,8 @@
 """What 1,000 peers cost the process for WireGuard in user space, on the real processor.
 
 This is a part of `make bench-encryption ROWS=peers`. This process begins the handshakes of all
-peers, and sleeve answers them. The figures are CPU times of all its threads.
+peers, and sleeve answers them. The figures are CPU times of all its threads. They have no goal: the
+goal for 1,000 peers is that of WireGuard in the kernel.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ _PAUSE_S = 1.25 / BUSY_FROM
 _IDLE_S = 10
 
 
-def rows(peers: int, rekey_s: float, goal_percent: float) -> list[Row]:
+def rows(peers: int, rekey_s: float) -> list[Row]:
     """The CPU time for a handshake with each peer every `rekey_s`, and that without any packet.
     Raises BenchError or OSError."""
     subprocess.run(["make", "-s", "-C", PACKETS], check=True)
@@ -51,7 +52,6 @@ def rows(peers: int, rekey_s: float, goal_percent: float) -> list[Row]:
             f"{ms(handshakes_s / peers)} each",
             "",
             100 * handshakes_s / rekey_s,
-            goal_percent,
             unit=" %",
         ),
         Row(
