@@ -106,7 +106,12 @@ async def test_reason_of_a_relayed_peer_names_the_unencrypted_half(world: World)
 
 @pytest.mark.parametrize(
     ("third", "chosen", "relays"),
-    [(Mode.ON, Mode.ON, False), (Mode.PERMISSIVE, Mode.ON, True), (Mode.ON, Mode.OFF, True)],
+    [
+        (Mode.ON, Mode.ON, False),
+        (Mode.PERMISSIVE, Mode.ON, True),
+        (Mode.ON, Mode.OFF, True),
+        (Mode.ON, Mode.PERMISSIVE, True),
+    ],
 )
 async def test_relay_sends_no_packet_of_a_strict_node_unencrypted(
     world: World, third: Mode, chosen: Mode, *, relays: bool

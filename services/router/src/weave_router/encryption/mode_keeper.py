@@ -29,7 +29,7 @@ class ModeKeeper:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._facts = node.encryption
-        self._option = self._followed = node.encryption.option
+        self._option = self._followed = node.encryption.mode
 
     def restore(self, stored: StoredMode | None) -> None:
         """Continues where the last process of the router ended."""
@@ -94,7 +94,7 @@ class ModeKeeper:
         direct = "this node sends packets without a tunnel: turn `direct` off"
         reason = (direct if node.may_be_direct else node.cannot_encrypt()) if is_leaving_off else ""
         text = f"the mode of encryption for all nodes is `{chosen}`, but {reason}"
-        problem = Problem("not-encrypted", text, stops_pods=self._facts.is_required)
+        problem = Problem("not-encrypted", text, stops_pods=self._facts.is_required(self._option))
         node.problems.tell("encryption mode", [problem] if reason else [])
         return bool(reason) or (is_leaving_off and not node.mtu)
 

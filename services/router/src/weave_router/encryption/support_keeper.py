@@ -30,6 +30,7 @@ class SupportKeeper:
     def __init__(self, node: Node, kernel: Kernel, executor: Executor) -> None:
         self._node = node
         self._facts = node.encryption
+        self._option = node.encryption.mode
         self._kernel = kernel
         self._executor = executor
         self._next_at = 0.0
@@ -82,7 +83,9 @@ class SupportKeeper:
     def _report(self, effect: str, reason: str) -> None:
         mode, problems = self._facts.mode, []
         if reason:
-            stops_pods = effect == _CUT or (effect == _CLEAR and self._facts.is_required)
+            stops_pods = effect == _CUT or (
+                effect == _CLEAR and self._facts.is_required(self._option)
+            )
             problems = [Problem("not-encrypted", f"{effect}: {reason}", stops_pods=stops_pods)]
         elif self._facts.keys.are_frozen and mode is not Mode.OFF:
             problems = [Problem("not-encrypted", _FROZEN, stops_pods=mode is Mode.ON)]

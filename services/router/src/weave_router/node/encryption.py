@@ -114,8 +114,6 @@ class Encryption:
     """`Encryptor`, `KeyKeeper` and `ModeKeeper` report these facts. Belongs to the event loop."""
 
     mode: Mode = Mode.OFF
-    # The mode that this process was started with.
-    option: Mode = field(init=False)
     # What an operator has chosen for all nodes. None: nothing yet.
     choice: Choice | None = None
     # The node has a WireGuard device, or is to have one.
@@ -139,14 +137,10 @@ class Encryption:
     # the place of one with outdated keys. All tunnels stay as found until then.
     is_pending: bool = False
 
-    def __post_init__(self) -> None:
-        self.option = self.mode
-
-    @property
-    def is_required(self) -> bool:
-        """Whether the node is not ready without encryption. That includes an upgrade to `on`, which
-        must not end well then. A choice alone could make all nodes not ready at once."""
-        return self.mode is Mode.ON or (self.option is Mode.ON and self.chosen is Mode.ON)
+    def is_required(self, option: Mode) -> bool:
+        """Whether the node is not ready without encryption. `option`: that of this process. It must
+        be `on`, too, because a choice reaches the agents before their upgrade brings sleeve."""
+        return self.mode is Mode.ON or (option is Mode.ON and self.chosen is Mode.ON)
 
     @property
     def chosen(self) -> Mode:
@@ -154,8 +148,9 @@ class Encryption:
         return self.choice.mode if self.choice is not None else self.mode
 
     def has_strict_peer(self, endpoints: Iterable[Endpoint]) -> bool:
-        """Whether a peer is `on`. On the way to `off`, such a document may be outdated."""
-        return self.chosen is not Mode.OFF and any(each.offer.mode is Mode.ON for each in endpoints)
+        """Whether a peer is `on`, and no operator has chosen another mode."""
+        stays = self.choice is None or self.choice.mode is Mode.ON
+        return stays and any(each.offer.mode is Mode.ON for each in endpoints)
 
     @property
     def offer(self) -> Offer:
