@@ -167,7 +167,7 @@ test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on
 	scripts/install-debian-packages machine
 	@# This compiles the modules, which is much slower in the virtual machine. That one reports any error.
 	-PYTHONDONTWRITEBYTECODE= $(KERNEL_TESTS) --collect-only >/dev/null
-	scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) $(KERNEL_TESTS) $(ARGS)
+	scripts/run-on-debian-kernel -t 3000 $(if $(BACKPORTS),-b) $(KERNEL_TESTS) $(ARGS)
 
 test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root
 	scripts/install-debian-packages machine
