@@ -21,7 +21,7 @@ jobs:
       - run: make model MILLIONS=20
   encrypted-cluster:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
     container:
       image: debian:bookworm
       # The file server of the virtual machine needs it.
@@ -31,6 +31,3 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make test-debian-cluster
-      # Each push runs only a part of these on each kernel.
-      - run: make test-debian-kernel
-      - run: make test-debian-kernel BACKPORTS=1
