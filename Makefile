@@ -139,6 +139,7 @@ else
 		case $$rows in \
 		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows ;; \
 		peers) $(BIN)/python -m bench.many_peers $(if $(BACKPORTS),-b) ;; \
+		kernel-switch) scripts/run-on-debian-kernel -i $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows ;; \
 		*) scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows $(ARGS) ;; \
 		esac || status=1; \
 	done; exit $$status

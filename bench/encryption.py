@@ -2,6 +2,9 @@
 
 The kernel of the virtual machine has WireGuard, but no hardware support. So rates there say nothing
 about a real machine. The ratio of two ways that encrypt the same bytes does.
+
+For `kernel-switch`, its clock counts instructions. With the real clock, the emulator delays packets
+so long that TCP repeats them, also without a switch.
 """
 
 from __future__ import annotations
@@ -25,8 +28,8 @@ _BURST = 4 << 20
 _GOAL = 0.9
 _CHANGING_S = 15
 _INTERVAL_S = 0.004
-# The virtual machine carries about 30 Mbit/s if it does nothing else.
-_STREAM_MBIT = 2
+_STREAM_MBIT = 20
+_HOLD_S = 1
 _NOT_MEASURED = (
     "Not measured here: a path around blocked ports (make bench-encryption PORTS=1), the path over "
     "TCP (make bench-encryption TCP=1), and WireGuard in user space (make bench-sleeve)."
@@ -75,6 +78,7 @@ def _there_and_back(nodes: Cluster) -> list[Row]:
             encrypt(near, *([far] if mode is Mode.ON else []))
         for node in nodes.nodes:
             set_mode(node, mode)
+        time.sleep(_HOLD_S)
 
     def switch() -> None:
         change_to(Mode.ON)
