@@ -73,6 +73,15 @@ static int tcp_packet(uint8_t *packet, int payload)
 	return length;
 }
 
+/* Asks twice, as a process and the next one may do. */
+static int merge_take(struct merge *merge, uint8_t **frame)
+{
+	int length = merge_frame(merge, frame);
+	check(merge_frame(merge, frame) == length);
+	merge_clear(merge);
+	return length;
+}
+
 /* What the TUN device gives is divided, and merged again. Both have the same payload. */
 static void fuzz_split(uint8_t *frame, uint8_t *packet, struct merge *merge)
 {
@@ -269,11 +278,12 @@ int main(int count, char **arguments)
 
 	static struct merge merge;
 	uint8_t *frame = malloc(BEFORE + LONGEST), *packet = malloc(LONGEST);
-	struct table *table = calloc(1, sizeof *table);
+	static struct table memory;
+	struct table *table = &memory;
 	struct device device = {.table = table, .tun = open("/dev/null", O_WRONLY), .udp = -1, .events = -1};
-	struct incoming *incoming = incoming_new();
+	struct incoming *incoming = incoming_open(&device, calloc(1, sizeof *incoming));
 	struct cipher *cipher = cipher_new();
-	struct outgoing *outgoing = outgoing_new();
+	struct outgoing *outgoing = outgoing_open(&device, calloc(1, sizeof *outgoing));
 	table->mtu = 1420;
 	/* 0.0.0.0 is the destination of `vxlan`. */
 	table->host_count = 1;
@@ -305,9 +315,10 @@ int main(int count, char **arguments)
 	}
 	printf("%ld inputs\n", inputs);
 	cipher_free(cipher);
-	outgoing_free(outgoing);
-	incoming_free(incoming);
-	free(table);
+	outgoing_close(outgoing);
+	incoming_close(incoming);
+	free(outgoing);
+	free(incoming);
 	free(packet);
 	free(frame);
 	return 0;

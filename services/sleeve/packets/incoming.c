@@ -27,8 +27,13 @@ struct incoming {
 	int ecn;	/* of the current datagrams */
 	uint32_t moved; /* the peer that has another address now, or NONE */
 	int authentic;	/* bytes in this turn */
+	/* The kernel writes the length here, in the same call as the datagrams. 0: they are done. */
+	struct mmsghdr read;
+	_Alignas(struct cmsghdr) char control[3 * CMSG_SPACE(sizeof(int))];
 	uint8_t batch[LONGEST_READ];
+	uint8_t opened[LONGEST_READ]; /* `batch` stays encrypted for the next process */
 };
+_Static_assert(sizeof(struct incoming) <= HELD_BYTES, "the table has room");
 
 static void put_frame(const struct device *device, const uint8_t *frame, int length)
 {
@@ -40,9 +45,10 @@ static void put_frame(const struct device *device, const uint8_t *frame, int len
 static void deliver(const struct device *device, struct merge *merge)
 {
 	uint8_t *frame;
-	int length = merge_take(merge, &frame);
+	int length = merge_frame(merge, &frame);
 	if (length)
 		put_frame(device, frame, length);
+	merge_clear(merge);
 }
 
 /* Gives the kernel the packets of a unit. `ip`: the packet in VXLAN that contains all of them. */
@@ -96,40 +102,27 @@ static bool is_for_python(struct device *device, struct incoming *incoming, cons
 	return true;
 }
 
-static void receive(struct device *device, struct incoming *incoming, uint8_t *message, int length, int64_t now)
+/* Takes the authentic message in `opened`. `plain`: the length of its text. */
+static void take(struct device *device, struct incoming *incoming, struct session *session, int plain, int64_t now)
 {
 	struct table *table = device->table;
-	const struct message_header header = message_parse(message, length);
-	if (header.type == MESSAGE_NONE) {
-		const struct event event = {.kind = EVENT_HANDSHAKE, .address = incoming->from};
-		if (is_for_python(device, incoming, message, length))
-			device_tell(device, &event, message, (size_t)length);
-		return;
-	}
-	struct session *session = table_session(table, header.index, now);
-	if (!session || !window_is_new(session, header.number))
-		return;
-	int plain = cipher_open(incoming->cipher, session->receiving, message, length);
-	if (plain < 0)
-		return;
-	window_add(session, header.number);
-	incoming->authentic += length;
+	uint32_t type = message_parse(incoming->opened, MESSAGE_HEADER + plain + MESSAGE_TAG).type;
 	if (!session->is_heard) {
-		const struct event event = {.kind = EVENT_FIRST, .value = header.index};
+		const struct event event = {.kind = EVENT_FIRST, .value = session->index};
 		session->is_heard = device_tell(device, &event, "", 0);
 	}
 	struct peer *peer = &table->peers[session->peer];
 	if (!is_same(&peer->address, &incoming->from))
 		incoming->moved = session->peer;
 
-	uint8_t *packet = message + MESSAGE_HEADER;
+	uint8_t *packet = incoming->opened + MESSAGE_HEADER;
 	struct ip ip;
 	bool is_data = plain && ip_parse(packet, plain, &ip);
 	traffic_received(&peer->traffic, 1, is_data ? ip.length : 0, now);
 	/* A peer may send only from its own addresses. */
 	if (!is_data || table_owner(table, ip.source, ip.is_v6) != session->peer)
 		return;
-	if (header.type == MESSAGE_UNIT) {
+	if (type == MESSAGE_UNIT) {
 		deliver_unit(device, &incoming->merge, packet, &ip, unit_size(packet, plain));
 		return;
 	}
@@ -151,46 +144,92 @@ static void receive(struct device *device, struct incoming *incoming, uint8_t *m
 	}
 }
 
-static int get_batch(int udp, struct incoming *incoming, int *each)
+static void receive(struct device *device, struct incoming *incoming, const uint8_t *message, int length, int64_t now)
 {
-	_Alignas(struct cmsghdr) char control[3 * CMSG_SPACE(sizeof(int))];
+	struct table *table = device->table;
+	const struct message_header header = message_parse(message, length);
+	if (header.type == MESSAGE_NONE) {
+		const struct event event = {.kind = EVENT_HANDSHAKE, .address = incoming->from};
+		if (is_for_python(device, incoming, message, length))
+			device_tell(device, &event, message, (size_t)length);
+		return;
+	}
+	struct session *session = table_session(table, header.index, now);
+	if (!session || !window_is_new(session, header.number))
+		return;
+	int plain = cipher_open(incoming->cipher, session->receiving, memcpy(incoming->opened, message, (size_t)length), length);
+	if (plain < 0)
+		return;
+	incoming->authentic += length;
+	take(device, incoming, session, plain, now);
+	/* From now on the next process skips this message. */
+	held_order();
+	window_add(session, header.number);
+}
+
+static int get_batch(int udp, struct incoming *incoming)
+{
 	struct iovec content = {incoming->batch, LONGEST_READ};
-	struct msghdr message = {
+	incoming->read.msg_hdr = (struct msghdr){
 		.msg_name = &incoming->from,
 		.msg_namelen = sizeof incoming->from,
 		.msg_iov = &content,
 		.msg_iovlen = 1,
-		.msg_control = control,
-		.msg_controllen = sizeof control,
+		.msg_control = incoming->control,
+		.msg_controllen = sizeof incoming->control,
 	};
-	int length = (int)recvmsg(udp, &message, MSG_DONTWAIT);
-	*each = length;
+	int count = recvmmsg(udp, &incoming->read, 1, MSG_DONTWAIT, NULL);
+	incoming->read.msg_hdr.msg_iov = NULL;
+	return count < 0 ? count : (int)incoming->read.msg_len;
+}
+
+/* Sets `ecn`, and returns the length of each datagram. */
+static int read_options(struct incoming *incoming)
+{
+	struct msghdr message = {.msg_control = incoming->control, .msg_controllen = incoming->read.msg_hdr.msg_controllen};
+	int each = (int)incoming->read.msg_len;
 	incoming->ecn = 0;
-	for (struct cmsghdr *c = CMSG_FIRSTHDR(&message); length > 0 && c; c = CMSG_NXTHDR(&message, c))
+	for (struct cmsghdr *c = CMSG_FIRSTHDR(&message); c; c = CMSG_NXTHDR(&message, c))
 		if (c->cmsg_level == SOL_UDP && c->cmsg_type == UDP_GRO)
-			memcpy(each, CMSG_DATA(c), sizeof *each);
+			memcpy(&each, CMSG_DATA(c), sizeof each);
 		else if ((c->cmsg_level == SOL_IP && c->cmsg_type == IP_TOS) ||
 			 (c->cmsg_level == SOL_IPV6 && c->cmsg_type == IPV6_TCLASS))
 			/* One byte of IPv4, or a number of IPv6. Both have the mark in the first byte. */
 			incoming->ecn = *CMSG_DATA(c) & ECN_CONGESTED;
-	return length;
+	return each;
 }
 
-struct incoming *incoming_new(void)
+static void finish_batch(struct device *device, struct incoming *incoming)
 {
-	struct incoming *incoming = calloc(1, sizeof *incoming);
-	if (!incoming)
-		abort();
+	int length = (int)incoming->read.msg_len, each = read_options(incoming);
+	int64_t now = device_now();
+	incoming->moved = NONE;
+	pthread_rwlock_rdlock(&device->lock);
+	for (int at = 0; at < length; at += each)
+		receive(device, incoming, incoming->batch + at, length - at < each ? length - at : each, now);
+	pthread_rwlock_unlock(&device->lock);
+	if (incoming->moved != NONE)
+		device_locate(device, incoming->moved, &incoming->from, sizeof incoming->from);
+	incoming->read.msg_len = 0;
+	held_order();
+}
+
+struct incoming *incoming_open(struct device *device, void *memory)
+{
+	struct incoming *incoming = memory;
 	incoming->cipher = cipher_new();
 	incoming->reader = handshake_reader();
+	deliver(device, &incoming->merge);
+	if (incoming->read.msg_len)
+		finish_batch(device, incoming);
+	deliver(device, &incoming->merge);
 	return incoming;
 }
 
-void incoming_free(struct incoming *incoming)
+void incoming_close(struct incoming *incoming)
 {
 	cipher_free(incoming->cipher);
 	EVP_MAC_CTX_free(incoming->reader);
-	free(incoming);
 }
 
 struct received incoming_turn(struct device *device, struct incoming *incoming)
@@ -199,21 +238,14 @@ struct received incoming_turn(struct device *device, struct incoming *incoming)
 	bool is_drained = false;
 	incoming->authentic = 0;
 	for (int reads = 0; reads < TURN_READS && bytes < TURN_BYTES; reads++) {
-		int each, length = get_batch(device->udp, incoming, &each);
+		int length = get_batch(device->udp, incoming);
 		if ((is_drained = length < 0 && errno == EAGAIN))
 			break;
 		/* Other errors belong to datagrams that were sent. */
 		if (length <= 0)
 			continue;
 		bytes += length;
-		int64_t now = device_now();
-		incoming->moved = NONE;
-		pthread_rwlock_rdlock(&device->lock);
-		for (int at = 0; at < length; at += each)
-			receive(device, incoming, incoming->batch + at, length - at < each ? length - at : each, now);
-		pthread_rwlock_unlock(&device->lock);
-		if (incoming->moved != NONE)
-			device_locate(device, incoming->moved, &incoming->from, sizeof incoming->from);
+		finish_batch(device, incoming);
 	}
 	/* The kernel works longer on two frames than on one, so packets that are here go together. */
 	deliver(device, &incoming->merge);

@@ -97,8 +97,10 @@ static int receive(struct device *device, struct incoming *incoming, struct poll
 
 void device_carry_packets(struct device *device)
 {
-	struct sender sender = {.device = device, .outgoing = outgoing_new(), .ended = eventfd(0, EFD_CLOEXEC)};
-	struct incoming *incoming = incoming_new();
+	struct held *held = held_take(&device->table->held);
+	struct sender sender = {.device = device, .outgoing = outgoing_open(device, held->outgoing), .ended = eventfd(0, EFD_CLOEXEC)};
+	struct incoming *incoming = incoming_open(device, held->incoming);
+	held_resumed(held);
 	struct pollfd sources[SOURCES] = {[TUN] = {device->tun, POLLIN, 0}, [UDP] = {device->udp, POLLIN, 0}};
 	struct pace pace = {0};
 	if (sender.ended < 0)
@@ -136,6 +138,7 @@ void device_carry_packets(struct device *device)
 			sources[TUN].fd = sender.ended;
 	}
 	close(sender.ended);
-	incoming_free(incoming);
-	outgoing_free(sender.outgoing);
+	incoming_close(incoming);
+	outgoing_close(sender.outgoing);
+	held_release(held, &device->table->held);
 }

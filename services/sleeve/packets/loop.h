@@ -6,8 +6,9 @@
 /* A turn ends when nothing waits, or at one of these limits. Then the other direction has its turn. */
 enum { TURN_READS = 64, TURN_BYTES = 1 << 20 };
 
-struct outgoing *outgoing_new(void);
-void outgoing_free(struct outgoing *outgoing);
+/* `memory`: HELD_BYTES, all zero or those of an earlier process. Sends the packets that it has left (held.h). */
+struct outgoing *outgoing_open(struct device *device, void *memory);
+void outgoing_close(struct outgoing *outgoing);
 
 /* Sends the packets that wait in the TUN device, and keeps none. Returns their bytes, or -1 if the device is gone. */
 int outgoing_turn(struct device *device, struct outgoing *outgoing);
@@ -15,8 +16,8 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing);
 /* Erases the copy of the last key (cipher.h). */
 void outgoing_forget(struct outgoing *outgoing);
 
-struct incoming *incoming_new(void);
-void incoming_free(struct incoming *incoming);
+struct incoming *incoming_open(struct device *device, void *memory);
+void incoming_close(struct incoming *incoming);
 void incoming_forget(struct incoming *incoming);
 
 struct received {

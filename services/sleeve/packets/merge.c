@@ -1,5 +1,7 @@
 #include "merge.h"
 
+#include "held.h"
+
 #include <linux/virtio_net.h>
 
 enum { LONGEST = 65535 };
@@ -55,11 +57,13 @@ bool merge_add(struct merge *merge, const uint8_t *packet, const struct ip *ip)
 	uint8_t *merged = merge->frame + MERGE_BEFORE;
 	if (!merge->length) {
 		memcpy(merged, packet, (size_t)ip->length);
-		merge->length = ip->length;
 		merge->is_v6 = ip->is_v6;
 		merge->start = ip->header;
 		merge->header = may_be_first(packet, ip) ? ip->tcp : 0;
 		merge->size = ip->length - ip->tcp;
+		merge->has_several = false;
+		held_order();
+		merge->length = ip->length;
 		return true;
 	}
 	if (!continues(merge, packet, ip))
@@ -67,6 +71,8 @@ bool merge_add(struct merge *merge, const uint8_t *packet, const struct ip *ip)
 	int payload = ip->length - ip->tcp;
 	uint8_t flags = packet[ip->header + 13];
 	memcpy(merged + merge->length, packet + ip->tcp, (size_t)payload);
+	merge->has_several = true;
+	held_order();
 	merge->length += payload;
 	merged[merge->start + 13] |= flags;
 	if (payload < merge->size || flags & TCP_PSH)
@@ -89,15 +95,14 @@ void merge_describe(uint8_t *frame, const struct ip *ip, int size)
 	memcpy(frame, &offload, MERGE_BEFORE);
 }
 
-int merge_take(struct merge *merge, uint8_t **frame)
+int merge_frame(struct merge *merge, uint8_t **frame)
 {
 	uint8_t *packet = merge->frame + MERGE_BEFORE;
 	int length = merge->length, start = merge->start;
 	if (!length)
 		return 0;
 	memset(merge->frame, 0, MERGE_BEFORE);
-	struct ip ip;
-	if (ip_parse(packet, length, &ip) && ip.length < length) {
+	if (merge->has_several) {
 		if (merge->is_v6) {
 			put16(packet + 4, (unsigned)(length - 40));
 		} else {
@@ -105,10 +110,16 @@ int merge_take(struct merge *merge, uint8_t **frame)
 			put_sum(packet + 10, 0);
 			put_sum(packet + 10, (uint16_t)~ip_sum(packet, start, 0));
 		}
-		ip.length = length;
-		merge_describe(merge->frame, &ip, merge->size);
+		struct ip ip;
+		if (ip_parse(packet, length, &ip))
+			merge_describe(merge->frame, &ip, merge->size);
 	}
 	*frame = merge->frame;
-	merge->length = 0;
 	return MERGE_BEFORE + length;
+}
+
+void merge_clear(struct merge *merge)
+{
+	merge->length = 0;
+	held_order();
 }

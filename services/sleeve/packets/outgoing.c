@@ -7,6 +7,7 @@
 #include "unit.h"
 
 #include <errno.h>
+#include <linux/virtio_net.h>
 #include <netinet/udp.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -19,6 +20,7 @@
 
 enum {
 	LONGEST_FRAME = 70000,
+	IP_AT = sizeof(struct virtio_net_hdr),
 	MOST_DATAGRAMS = 64,
 	LONGEST_BATCH = 65000,
 	MOST_AROUND = MESSAGE_HEADER + ENVELOPE + 15 + MESSAGE_TAG,
@@ -28,14 +30,15 @@ struct outgoing {
 	struct cipher *cipher;
 	uint32_t peer;
 	union address to;
-	int used, count;
+	int used;     /* bytes of `batch`. All of them are encrypted */
+	int count;
 	int each;     /* the length of the first datagram */
 	bool is_full; /* the last datagram is shorter */
 	int ecn;      /* of all packets */
 	uint8_t batch[LONGEST_BATCH + LONGEST_FRAME];
-	uint8_t *frame; /* from the TUN device. It becomes a unit in its place */
-	uint8_t around[UNIT_BEFORE + LONGEST_FRAME + UNIT_AFTER];
+	uint8_t frame[LONGEST_FRAME]; /* from the TUN device. Its IP header begins with 0 when the frame is done */
 };
+_Static_assert(sizeof(struct outgoing) <= HELD_BYTES, "the table has room");
 
 static size_t add_option(struct msghdr *message, size_t used, int level, int type, const void *value, size_t length)
 {
@@ -80,6 +83,7 @@ static void flush(const struct device *device, struct outgoing *o)
 			    o->ecn);
 	o->used = o->count = 0;
 	o->is_full = false;
+	held_order();
 }
 
 /* An observer shall not see the exact length of a packet (5.4.6). */
@@ -93,7 +97,9 @@ static int seal(struct outgoing *o, struct session *session, enum message_type t
 {
 	/* The number is in the table before its first use. So a next process never repeats it. */
 	uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-	return cipher_seal(o->cipher, session->sending, (struct message_header){type, session->remote, number}, message, length);
+	length = cipher_seal(o->cipher, session->sending, (struct message_header){type, session->remote, number}, message, length);
+	held_order();
+	return length;
 }
 
 /* Encrypts the next packet behind those that wait to be sent. False at the end. */
@@ -139,11 +145,11 @@ static bool send_unit(struct device *device, struct outgoing *o, const struct sp
 		return false;
 	if (split->size < LEAST_PAYLOAD)
 		return false;
-	uint8_t *packet = o->frame + (split->packet - o->frame), *message = packet - UNIT_BEFORE;
+	flush(device, o);
+	uint8_t *message = o->batch, *packet = memcpy(message + UNIT_BEFORE, split->packet, (size_t)split->length);
 	int text = unit_write(packet, split->length, split->size, envelope);
 	if (!text)
 		return false;
-	flush(device, o);
 	int length = seal(o, session, MESSAGE_UNIT, message, text);
 	put(device->udp, to, message, (size_t)length, (uint16_t)length, o->ecn);
 	return true;
@@ -203,33 +209,45 @@ static void send_frame(struct device *device, struct outgoing *outgoing, int len
 	traffic_sent(&peer->traffic, packets, split.length, now);
 }
 
-struct outgoing *outgoing_new(void)
+static void finish_frame(struct device *device, struct outgoing *outgoing, int length)
 {
-	struct outgoing *outgoing = calloc(1, sizeof *outgoing);
-	if (!outgoing)
-		abort();
+	pthread_rwlock_rdlock(&device->lock);
+	send_frame(device, outgoing, length);
+	pthread_rwlock_unlock(&device->lock);
+	outgoing->frame[IP_AT] = 0;
+}
+
+struct outgoing *outgoing_open(struct device *device, void *memory)
+{
+	struct outgoing *outgoing = memory;
+	struct ip ip;
 	outgoing->cipher = cipher_new();
-	outgoing->frame = outgoing->around + UNIT_BEFORE;
+	/* The peer drops the datagrams that it has already. */
+	flush(device, outgoing);
+	if (ip_parse(outgoing->frame + IP_AT, LONGEST_FRAME - IP_AT, &ip))
+		finish_frame(device, outgoing, IP_AT + ip.length);
+	flush(device, outgoing);
 	return outgoing;
 }
 
-void outgoing_free(struct outgoing *outgoing)
+void outgoing_close(struct outgoing *outgoing)
 {
 	cipher_free(outgoing->cipher);
-	free(outgoing);
 }
 
 void device_send_frame(struct device *device, const uint8_t *frame, int length)
 {
 	if (length > LONGEST_FRAME)
 		return;
-	struct outgoing *outgoing = outgoing_new();
+	struct outgoing *outgoing = calloc(1, sizeof *outgoing);
+	if (!outgoing)
+		abort();
+	outgoing_open(device, outgoing);
 	memcpy(outgoing->frame, frame, (size_t)length);
-	pthread_rwlock_rdlock(&device->lock);
-	send_frame(device, outgoing, length);
-	pthread_rwlock_unlock(&device->lock);
+	finish_frame(device, outgoing, length);
 	flush(device, outgoing);
-	outgoing_free(outgoing);
+	outgoing_close(outgoing);
+	free(outgoing);
 }
 
 int outgoing_turn(struct device *device, struct outgoing *outgoing)
@@ -243,9 +261,7 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing)
 			break;
 		}
 		bytes += (int)length;
-		pthread_rwlock_rdlock(&device->lock);
-		send_frame(device, outgoing, (int)length);
-		pthread_rwlock_unlock(&device->lock);
+		finish_frame(device, outgoing, (int)length);
 	}
 	/* Datagrams leave together only if their packets were already there together. */
 	flush(device, outgoing);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "envelope.h"
+#include "held.h"
 
 #include <netinet/in.h>
 #include <stdbool.h>
@@ -78,6 +79,7 @@ struct table {
 	struct range ranges[RANGES]; /* sorted, without overlaps */
 	struct peer peers[PEERS];
 	struct session sessions[PLACES];
+	struct held held;
 };
 
 /* The peer that has this address, or NONE. */

@@ -1,0 +1,31 @@
+/* The packets that the loop has read, but not passed on yet. They are in the table, so the next process finishes them. It
+ * cannot know whether the last step was done. So a packet may arrive twice. */
+#pragma once
+
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+	HELD_VERSION = 1, /* of struct outgoing and struct incoming */
+	HELD_BYTES = 208 << 10,
+};
+
+struct held {
+	pthread_mutex_t owner; /* the kernel releases it at the end of the process */
+	uint32_t version;      /* 0: no process has used this memory yet */
+	bool is_resuming;
+	_Alignas(64) uint8_t outgoing[HELD_BYTES], incoming[HELD_BYTES];
+};
+
+/* Returns `shared`, or empty memory if another process still works there. The caller finishes the packets, and then calls
+ * held_resumed. If the last process died before that call, its packets are dropped. They may have caused a crash. */
+struct held *held_take(struct held *shared);
+void held_resumed(struct held *held);
+void held_release(struct held *held, struct held *shared);
+
+/* A process can die between any two instructions. The compiler moves no write across this call. */
+static inline void held_order(void)
+{
+	__atomic_signal_fence(__ATOMIC_SEQ_CST);
+}
