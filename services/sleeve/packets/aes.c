@@ -55,12 +55,12 @@ void aes_set_key(struct aes *aes, const uint8_t key[KEY])
 		abort();
 }
 
-bool aes_transform(struct aes *aes, bool encrypts, const uint8_t nonce[NONCE], uint8_t *text, int length)
+bool aes_transform(struct aes *aes, bool encrypts, const uint8_t nonce[NONCE], const uint8_t *source, uint8_t *text, int length)
 {
 	gcry_cipher_hd_t handle = (gcry_cipher_hd_t)aes;
 	if (gcry_cipher_setiv(handle, nonce, NONCE) || gcry_cipher_final(handle))
 		return false;
 	if (encrypts)
-		return !gcry_cipher_encrypt(handle, text, (size_t)length, NULL, 0) && !gcry_cipher_gettag(handle, text + length, TAG);
-	return !gcry_cipher_decrypt(handle, text, (size_t)length, NULL, 0) && !gcry_cipher_checktag(handle, text + length, TAG);
+		return !gcry_cipher_encrypt(handle, text, (size_t)length, source, (size_t)length) && !gcry_cipher_gettag(handle, text + length, TAG);
+	return !gcry_cipher_decrypt(handle, text, (size_t)length, source, (size_t)length) && !gcry_cipher_checktag(handle, source + length, TAG);
 }

@@ -14,5 +14,6 @@ void aes_free(struct aes *aes);
 /* Replaces the last key. */
 void aes_set_key(struct aes *aes, const uint8_t key[32]);
 
-/* Encrypts or decrypts the text in its place. Its tag of 16 bytes is behind it. False if the tag does not fit. */
-bool aes_transform(struct aes *aes, bool encrypts, const uint8_t nonce[12], uint8_t *text, int length);
+/* Encrypts or decrypts `source` into `text`, which may be the same. The tag of 16 bytes is behind the encrypted bytes.
+ * False if the tag does not fit. */
+bool aes_transform(struct aes *aes, bool encrypts, const uint8_t nonce[12], const uint8_t *source, uint8_t *text, int length);

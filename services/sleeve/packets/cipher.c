@@ -94,34 +94,44 @@ static void derive(struct cipher *cipher, uint32_t type, const uint8_t *key)
 	explicit_bzero(block, sizeof block);
 }
 
-static bool transform(struct cipher *cipher, bool encrypts, const uint8_t *key, struct message_header header, uint8_t *text, int length)
+static bool transform(struct cipher *cipher, bool encrypts, const uint8_t *key, struct message_header header, const uint8_t *source,
+		      uint8_t *text, int length)
 {
 	uint8_t nonce[NONCE] = {0};
 	uint64_t little = htole64(header.number);
 	memcpy(nonce + NONCE - sizeof little, &little, sizeof little);
-	if (header.type == MESSAGE_DATA)
+	if (header.type == MESSAGE_DATA) {
+		if (source != text)
+			memcpy(text, source, (size_t)length + (encrypts ? 0 : MESSAGE_TAG));
 		return by_chacha(cipher, encrypts, key, nonce, text, length);
+	}
 	if (!cipher->aes)
 		return false;
 	derive(cipher, header.type, key);
-	return aes_transform(cipher->aes, encrypts, nonce, text, length);
+	return aes_transform(cipher->aes, encrypts, nonce, source, text, length);
 }
 
 int cipher_seal(struct cipher *cipher, const uint8_t *key, struct message_header header, uint8_t *message, int length)
 {
+	return cipher_seal_from(cipher, key, header, message + MESSAGE_HEADER, message, length);
+}
+
+int cipher_seal_from(struct cipher *cipher, const uint8_t *key, struct message_header header, const uint8_t *text, uint8_t *message,
+		     int length)
+{
 	const struct message_header little = {htole32(header.type), htole32(header.index), htole64(header.number)};
 	memcpy(message, &little, MESSAGE_HEADER);
 	/* The text would leave in the clear. */
-	if (!transform(cipher, true, key, header, message + MESSAGE_HEADER, length))
+	if (!transform(cipher, true, key, header, text, message + MESSAGE_HEADER, length))
 		abort();
 	return MESSAGE_HEADER + length + MESSAGE_TAG;
 }
 
-int cipher_open(struct cipher *cipher, const uint8_t *key, uint8_t *message, int length)
+int cipher_open(struct cipher *cipher, const uint8_t *key, const uint8_t *message, int length, uint8_t *text)
 {
 	struct message_header header = message_parse(message, length);
 	length -= MESSAGE_HEADER + MESSAGE_TAG;
-	return header.type != MESSAGE_NONE && transform(cipher, false, key, header, message + MESSAGE_HEADER, length) ? length : -1;
+	return header.type != MESSAGE_NONE && transform(cipher, false, key, header, message + MESSAGE_HEADER, text, length) ? length : -1;
 }
 
 struct message_header message_parse(const uint8_t *message, int length)

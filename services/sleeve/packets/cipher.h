@@ -25,8 +25,12 @@ struct message_header {
 /* Turns `length` bytes after the header into a message. Returns its whole length. `key`: that of the session. */
 int cipher_seal(struct cipher *cipher, const uint8_t *key, struct message_header header, uint8_t *message, int length);
 
-/* Decrypts a message in its place, after the header. Returns the length of the text, or -1 if the message is forged. */
-int cipher_open(struct cipher *cipher, const uint8_t *key, uint8_t *message, int length);
+/* The same for a text in another place, which does not change. */
+int cipher_seal_from(struct cipher *cipher, const uint8_t *key, struct message_header header, const uint8_t *text, uint8_t *message,
+		     int length);
+
+/* Decrypts a message. `text` has room for the tag, too. Returns the length of the text, or -1 if the message is forged. */
+int cipher_open(struct cipher *cipher, const uint8_t *key, const uint8_t *message, int length, uint8_t *text);
 
 /* Reads the header. Its type is MESSAGE_NONE if this is no data message. */
 struct message_header message_parse(const uint8_t *message, int length);

@@ -217,7 +217,7 @@ static void fuzz_send(struct device *device, struct outgoing *outgoing)
 	int count = 0;
 	for (int at = 0; at < outgoing->used; at += outgoing->each, count++) {
 		int left = outgoing->used - at, whole = left < outgoing->each ? left : outgoing->each;
-		check(cipher_open(outgoing->cipher, session->sending, outgoing->batch + at, whole) >= 0);
+		check(cipher_open(outgoing->cipher, session->sending, outgoing->batch + at, whole, outgoing->batch + at + MESSAGE_HEADER) >= 0);
 	}
 	check(count == outgoing->count);
 	outgoing->used = outgoing->count = 0;

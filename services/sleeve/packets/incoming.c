@@ -102,11 +102,10 @@ static bool is_for_python(struct device *device, struct incoming *incoming, cons
 	return true;
 }
 
-/* Takes the authentic message in `opened`. `plain`: the length of its text. */
-static void take(struct device *device, struct incoming *incoming, struct session *session, int plain, int64_t now)
+/* Takes the authentic text in `opened`. `plain`: its length. */
+static void take(struct device *device, struct incoming *incoming, struct session *session, uint32_t type, int plain, int64_t now)
 {
 	struct table *table = device->table;
-	uint32_t type = message_parse(incoming->opened, MESSAGE_HEADER + plain + MESSAGE_TAG).type;
 	if (!session->is_heard) {
 		const struct event event = {.kind = EVENT_FIRST, .value = session->index};
 		session->is_heard = device_tell(device, &event, "", 0);
@@ -115,7 +114,7 @@ static void take(struct device *device, struct incoming *incoming, struct sessio
 	if (!is_same(&peer->address, &incoming->from))
 		incoming->moved = session->peer;
 
-	uint8_t *packet = incoming->opened + MESSAGE_HEADER;
+	uint8_t *packet = incoming->opened;
 	struct ip ip;
 	bool is_data = plain && ip_parse(packet, plain, &ip);
 	traffic_received(&peer->traffic, 1, is_data ? ip.length : 0, now);
@@ -157,11 +156,11 @@ static void receive(struct device *device, struct incoming *incoming, const uint
 	struct session *session = table_session(table, header.index, now);
 	if (!session || !window_is_new(session, header.number))
 		return;
-	int plain = cipher_open(incoming->cipher, session->receiving, memcpy(incoming->opened, message, (size_t)length), length);
+	int plain = cipher_open(incoming->cipher, session->receiving, message, length, incoming->opened);
 	if (plain < 0)
 		return;
 	incoming->authentic += length;
-	take(device, incoming, session, plain, now);
+	take(device, incoming, session, header.type, plain, now);
 	/* From now on the next process skips this message. */
 	held_order();
 	window_add(session, header.number);

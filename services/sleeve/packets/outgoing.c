@@ -36,7 +36,10 @@ struct outgoing {
 	bool is_full; /* the last datagram is shorter */
 	int ecn;      /* of all packets */
 	uint8_t batch[LONGEST_BATCH + LONGEST_FRAME];
-	uint8_t frame[LONGEST_FRAME]; /* from the TUN device. Its IP header begins with 0 when the frame is done */
+	uint8_t *frame; /* from the TUN device. Its IP header begins with 0 when the frame is done */
+	bool is_unit;	/* the headers of a unit have replaced the start of the frame, which is in `start` */
+	uint8_t start[IP_AT];
+	uint8_t around[UNIT_BEFORE + LONGEST_FRAME + UNIT_AFTER];
 };
 _Static_assert(sizeof(struct outgoing) <= HELD_BYTES, "the table has room");
 
@@ -93,11 +96,11 @@ static int padded(int length, int mtu)
 	return full <= mtu ? full : length < mtu ? mtu : length;
 }
 
-static int seal(struct outgoing *o, struct session *session, enum message_type type, uint8_t *message, int length)
+static int seal(struct outgoing *o, struct session *session, enum message_type type, const uint8_t *text, uint8_t *message, int length)
 {
 	/* The number is in the table before its first use. So a next process never repeats it. */
 	uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-	length = cipher_seal(o->cipher, session->sending, (struct message_header){type, session->remote, number}, message, length);
+	length = cipher_seal_from(o->cipher, session->sending, (struct message_header){type, session->remote, number}, text, message, length);
 	held_order();
 	return length;
 }
@@ -130,7 +133,7 @@ static bool send_next(struct device *device, struct outgoing *o, struct split *s
 	memset(message + MESSAGE_HEADER + plain, 0, (size_t)(full - plain));
 	uint8_t offer = offer_for(&o->to);
 	offer_write(message + MESSAGE_HEADER, plain, full, offer);
-	o->used += seal(o, session, offer & session->offer & OFFER_AES ? MESSAGE_AES : MESSAGE_DATA, message, full);
+	o->used += seal(o, session, offer & session->offer & OFFER_AES ? MESSAGE_AES : MESSAGE_DATA, message + MESSAGE_HEADER, message, full);
 	o->is_full = length < o->each;
 	o->count++;
 	return true;
@@ -145,12 +148,16 @@ static bool send_unit(struct device *device, struct outgoing *o, const struct sp
 		return false;
 	if (split->size < LEAST_PAYLOAD)
 		return false;
-	flush(device, o);
-	uint8_t *message = o->batch, *packet = memcpy(message + UNIT_BEFORE, split->packet, (size_t)split->length);
+	uint8_t *message = o->batch, *packet = o->frame + IP_AT;
+	memcpy(o->start, o->frame, IP_AT);
+	held_order();
+	o->is_unit = true;
+	held_order();
 	int text = unit_write(packet, split->length, split->size, envelope);
 	if (!text)
 		return false;
-	int length = seal(o, session, MESSAGE_UNIT, message, text);
+	flush(device, o);
+	int length = seal(o, session, MESSAGE_UNIT, packet - ENVELOPE, message, text);
 	put(device->udp, to, message, (size_t)length, (uint16_t)length, o->ecn);
 	return true;
 }
@@ -215,6 +222,8 @@ static void finish_frame(struct device *device, struct outgoing *outgoing, int l
 	send_frame(device, outgoing, length);
 	pthread_rwlock_unlock(&device->lock);
 	outgoing->frame[IP_AT] = 0;
+	held_order();
+	outgoing->is_unit = false;
 }
 
 struct outgoing *outgoing_open(struct device *device, void *memory)
@@ -222,6 +231,10 @@ struct outgoing *outgoing_open(struct device *device, void *memory)
 	struct outgoing *outgoing = memory;
 	struct ip ip;
 	outgoing->cipher = cipher_new();
+	outgoing->frame = outgoing->around + UNIT_BEFORE;
+	if (outgoing->is_unit)
+		memcpy(outgoing->frame, outgoing->start, IP_AT);
+	outgoing->is_unit = false;
 	/* The peer drops the datagrams that it has already. */
 	flush(device, outgoing);
 	if (ip_parse(outgoing->frame + IP_AT, LONGEST_FRAME - IP_AT, &ip))

@@ -7,6 +7,7 @@ import ctypes
 import socket
 import struct
 import threading
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -168,3 +169,24 @@ def test_units_take_only_paths_over_tcp(
     offer = ctypes.CDLL(str(LIBRARY)).offer_for(address) & 0xFF
 
     assert offer == OFFER_AES | OFFER_UNITS * expected
+
+
+def test_next_process_sends_the_unit_of_a_killed_one(ends: Ends) -> None:
+    a, b, between = ends
+    peer = replace(b.as_peer(), port=between.ends[0].getsockname()[1])
+    for number in range(40):
+        # A killed process may deliver this packet twice.
+        b.send(offer := udp(POD_B, POD_A, b"%03d" % number))
+        while a.receive()[1] != offer:
+            pass
+        content = bytes([number]) + CONTENT
+
+        a.send(Tcp(POD_A, POD_B, 1000, content).packet(), OFFLOAD)
+        end = time.perf_counter() + number * 3e-6
+        while time.perf_counter() < end:
+            pass
+        a.kill()
+        a.start([peer])
+
+        while b.receive()[1][HEADERS:] != content:
+            pass
