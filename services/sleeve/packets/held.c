@@ -5,38 +5,55 @@
 #include <string.h>
 #include <sys/mman.h>
 
+static const int64_t OLDEST = 180 * 1000000000ll;
+
 static void set_up(struct held *held)
 {
 	pthread_mutexattr_t kind;
 	pthread_mutexattr_init(&kind);
 	pthread_mutexattr_setpshared(&kind, PTHREAD_PROCESS_SHARED);
 	pthread_mutexattr_setrobust(&kind, PTHREAD_MUTEX_ROBUST);
-	if (pthread_mutex_init(&held->owner, &kind))
+	if (pthread_mutex_init(&held->owner, &kind) || pthread_mutex_init(&held->sender, &kind))
 		abort();
 	pthread_mutexattr_destroy(&kind);
 	held->version = HELD_VERSION;
 }
 
-struct held *held_take(struct held *shared)
+static bool locks(pthread_mutex_t *mutex)
+{
+	int error = pthread_mutex_trylock(mutex);
+	return !(error == EOWNERDEAD ? pthread_mutex_consistent(mutex) : error);
+}
+
+static bool becomes_owner(struct held *held)
+{
+	if (!locks(&held->owner))
+		return false;
+	bool is_alone = locks(&held->sender);
+	pthread_mutex_unlock(is_alone ? &held->sender : &held->owner);
+	return is_alone;
+}
+
+struct held *held_take(struct held *shared, int64_t now)
 {
 	if (!shared->version)
 		set_up(shared);
-	int error = pthread_mutex_trylock(&shared->owner);
-	if (error == EOWNERDEAD)
-		error = pthread_mutex_consistent(&shared->owner);
-	if (error) {
+	if (!becomes_owner(shared)) {
 		/* In one buffer, a process could send what the other one has not encrypted yet. */
 		struct held *own = mmap(NULL, sizeof *own, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 		if (own == MAP_FAILED)
 			abort();
 		return own;
 	}
-	if (shared->version != HELD_VERSION || shared->is_resuming) {
+	bool is_old = shared->used_at && now - shared->used_at > OLDEST;
+	bool drops = is_old || shared->version != HELD_VERSION || shared->is_resuming;
+	shared->is_resuming = true;
+	held_order();
+	if (drops) {
 		memset(shared->outgoing, 0, HELD_BYTES);
 		memset(shared->incoming, 0, HELD_BYTES);
 	}
-	shared->is_resuming = true;
-	held_order();
+	shared->used_at = now;
 	shared->version = HELD_VERSION;
 	return shared;
 }

@@ -12,15 +12,17 @@ enum {
 };
 
 struct held {
-	pthread_mutex_t owner; /* the kernel releases it at the end of the process */
-	uint32_t version;      /* 0: no process has used this memory yet */
+	pthread_mutex_t owner, sender; /* one for each thread of the loop. The kernel releases it when the thread dies */
+	int64_t used_at;	       /* by the monotonic clock, in nanoseconds */
+	uint32_t version;	       /* 0: no process has used this memory yet */
 	bool is_resuming;
 	_Alignas(64) uint8_t outgoing[HELD_BYTES], incoming[HELD_BYTES];
 };
 
 /* Returns `shared`, or empty memory if another process still works there. The caller finishes the packets, and then calls
- * held_resumed. If the last process died before that call, its packets are dropped. They may have caused a crash. */
-struct held *held_take(struct held *shared);
+ * held_resumed. If the last process died before that call, its packets are dropped. They may have caused a crash.
+ * Packets that are older than any session are dropped, too. */
+struct held *held_take(struct held *shared, int64_t now);
 void held_resumed(struct held *held);
 void held_release(struct held *held, struct held *shared);
 

@@ -21,6 +21,7 @@ enum { KEEP_MS = 1000 };
 struct sender {
 	struct device *device;
 	struct outgoing *outgoing;
+	pthread_mutex_t *lock;
 	pthread_t thread;
 	int ended; /* an eventfd, which the thread writes to at its end */
 };
@@ -42,6 +43,7 @@ static void *send_while_busy(void *given)
 	struct pace pace = {0};
 	/* A thread begins with the policy of the one that started it. */
 	bool has_backlog = choose_policy(&pace, 0, true);
+	pthread_mutex_lock(sender->lock);
 	while (device_now() - busy_at < CALM_MS * 1000000ll) {
 		poll(&tun, 1, has_backlog ? PACE_BACKLOG_MS : CALM_MS);
 		int sent = outgoing_turn(sender->device, sender->outgoing);
@@ -51,6 +53,7 @@ static void *send_while_busy(void *given)
 		if (sent >= BUSY_BYTES)
 			busy_at = device_now();
 	}
+	pthread_mutex_unlock(sender->lock);
 	eventfd_write(sender->ended, 1);
 	return NULL;
 }
@@ -97,8 +100,8 @@ static int receive(struct device *device, struct incoming *incoming, struct poll
 
 void device_carry_packets(struct device *device)
 {
-	struct held *held = held_take(&device->table->held);
-	struct sender sender = {.device = device, .outgoing = outgoing_open(device, held->outgoing), .ended = eventfd(0, EFD_CLOEXEC)};
+	struct held *held = held_take(&device->table->held, device_now());
+	struct sender sender = {.lock = &held->sender, .device = device, .outgoing = outgoing_open(device, held->outgoing), .ended = eventfd(0, EFD_CLOEXEC)};
 	struct incoming *incoming = incoming_open(device, held->incoming);
 	held_resumed(held);
 	struct pollfd sources[SOURCES] = {[TUN] = {device->tun, POLLIN, 0}, [UDP] = {device->udp, POLLIN, 0}};
@@ -113,7 +116,7 @@ void device_carry_packets(struct device *device)
 		has_keys = wait_for(sources, &pace, has_backlog ? PACE_BACKLOG_MS : has_keys ? KEEP_MS : -1);
 		has_backlog = choose_policy(&pace, 0, has_backlog);
 		if (!has_keys || device_now() - forgot_at >= KEEP_MS * 1000000ll) {
-			forgot_at = device_now();
+			held->used_at = forgot_at = device_now();
 			incoming_forget(incoming);
 			if (sources[TUN].fd != sender.ended)
 				outgoing_forget(sender.outgoing);

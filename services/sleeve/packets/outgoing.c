@@ -10,6 +10,7 @@
 #include <linux/virtio_net.h>
 #include <netinet/udp.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -38,6 +39,8 @@ struct outgoing {
 	uint8_t batch[LONGEST_BATCH + LONGEST_FRAME];
 	uint8_t *frame; /* from the TUN device. Its IP header begins with 0 when the frame is done */
 	bool is_unit;	/* the headers of a unit have replaced the start of the frame, which is in `start` */
+	/* A kill can end a read half-way, but only if a page of the frame is not in memory. */
+	bool is_locked, is_whole;
 	uint8_t start[IP_AT];
 	uint8_t around[UNIT_BEFORE + LONGEST_FRAME + UNIT_AFTER];
 };
@@ -218,28 +221,37 @@ static void send_frame(struct device *device, struct outgoing *outgoing, int len
 
 static void finish_frame(struct device *device, struct outgoing *outgoing, int length)
 {
+	outgoing->is_whole = true;
 	pthread_rwlock_rdlock(&device->lock);
 	send_frame(device, outgoing, length);
 	pthread_rwlock_unlock(&device->lock);
 	outgoing->frame[IP_AT] = 0;
 	held_order();
-	outgoing->is_unit = false;
+	outgoing->is_unit = outgoing->is_whole = false;
+}
+
+static void set_up(struct outgoing *outgoing)
+{
+	outgoing->cipher = cipher_new();
+	outgoing->frame = outgoing->around + UNIT_BEFORE;
 }
 
 struct outgoing *outgoing_open(struct device *device, void *memory)
 {
 	struct outgoing *outgoing = memory;
 	struct ip ip;
-	outgoing->cipher = cipher_new();
-	outgoing->frame = outgoing->around + UNIT_BEFORE;
+	set_up(outgoing);
 	if (outgoing->is_unit)
 		memcpy(outgoing->frame, outgoing->start, IP_AT);
-	outgoing->is_unit = false;
 	/* The peer drops the datagrams that it has already. */
 	flush(device, outgoing);
-	if (ip_parse(outgoing->frame + IP_AT, LONGEST_FRAME - IP_AT, &ip))
+	bool is_whole = outgoing->is_locked || outgoing->is_whole;
+	if (is_whole && ip_parse(outgoing->frame + IP_AT, LONGEST_FRAME - IP_AT, &ip))
 		finish_frame(device, outgoing, IP_AT + ip.length);
 	flush(device, outgoing);
+	outgoing->frame[IP_AT] = 0;
+	outgoing->is_unit = outgoing->is_whole = false;
+	outgoing->is_locked = !mlock(outgoing->frame, LONGEST_FRAME);
 	return outgoing;
 }
 
@@ -255,7 +267,7 @@ void device_send_frame(struct device *device, const uint8_t *frame, int length)
 	struct outgoing *outgoing = calloc(1, sizeof *outgoing);
 	if (!outgoing)
 		abort();
-	outgoing_open(device, outgoing);
+	set_up(outgoing);
 	memcpy(outgoing->frame, frame, (size_t)length);
 	finish_frame(device, outgoing, length);
 	flush(device, outgoing);

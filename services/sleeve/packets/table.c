@@ -77,10 +77,12 @@ bool window_is_new(const struct session *session, uint64_t number)
 void window_add(struct session *session, uint64_t number)
 {
 	if (number > session->newest) {
-		uint64_t steps = number / 64 - session->newest / 64;
-		for (uint64_t step = 1; step <= steps && step <= WINDOW / 64; step++)
-			session->seen[(session->newest / 64 + step) % (WINDOW / 64)] = 0;
+		uint64_t word = session->newest / 64, steps = number / 64 - word;
+		/* In the other order, a kill in between would make old numbers look new. */
 		session->newest = number;
+		held_order();
+		for (uint64_t step = 1; step <= steps && step <= WINDOW / 64; step++)
+			session->seen[(word + step) % (WINDOW / 64)] = 0;
 	}
 	session->seen[number / 64 % (WINDOW / 64)] |= 1ull << number % 64;
 }

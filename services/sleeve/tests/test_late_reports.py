@@ -189,8 +189,8 @@ def test_datagrams_from_unknown_senders_take_no_memory(ends: tuple[End, End]) ->
 
     b.first_event()
 
-    # The buffers of the loop take a few pages. Each of these 64 indices would take one more.
-    assert (b.table_blocks - before) * 512 <= 8 * mmap.PAGESIZE
+    # The buffers of the loop take about 20 pages. Each of these 64 indices would take one more.
+    assert (b.table_blocks - before) * 512 <= 32 * mmap.PAGESIZE
 
 
 def test_peer_with_too_many_blocks_takes_no_room_from_others(ends: tuple[End, End]) -> None:

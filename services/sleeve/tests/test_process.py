@@ -153,6 +153,9 @@ def test_nothing_is_lost_while_the_process_is_dead(ends: tuple[Sleeve, Sleeve]) 
         a.send(packet)
     b.start([a.as_peer()])
     arrived = [b.receive()[1] for _ in packets[1:30]]
+    if arrived[0] == packets[0]:
+        # The process was killed before it had noted the delivery.
+        arrived = [*arrived[1:], b.receive()[1]]
     a.kill()
     for packet in packets[30:]:
         a.send(packet)
