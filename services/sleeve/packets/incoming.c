@@ -231,7 +231,7 @@ void incoming_close(struct incoming *incoming)
 	EVP_MAC_CTX_free(incoming->reader);
 }
 
-struct received incoming_turn(struct device *device, struct incoming *incoming)
+struct received incoming_turn(struct device *device, struct incoming *incoming, bool is_light)
 {
 	int bytes = 0;
 	bool is_drained = false;
@@ -245,6 +245,8 @@ struct received incoming_turn(struct device *device, struct incoming *incoming)
 			continue;
 		bytes += length;
 		finish_batch(device, incoming);
+		if (is_light && !reads)
+			deliver(device, &incoming->merge);
 	}
 	/* The kernel works longer on two frames than on one, so packets that are here go together. */
 	deliver(device, &incoming->merge);

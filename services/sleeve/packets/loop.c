@@ -46,7 +46,7 @@ static void *send_while_busy(void *given)
 	pthread_mutex_lock(sender->lock);
 	while (device_now() - busy_at < CALM_MS * 1000000ll) {
 		poll(&tun, 1, has_backlog ? PACE_BACKLOG_MS : CALM_MS);
-		int sent = outgoing_turn(sender->device, sender->outgoing);
+		int sent = outgoing_turn(sender->device, sender->outgoing, false);
 		if (sent < 0)
 			break;
 		has_backlog = choose_policy(&pace, sent, has_backlog);
@@ -62,6 +62,9 @@ static bool look(struct pollfd sources[SOURCES], struct pace *pace)
 {
 	int64_t began = device_now();
 	bool has_found;
+	/* The program that got the last packet may wait for this processor. */
+	if (pace_is_light(pace))
+		sched_yield();
 	while (!(has_found = poll(sources, SOURCES, 0) > 0) && device_now() - began < PACE_LOOK)
 		sched_yield();
 	pace_looked(pace, device_now() - began, has_found);
@@ -91,7 +94,7 @@ static int receive(struct device *device, struct incoming *incoming, struct poll
 {
 	if (!sources[UDP].revents)
 		return 0;
-	struct received received = incoming_turn(device, incoming);
+	struct received received = incoming_turn(device, incoming, pace_is_light(pace));
 	/* A rest with a full socket would let the junk displace the packets of peers. */
 	if (!received.bytes && received.is_drained)
 		rest(sources, pace);
@@ -133,7 +136,7 @@ void device_carry_packets(struct device *device)
 			pthread_join(sender.thread, NULL);
 			sources[TUN].fd = device->tun;
 		}
-		int sent = outgoing_turn(device, sender.outgoing);
+		int sent = outgoing_turn(device, sender.outgoing, pace_is_light(&pace));
 		if (sent < 0)
 			break;
 		has_backlog = choose_policy(&pace, sent + received, has_backlog);

@@ -10,8 +10,9 @@ enum { TURN_READS = 64, TURN_BYTES = 1 << 20 };
 struct outgoing *outgoing_open(struct device *device, void *memory);
 void outgoing_close(struct outgoing *outgoing);
 
-/* Sends the packets that wait in the TUN device, and keeps none. Returns their bytes, or -1 if the device is gone. */
-int outgoing_turn(struct device *device, struct outgoing *outgoing);
+/* Sends the packets that wait in the TUN device, and keeps none. Returns their bytes, or -1 if the device is gone.
+ * `is_light`: the first packet leaves before the next read (pace.h). */
+int outgoing_turn(struct device *device, struct outgoing *outgoing, bool is_light);
 
 /* Erases the copy of the last key (cipher.h). */
 void outgoing_forget(struct outgoing *outgoing);
@@ -26,4 +27,4 @@ struct received {
 };
 
 /* Delivers the datagrams that wait in the socket, and keeps none. */
-struct received incoming_turn(struct device *device, struct incoming *incoming);
+struct received incoming_turn(struct device *device, struct incoming *incoming, bool is_light);

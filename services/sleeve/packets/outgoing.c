@@ -275,7 +275,7 @@ void device_send_frame(struct device *device, const uint8_t *frame, int length)
 	free(outgoing);
 }
 
-int outgoing_turn(struct device *device, struct outgoing *outgoing)
+int outgoing_turn(struct device *device, struct outgoing *outgoing, bool is_light)
 {
 	int bytes = 0;
 	for (int reads = 0; reads < TURN_READS && bytes < TURN_BYTES; reads++) {
@@ -287,6 +287,8 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing)
 		}
 		bytes += (int)length;
 		finish_frame(device, outgoing, (int)length);
+		if (is_light && !reads)
+			flush(device, outgoing);
 	}
 	/* Datagrams leave together only if their packets were already there together. */
 	flush(device, outgoing);

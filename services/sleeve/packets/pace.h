@@ -14,6 +14,7 @@ enum { PACE_REST = 500000 };
 
 struct pace {
 	int credit; /* zero at first */
+	int light_turns; /* in a row */
 	int64_t backlog_until;
 };
 
@@ -23,6 +24,10 @@ enum { PACE_BACKLOG_BYTES = 128 << 10, PACE_BACKLOG_MS = 5 };
 
 /* The loop has carried these bytes in one turn. Returns whether it has a backlog. */
 bool pace_carried(struct pace *pace, int bytes, int64_t now);
+
+/* Whether each of the last turns carried no more than one full packet, as with requests and answers. Then the next packet
+ * probably comes alone, and a search for others would only delay it. */
+bool pace_is_light(const struct pace *pace);
 
 bool pace_is_quick(const struct pace *pace);
 

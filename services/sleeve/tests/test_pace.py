@@ -70,3 +70,19 @@ def test_backlog_begins_with_a_large_turn_and_ends_by_itself() -> None:
     found = [carried(pace, size, ctypes.c_int64(at * 1000)) for at, size in turns.items()]
 
     assert found == [False, True, True, False]
+
+
+@pytest.mark.parametrize(
+    ("turns", "is_light"),
+    [([80] * 100, True), ([0] * 100, False), ([80] * 100 + [65_000, 80, 80], False)],
+    ids=["requests", "no packets", "a stream with its acknowledgements"],
+)
+def test_traffic_is_light_after_many_small_turns(turns: list[int], is_light: bool) -> None:
+    library = ctypes.CDLL(str(LIBRARY))
+    library.pace_is_light.restype = ctypes.c_bool
+    pace = (ctypes.c_int64 * 2)()
+
+    for size in turns:
+        library.pace_carried(pace, size, ctypes.c_int64(0))
+
+    assert library.pace_is_light(pace) == is_light
