@@ -3,8 +3,8 @@ CC ?= cc
 # Checksums take half as long as with -O2. The other flags save the calls of small functions in other files.
 CFLAGS ?= -O3 -flto -fno-semantic-interposition
 STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror -fPIC
-SOURCES := secrets.c device.c table.c held.c cipher.c aes.c wide.c code.c handshake.c ip.c split.c merge.c envelope.c offer.c unit.c outgoing.c incoming.c pace.c loop.c
-HEADERS := device.h table.h held.h cipher.h aes.h wide.h code.h handshake.h ip.h split.h merge.h envelope.h offer.h unit.h pace.h loop.h
+SOURCES := secrets.c device.c table.c held.c waiting.c cipher.c aes.c wide.c code.c handshake.c ip.c split.c merge.c envelope.c offer.c unit.c outgoing.c incoming.c pace.c loop.c
+HEADERS := device.h table.h held.h waiting.h cipher.h aes.h wide.h code.h handshake.h ip.h split.h merge.h envelope.h offer.h unit.h pace.h loop.h
 LIBRARIES := -lcrypto -lgcrypt -pthread $(if $(filter x86_64-%,$(shell $(CC) -dumpmachine)),-lIPSec_MB)
 
 build/sleeve.so: $(SOURCES) $(HEADERS) Makefile
@@ -15,3 +15,7 @@ build/sleeve.so: $(SOURCES) $(HEADERS) Makefile
 build/fuzz: fuzz.c $(SOURCES) $(HEADERS) Makefile
 	@mkdir -p build
 	$(CC) $(STRICT) -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -Wl,--wrap=wide_chacha -o $@.$$$$ fuzz.c $(filter-out incoming.c outgoing.c,$(SOURCES)) $(LIBRARIES) && mv $@.$$$$ $@
+
+build/restarts: restarts.c $(SOURCES) $(HEADERS) Makefile
+	@mkdir -p build
+	$(CC) $(STRICT) $(CFLAGS) -o $@.$$$$ restarts.c $(filter-out outgoing.c,$(SOURCES)) $(LIBRARIES) && mv $@.$$$$ $@

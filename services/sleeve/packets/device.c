@@ -3,6 +3,7 @@
 #include "cipher.h"
 
 #include <openssl/crypto.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -32,13 +33,11 @@ struct device *device_new(void *memory, int tun, int udp, int events, double epo
 	struct table *table = memory;
 	if (table->version != TABLE_VERSION) {
 		if (table->version)
-			memset(table, 0, sizeof *table);
+			memset(table, 0, offsetof(struct table, waiting.lists));
 		table->epoch = epoch;
 		table->version = TABLE_VERSION;
 	}
-	/* Those of an earlier process are lost. */
-	for (uint32_t peer = 0; peer < table->peers_end; peer++)
-		table->peers[peer].waiting = 0;
+	waiting_open(&table->waiting);
 	return device;
 }
 
@@ -119,6 +118,7 @@ void device_set_peer(struct device *device, uint32_t peer, const uint8_t *key)
 	pthread_rwlock_wrlock(&device->lock);
 	if (peer >= device->table->peers_end)
 		device->table->peers_end = peer + 1;
+	device_discard(device, peer);
 	device->table->peers[peer] = (struct peer){.session = NONE};
 	memcpy(device->table->peers[peer].key, key, KEY);
 	pthread_rwlock_unlock(&device->lock);
@@ -170,16 +170,24 @@ void device_use(struct device *device, uint32_t peer, uint32_t index)
 {
 	pthread_rwlock_wrlock(&device->lock);
 	device->table->peers[peer].session = index % PLACES;
-	device->table->peers[peer].waiting = 0;
 	pthread_rwlock_unlock(&device->lock);
 }
 
-/* Packets that waited for a session were dropped. */
 void device_discard(struct device *device, uint32_t peer)
 {
-	pthread_rwlock_wrlock(&device->lock);
-	device->table->peers[peer].waiting = 0;
-	pthread_rwlock_unlock(&device->lock);
+	struct table *table = device->table;
+	waiting_lock(&table->waiting);
+	if (table->peers[peer].waiting)
+		waiting_remove(&table->waiting, peer);
+	table->peers[peer].waiting = 0;
+	waiting_unlock(&table->waiting);
+}
+
+/* Writes one byte for each peer up to `count`: whether frames wait for a session with it. */
+void device_has_waiting(const struct device *device, bool *has, uint32_t count)
+{
+	for (uint32_t peer = 0; peer < count; peer++)
+		has[peer] = device->table->peers[peer].waiting;
 }
 
 void device_close(struct device *device, uint32_t index)

@@ -14,10 +14,10 @@ struct device {
 	pthread_rwlock_t lock; /* a loop holds it for each batch */
 };
 
-/* What a loop tells Python: one datagram on the socket `events`, and after this struct the packet or message. */
+/* What a loop tells Python: one datagram on the socket `events`, and after this struct the message. */
 enum event_kind {
 	EVENT_HANDSHAKE = 1, /* a message for the core. `address`: its sender */
-	EVENT_WAITING,	     /* a frame that needs a session. `value`: the peer */
+	EVENT_WAITING,	     /* frames begin to wait for a session. `value`: the peer */
 	EVENT_FIRST,	     /* the first packet of a session. `value`: its index */
 };
 
@@ -45,5 +45,8 @@ void device_locate(struct device *device, uint32_t peer, const void *address, ui
 /* Returns when the TUN device is gone. */
 void device_carry_packets(struct device *device);
 
-/* Sends a frame as if it came from the TUN device. */
-void device_send_frame(struct device *device, const uint8_t *frame, int length);
+/* Sends the frames that waited for a session with the peer. Returns their number. */
+uint32_t device_send_waiting(struct device *device, uint32_t peer);
+
+/* Drops these frames. */
+void device_discard(struct device *device, uint32_t peer);

@@ -5,17 +5,22 @@
 #include <string.h>
 #include <sys/mman.h>
 
-static const int64_t OLDEST = 180 * 1000000000ll;
-
-static void set_up(struct held *held)
+void held_set_up_mutex(pthread_mutex_t *mutex, int type)
 {
 	pthread_mutexattr_t kind;
 	pthread_mutexattr_init(&kind);
+	pthread_mutexattr_settype(&kind, type);
 	pthread_mutexattr_setpshared(&kind, PTHREAD_PROCESS_SHARED);
 	pthread_mutexattr_setrobust(&kind, PTHREAD_MUTEX_ROBUST);
-	if (pthread_mutex_init(&held->owner, &kind) || pthread_mutex_init(&held->sender, &kind))
+	if (pthread_mutex_init(mutex, &kind))
 		abort();
 	pthread_mutexattr_destroy(&kind);
+}
+
+static void set_up(struct held *held)
+{
+	held_set_up_mutex(&held->owner, PTHREAD_MUTEX_DEFAULT);
+	held_set_up_mutex(&held->sender, PTHREAD_MUTEX_DEFAULT);
 	held->version = HELD_VERSION;
 }
 
@@ -45,7 +50,7 @@ struct held *held_take(struct held *shared, int64_t now)
 			abort();
 		return own;
 	}
-	bool is_old = shared->used_at && now - shared->used_at > OLDEST;
+	bool is_old = shared->used_at && now - shared->used_at > HELD_OLDEST;
 	bool drops = is_old || shared->version != HELD_VERSION || shared->is_resuming;
 	shared->is_resuming = true;
 	held_order();

@@ -11,6 +11,9 @@ enum {
 	HELD_BYTES = 208 << 10,
 };
 
+/* The life of a session, in nanoseconds. */
+static const int64_t HELD_OLDEST = 180 * 1000000000ll;
+
 struct held {
 	pthread_mutex_t owner, sender; /* one for each thread of the loop. The kernel releases it when the thread dies */
 	int64_t used_at;	       /* by the monotonic clock, in nanoseconds */
@@ -25,6 +28,9 @@ struct held {
 struct held *held_take(struct held *shared, int64_t now);
 void held_resumed(struct held *held);
 void held_release(struct held *held, struct held *shared);
+
+/* A mutex for several processes, which the kernel releases when its thread dies. */
+void held_set_up_mutex(pthread_mutex_t *mutex, int type);
 
 /* A process can die between any two instructions. The compiler moves no write across this call. */
 static inline void held_order(void)

@@ -174,6 +174,20 @@ static void learn(struct peer *peer, const uint8_t *packet)
 		memcpy(peer->envelope, model, ENVELOPE);
 }
 
+static void keep_for_session(struct device *device, uint32_t peer, const uint8_t *frame, int length)
+{
+	struct table *table = device->table;
+	uint32_t *count = &table->peers[peer].waiting;
+	waiting_lock(&table->waiting);
+	if (!*count)
+		device_tell(device, &(struct event){.kind = EVENT_WAITING, .value = peer}, "", 0);
+	if (*count < MOST_WAITING) {
+		++*count;
+		waiting_add(&table->waiting, peer, frame, (uint32_t)length, device_now());
+	}
+	waiting_unlock(&table->waiting);
+}
+
 static void send_frame(struct device *device, struct outgoing *outgoing, int length)
 {
 	struct split split;
@@ -189,9 +203,7 @@ static void send_frame(struct device *device, struct outgoing *outgoing, int len
 	struct peer *peer = &table->peers[owner];
 	struct session *session = table_sending(table, owner, now);
 	if (!session) {
-		const struct event event = {.kind = EVENT_WAITING, .value = owner};
-		if (peer->waiting < MOST_WAITING && device_tell(device, &event, outgoing->frame, (size_t)length))
-			peer->waiting++;
+		keep_for_session(device, owner, outgoing->frame, length);
 		return;
 	}
 
@@ -260,19 +272,32 @@ void outgoing_close(struct outgoing *outgoing)
 	cipher_free(outgoing->cipher);
 }
 
-void device_send_frame(struct device *device, const uint8_t *frame, int length)
+static uint32_t send_waiting(struct device *device, uint32_t peer)
 {
-	if (length > LONGEST_FRAME)
-		return;
+	uint32_t count = 0, at = 0;
 	struct outgoing *outgoing = calloc(1, sizeof *outgoing);
 	if (!outgoing)
 		abort();
 	set_up(outgoing);
-	memcpy(outgoing->frame, frame, (size_t)length);
-	finish_frame(device, outgoing, length);
+	for (const struct waiting_frame *frame; (frame = waiting_next(&device->table->waiting, peer, &at, device_now())); count++) {
+		memcpy(outgoing->frame, frame->bytes, frame->length);
+		send_frame(device, outgoing, (int)frame->length);
+	}
 	flush(device, outgoing);
 	outgoing_close(outgoing);
 	free(outgoing);
+	return count;
+}
+
+uint32_t device_send_waiting(struct device *device, uint32_t peer)
+{
+	pthread_rwlock_rdlock(&device->lock);
+	waiting_lock(&device->table->waiting);
+	uint32_t count = device->table->peers[peer].waiting ? send_waiting(device, peer) : 0;
+	device_discard(device, peer);
+	waiting_unlock(&device->table->waiting);
+	pthread_rwlock_unlock(&device->lock);
+	return count;
 }
 
 int outgoing_turn(struct device *device, struct outgoing *outgoing, bool is_light)

@@ -4,6 +4,7 @@
 
 #include "envelope.h"
 #include "held.h"
+#include "waiting.h"
 
 #include <netinet/in.h>
 #include <stdbool.h>
@@ -53,7 +54,7 @@ struct peer {
 	uint8_t key[KEY];
 	union address address;
 	uint32_t session; /* the place of the one to send in, or NONE */
-	uint32_t waiting; /* packets that wait for a session */
+	uint32_t waiting; /* frames that needed a session. `waiting` of the table has no more than these */
 	struct traffic traffic;
 	uint8_t envelope[ENVELOPE]; /* the headers of VXLAN to this peer; zeros: not known yet */
 	uint8_t greeted[TIMESTAMP]; /* the highest timestamp of its handshakes. An earlier one is repeated */
@@ -80,6 +81,7 @@ struct table {
 	struct peer peers[PEERS];
 	struct session sessions[PLACES];
 	struct held held;
+	struct waiting waiting;
 };
 
 /* The peer that has this address, or NONE. */

@@ -23,7 +23,8 @@ class Sleeve:
     """A node: its descriptors, its process, and the connection between them."""
 
     def __init__(self, folder: Path, library: Path, name: str, block: str) -> None:
-        self.private = name.encode().ljust(32, b"-")
+        # X25519 ignores some bits of the first byte.
+        self.private = name.encode().center(32, b"-")
         self.key = CIPHERS.key_pair(self.private).public
         self.block = Prefix.parse(block)
         self._library = library

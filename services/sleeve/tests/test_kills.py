@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import select
 import struct
+import subprocess
 import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from services.sleeve.tests.library import PACKETS
 from services.sleeve.tests.packets import Tcp, udp
 from services.sleeve.tests.sleeves import Sleeve
+from tests.waiting import wait_until
 
 A, B = "10.32.0.1", "10.40.0.1"
 KILLS = 30
@@ -69,3 +73,39 @@ def send(node: Sleeve, protocol: str, payloads: list[bytes]) -> None:
 def payloads_of(packet: bytes) -> set[bytes]:
     starts = range(len(packet) % PAYLOAD, len(packet), PAYLOAD)
     return {packet[at : at + PAYLOAD] for at in starts}
+
+
+def test_kill_loses_no_packet_that_waits_for_a_handshake(tmp_path: Path, library: Path) -> None:
+    """The packets to the second peer stay while those to the first one leave."""
+    with (
+        closing(Sleeve(tmp_path, library, "a", "10.32.0.0/16")) as a,
+        closing(Sleeve(tmp_path, library, "b", "10.40.0.0/16")) as b,
+        closing(Sleeve(tmp_path, library, "c", "10.44.0.0/16")) as c,
+    ):
+        peers = [b.as_peer(), c.as_peer()]
+        sent = {
+            peer: [udp(A, address, b"x" * length) for length in range(BURST)]
+            for peer, address in ((b, B), (c, "10.44.0.1"))
+        }
+        a.start(peers)
+        for packet in itertools.chain(*zip(*sent.values(), strict=True)):
+            a.send(packet)
+        wait_until(lambda: not a.has_unread())
+
+        for peer, packets in sent.items():
+            a.kill()
+            peer.start([a.as_peer()])
+            a.start(peers)
+
+            missing = set(packets)
+            while missing:
+                assert (packet := peer.receive()[1]) in packets
+                missing.discard(packet)
+
+
+def test_next_process_takes_only_whole_and_recent_packets() -> None:
+    subprocess.run(["make", "-s", "-C", PACKETS, "build/restarts"], check=True)
+
+    done = subprocess.run([PACKETS / "build/restarts"], capture_output=True, text=True, check=False)
+
+    assert (done.returncode, done.stderr) == (0, "")

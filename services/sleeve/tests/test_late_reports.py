@@ -59,7 +59,7 @@ class End:
         draw = random.Random(1).randbytes
         self.tunnel = Tunnel(self._loops, CIPHERS, setup, socket.AF_INET, draw)
 
-    def report(self, kind: Kind, content: bytes, address: bytes = b"") -> None:
+    def report(self, kind: Kind, content: bytes = b"", address: bytes = b"") -> None:
         self.tunnel.take(Event(kind, 0, address, content), time.monotonic())
 
     @property
@@ -67,8 +67,10 @@ class End:
         """Where datagrams to the other end go to."""
         return host_and_port(self._loops.addresses(1)[0])
 
-    def first_event(self) -> Event:
+    def first_event(self, *frames: bytes) -> Event:
         """Starts the loops, and returns what they report first."""
+        for frame in frames:
+            self._kernel.send(frame)
         thread = self._loops.start()
         self._events.settimeout(30)
         try:
@@ -100,14 +102,19 @@ def ends() -> Iterator[tuple[End, End]]:
     b.close()
 
 
-def test_packet_that_waited_for_an_open_session_is_sent_at_once(ends: tuple[End, End]) -> None:
+def test_packet_is_sent_if_a_process_ends_after_the_handshake(
+    ends: tuple[End, End], monkeypatch: pytest.MonkeyPatch
+) -> None:
     a, b = ends
-    a.report(Kind.WAITING, FRAME)
-    assert [b.take(), a.take(), b.take()] == [1, 2, DATA_MESSAGE]
+    a.tunnel.take(a.first_event(FRAME), time.monotonic())
+    with monkeypatch.context() as patch:
+        patch.setattr(PacketLoops, "send_waiting", lambda *_: 1)
+        assert [b.take(), a.take()] == [1, 2]
 
-    a.report(Kind.WAITING, FRAME)
+    a.know(b.as_peer)
+    a.tunnel.tick(time.monotonic())
 
-    assert b.take() == DATA_MESSAGE
+    assert len(b.udp.recv(1 << 16)) > len(FRAME)
 
 
 def test_time_of_a_handshake_follows_a_clock_that_was_set(
@@ -118,7 +125,7 @@ def test_time_of_a_handshake_follows_a_clock_that_was_set(
     later = time.time() + 3600
     monkeypatch.setattr(time, "time", lambda: later)
 
-    a.report(Kind.WAITING, FRAME)
+    a.report(Kind.WAITING)
     assert [b.take(), a.take()] == [1, 2]
 
     assert abs(a.tunnel.state().peers[0].handshake_at - later) < 120
@@ -126,9 +133,12 @@ def test_time_of_a_handshake_follows_a_clock_that_was_set(
 
 def test_packet_for_a_removed_peer_is_dropped(ends: tuple[End, End]) -> None:
     a, b = ends
+    event = a.first_event(FRAME)
     a.tunnel.set_up(WireGuardSetup("", 1420, ()))
 
-    a.report(Kind.WAITING, FRAME)
+    a.tunnel.take(event, time.monotonic())
+    a.know(b.as_peer)
+    a.tunnel.tick(time.monotonic())
 
     b.udp.setblocking(False)
     with pytest.raises(BlockingIOError):
@@ -138,7 +148,7 @@ def test_packet_for_a_removed_peer_is_dropped(ends: tuple[End, End]) -> None:
 def test_repeated_handshake_does_not_move_a_peer_after_a_restart(ends: tuple[End, End]) -> None:
     """The new process continues with the sessions, so an attacker could take their packets away."""
     a, b = ends
-    a.report(Kind.WAITING, FRAME)
+    a.report(Kind.WAITING)
     recorded = b.udp.recv(1 << 16)
     attacker = socket_address(socket.AF_INET, "127.0.0.9", 9)
     b.report(Kind.HANDSHAKE, recorded, socket_address(socket.AF_INET, *a.udp.getsockname()))
@@ -169,7 +179,7 @@ def test_datagrams_from_unknown_senders_cost_no_handshake(ends: tuple[End, End])
     unasked = encode(CookieReply(1, bytes(24), bytes(32)))
     for datagram in (b"x", b"\1\0\0\0", bytes(60000), *forged, unasked):
         a.udp.sendto(datagram, target)
-    a.report(Kind.WAITING, FRAME)
+    a.report(Kind.WAITING)
 
     event = b.first_event()
 
@@ -185,7 +195,7 @@ def test_datagrams_from_unknown_senders_take_no_memory(ends: tuple[End, End]) ->
     before = b.table_blocks
     for index in range(0, PLACES, PLACES // 64):
         a.udp.sendto(struct.pack("<IIQ", DATA_MESSAGE, index, 0) + bytes(16), b.udp.getsockname())
-    a.report(Kind.WAITING, FRAME)
+    a.report(Kind.WAITING)
 
     b.first_event()
 
@@ -203,5 +213,5 @@ def test_peer_with_too_many_blocks_takes_no_room_from_others(ends: tuple[End, En
     b.know(hostile, a.as_peer)
     b.tunnel.set_up(WireGuardSetup("", 1420, (a.as_peer, hostile)))
 
-    a.report(Kind.WAITING, FRAME)
+    a.report(Kind.WAITING)
     assert [b.take(), a.take(), b.take()] == [1, 2, DATA_MESSAGE]

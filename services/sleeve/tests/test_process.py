@@ -102,7 +102,7 @@ def test_packets_stay_in_order_while_a_second_thread_comes_and_goes(
     back = [udp(B, A, bytes([number]) * 1200) for number in range(40)]
     a.send(there[0])
     b.receive()
-    # Until this end uses the session, its packets wait in Python, and later ones may overtake them.
+    # Until this end uses the session, its packets wait, and later ones may overtake them.
     b.send(back[0])
     a.receive()
     threads = len(states(tasks))

@@ -58,8 +58,7 @@ def test_no_unencrypted_packet_of_a_pod_leaves_a_node(
         lost = ping().lost
     assert killed == (len(cluster.nodes) if is_sleeve else 0)
     figures.note("pings lost while sleeve was killed on all nodes", str(lost))
-    # Each process may have had one packet.
-    assert lost <= killed
+    assert lost == 0
 
     assert passed("encrypted") > 0
     assert passed("unencrypted") == 0

@@ -54,7 +54,8 @@ _ARGUMENTS = {
     "device_keep_alive": (_D, _N),
     "device_reply": (_D, c_char_p, c_char_p, _N),
     "device_send_message": (_D, _N, c_char_p, _N),
-    "device_send_frame": (_D, c_char_p, c_int),
+    "device_send_waiting": (_D, _N),
+    "device_has_waiting": (_D, c_char_p, _N),
     "device_carry_packets": (_D,),
 }
 
@@ -103,6 +104,7 @@ class PacketLoops:
             function = getattr(self._library, name)
             function.argtypes, function.restype = arguments, None
         self._library.device_sessions.restype = c_uint32
+        self._library.device_send_waiting.restype = c_uint32
         self._library.device_peers_end.restype = c_uint32
         self._library.device_epoch.argtypes = (_D,)
         self._library.device_epoch.restype = c_double
@@ -233,7 +235,7 @@ class PacketLoops:
         self._library.device_close(self._device, index)
 
     def discard(self, place: int) -> None:
-        """Packets that waited for a session were dropped."""
+        """Drops the frames that wait for a session with the peer."""
         self._library.device_discard(self._device, place)
 
     def keep_alive(self, place: int) -> None:
@@ -248,9 +250,15 @@ class PacketLoops:
         """Sends a message of a handshake to an address, as `Event` has it."""
         self._library.device_reply(self._device, address, datagram, len(datagram))
 
-    def send_frame(self, frame: bytes) -> None:
-        """Sends a frame as if it came from the TUN device."""
-        self._library.device_send_frame(self._device, frame, len(frame))
+    def waiting(self, count: int) -> list[int]:
+        """Those of the first places for which frames wait."""
+        buffer = ctypes.create_string_buffer(count)
+        self._library.device_has_waiting(self._device, buffer, count)
+        return [place for place, has_frames in enumerate(buffer.raw) if has_frames]
+
+    def send_waiting(self, place: int) -> int:
+        """Sends the frames that waited for a session with the peer. Returns their number."""
+        return int(self._library.device_send_waiting(self._device, place))
 
     def traffic(self, count: int) -> list[Traffic]:
         """The traffic of the peers in the first places."""

@@ -28,8 +28,6 @@ from weave_sleeve.core.effects import (
 from weave_sleeve.core.ranges import left_out, ranges
 from weave_sleeve.packet_loops import ADDRESS_BYTES, MOST_PEERS, Event, Kind, PacketLoops
 
-# Of all peers together. A frame has up to 64 KiB.
-_MOST_WAITING_BYTES = 2 << 20
 _FREE = bytes(32)
 # Overlapping blocks give up to twice as many ranges, for which the table has 16,384 places.
 MOST_BLOCKS = 8000
@@ -58,8 +56,6 @@ class Tunnel:
         self._peers: dict[PeerKey, WireGuardPeer] = {}
         # What the router knows of each peer: address, last session, and `lacks_headers`.
         self._known: dict[PeerKey, tuple[bytes, float | None, int]] = {}
-        self._waiting: dict[PeerKey, list[bytes]] = {}
-        self._waiting_bytes = 0
         self._adopt(setup)
 
     def set_up(self, setup: WireGuardSetup) -> None:
@@ -76,7 +72,6 @@ class Tunnel:
         self._perform(self._device.set_peers(stay))
         for key in self._places.keys() - stay.keys():
             self._set_place(self._places.pop(key), _FREE)
-            self._take_waiting(key)
             self._known.pop(key, None)
         for key in wanted.keys() - stay.keys():
             self._places[key] = self._keys.index(_FREE)
@@ -105,13 +100,16 @@ class Tunnel:
             case Kind.FIRST:
                 self._perform(self._device.first_packet(event.value))
             case Kind.WAITING:
-                self._wait(self._keys[event.value], event.content, now)
+                self._wait(event.value, now)
 
     def tick(self, now: float) -> None:
         """To be called once a second."""
         traffic = self._loops.traffic(self._count())
         known = {key: traffic[place] for key, place in self._places.items()}
         self._perform(self._device.tick(now, known))
+        # The report of a loop may have gone to an earlier process, or to a full socket.
+        for place in self._loops.waiting(self._count()):
+            self._wait(place, now)
 
     def _adopt(self, setup: WireGuardSetup) -> None:
         """Goes on with the sessions that an earlier process has left."""
@@ -164,32 +162,20 @@ class Tunnel:
                 case KeepAlive(peer):
                     self._loops.keep_alive(self._places[peer])
                 case Discard(peer):
-                    self._take_waiting(peer)
                     self._loops.discard(self._places[peer])
 
-    def _wait(self, peer: PeerKey, frame: bytes, now: float) -> None:
+    def _wait(self, place: int, now: float) -> None:
+        peer = self._keys[place]
         if self._device.has_session(peer, now):
-            # It was opened after the loop had reported the packet.
-            self._loops.send_frame(frame)
-        elif peer in self._places:
-            if self._waiting_bytes + len(frame) <= _MOST_WAITING_BYTES:
-                self._waiting.setdefault(peer, []).append(frame)
-                self._waiting_bytes += len(frame)
+            self._loops.send_waiting(place)
+        else:
             self._perform(self._device.packet_waits(peer, now))
 
     def _use(self, peer: PeerKey, index: int) -> None:
         place = self._places[peer]
         self._loops.use(place, index)
-        frames = self._take_waiting(peer)
-        for frame in frames:
-            self._loops.send_frame(frame)
-        if not frames:
+        if not self._loops.send_waiting(place):
             self._loops.keep_alive(place)
-
-    def _take_waiting(self, peer: PeerKey) -> list[bytes]:
-        frames = self._waiting.pop(peer, [])
-        self._waiting_bytes -= sum(map(len, frames))
-        return frames
 
     def _locate(self, peer: WireGuardPeer) -> None:
         """Follows the router, if it names another address than it knows."""
