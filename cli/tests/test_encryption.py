@@ -63,6 +63,15 @@ def test_status_says_why_the_router_knows_no_paths() -> None:
     assert encryption(Answers(router=router)) == "Not ready: the MTU is too small"
 
 
+def test_status_of_a_single_node_shows_its_mode() -> None:
+    router = router_pb2.GetStatusResponse(ready=True, encryption=documents_pb2.ENCRYPTION_ON)
+    down = {"ipam": "down", "cni": "down"}
+    asked = Answers(gossip=gossip_pb2.GetStatusResponse(), router=router, problems=down)
+
+    assert encryption(asked) == "There are no other nodes. The mode is `on`."
+    assert "pod packets must be encrypted, but no peer gets any now" in status.summary(asked)
+
+
 def test_status_names_the_mode_that_the_node_changes_to() -> None:
     asked = answers(peer_sends_clear=True)
     assert asked.router is not None

@@ -43,7 +43,8 @@ def encryption(answers: Answers) -> str:
     if router is None:
         return answers.problems["router"]
     if not router.paths:
-        return "There are no other nodes." if router.ready else f"Not ready: {router.reason}"
+        alone = f"There are no other nodes. The mode is `{_MODES.get(router.encryption, '?')}`."
+        return alone if router.ready else f"Not ready: {router.reason}"
     nicknames = nicknames_of(answers)
     trusts = any(path.trusted for path in router.paths)
     stuck = [path for path in router.paths if path.not_encrypted_reason]

@@ -6,6 +6,7 @@ one process does both. If a service does not answer, `problems` has the reason.
 
 from __future__ import annotations
 
+from weave.router.v1 import documents_pb2
 from weave_cli import text
 from weave_cli.answers import Answers
 from weave_cli.states import (
@@ -73,10 +74,13 @@ def _encryption(answers: Answers) -> str:
     if answers.router is None:
         return f"mesh links {links}; pod packets: unknown"
     encrypted = [path.encrypted for path in answers.router.paths]
+    trusted = sum(path.trusted for path in answers.router.paths)
     pods = "are NOT encrypted"
     if any(encrypted):
         pods = "encrypted" if all(encrypted) else f"encrypted to {sum(encrypted)} peers only"
-    if trusted := sum(path.trusted for path in answers.router.paths):
+    elif answers.router.encryption == documents_pb2.ENCRYPTION_ON and not trusted:
+        pods = "must be encrypted, but no peer gets any now"
+    if trusted:
         pods += f" ({trusted} of {len(encrypted)} peers in trusted subnets)"
     return f"mesh links {links}; pod packets {pods}"
 
