@@ -127,23 +127,20 @@ bench-pods: setup build ## Measure the cost of a changed pod for a node and the 
 bench-policy: setup build ## Measure the cost of network policies and compare it with the goals: 10 minutes, as root; ARGS='events packets' measures only these
 	$(BIN)/python -m bench.policy $(ARGS)
 
-bench-encryption: build ## Measure the cost of encryption between nodes, partly on Debian's kernel in a virtual machine; needs root. ROWS='switch leaks rotation kernel-switch kernel-leaks throughput peers' selects rows. TCP=1: only the path over TCP, on this kernel. PORTS=1: only the way around blocked ports, on this kernel
-ifdef TCP
-	$(BIN)/python -m bench.sleeve --tcp $(ARGS)
-else ifdef PORTS
-	$(BIN)/python -m bench.blocked_ports $(ARGS)
-else
+bench-encryption: build ## Measure all goals of encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
 	scripts/install-debian-packages machine
 	@# A missed goal does not stop the other rows.
-	status=0; for rows in $(or $(ROWS),switch leaks rotation kernel-switch kernel-leaks throughput peers); do \
+	status=0; for rows in $(or $(ROWS),switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers); do \
 		case $$rows in \
 		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows ;; \
+		ports) $(BIN)/python -m bench.blocked_ports $(ARGS) ;; \
+		sleeve) $(BIN)/python -m bench.sleeve $(ARGS) ;; \
+		tcp) $(BIN)/python -m bench.sleeve --tcp $(ARGS) ;; \
 		peers) $(BIN)/python -m bench.many_peers $(if $(BACKPORTS),-b) ;; \
 		kernel-switch) scripts/run-on-debian-kernel -i $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows ;; \
 		*) scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows $(ARGS) ;; \
 		esac || status=1; \
 	done; exit $$status
-endif
 
 bench-sleeve: build ## Compare encryption in user space with VXLAN and wireguard-go; needs root, Go and the command wg; ARGS=...
 	$(BIN)/python -m bench.sleeve $(ARGS)
@@ -170,9 +167,9 @@ test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on
 	-PYTHONDONTWRITEBYTECODE= $(KERNEL_TESTS) --collect-only >/dev/null
 	scripts/run-on-debian-kernel -t 3000 $(if $(BACKPORTS),-b) $(KERNEL_TESTS) $(ARGS)
 
-test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root
+test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
 	scripts/install-debian-packages machine
-	scripts/run-on-debian-kernel -t 3000 .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/test_encrypted_cluster.py tests/lab/test_nat.py $(ARGS)
+	scripts/run-on-debian-kernel -t 3000 $(if $(BACKPORTS),-b) .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/test_encrypted_cluster.py tests/lab/test_mixed_encryption.py tests/lab/test_nat.py $(ARGS)
 
 compare-fast-path: build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)

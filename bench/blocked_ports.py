@@ -1,4 +1,4 @@
-"""The way around blocked ports, and back: `make bench-encryption PORTS=1`.
+"""The way around blocked ports, and back: `make bench-encryption ROWS=ports`.
 
 Three nodes run all services on this kernel. A firewall blocks UDP 6784 to 6786 between n1 and n2.
 The path between n1 and n3 stays open, and is the reference for the rate.

@@ -48,7 +48,7 @@ _STREAM_MBIT = 20
 
 def switch() -> list[Row]:
     """Echoes and a TCP stream while a cluster that has never encrypted goes to `on` and back."""
-    environment = {"WEAVE_ENCRYPTION": "off", "WEAVE_RESERVE_MTU": "true"}
+    environment = {"WEAVE_ENCRYPTION": "off"}
     with encrypted_lab(_NAME, SECRET, variables=environment) as lab:
         client, server = _pods(lab)
         until(partial(is_lost, client, server))

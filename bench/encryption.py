@@ -30,10 +30,6 @@ _CHANGING_S = 15
 _INTERVAL_S = 0.004
 _STREAM_MBIT = 20
 _HOLD_S = 1
-_NOT_MEASURED = (
-    "Not measured here: a path around blocked ports (make bench-encryption PORTS=1), the path over "
-    "TCP (make bench-encryption TCP=1), and WireGuard in user space (make bench-sleeve)."
-)
 
 
 def main() -> int:
@@ -45,7 +41,6 @@ def main() -> int:
     options = parser.parse_args()
     rows = _measure(options.group, options.rounds)
     print(markdown(rows))
-    print(_NOT_MEASURED)
     return int(not all(row.is_met for row in rows))
 
 

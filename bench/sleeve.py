@@ -1,4 +1,4 @@
-"""What encryption in user space costs: `make bench-sleeve`, and `make bench-encryption TCP=1`.
+"""What encryption in user space costs: `make bench-sleeve`, and `make bench-encryption ROWS=tcp`.
 
 The kernel needs no WireGuard. The processes share the processors with everything else on this
 machine, so the figures need a quiet one.
@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from pathlib import Path
 
 from bench import echoes, handmade, throughput
 from bench.figures import Row, markdown, ms
@@ -59,6 +60,8 @@ def main() -> int:
             rows += [*_against_vxlan(nodes, rounds), *_against_wireguard_go(nodes, rounds)]
             rows += [_memory(carriers), *_killed(nodes, carriers), *_with_loss(nodes, rounds)]
     print(markdown(rows))
+    limit = int(Path("/proc/sys/net/core/rmem_max").read_text())
+    print(f"net.core.rmem_max is {limit}. The path over TCP needs {4 << 20} for its full rate.")
     return int(not all(row.is_met for row in rows))
 
 
