@@ -48,7 +48,7 @@ def facts_of(node: Node, other: Node, mode: Mode) -> Facts:
 async def encrypted(router: RouterProcess, stub: RouterAsyncStub) -> None:
     """Waits until a peer has answered the router through WireGuard."""
     while not (await router.ready(stub)).paths[0].encrypted:  # noqa: ASYNC110 - it is another process
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(0.5)
 
 
 @pytest.mark.parametrize("mode", [Mode.PERMISSIVE, Mode.ON])

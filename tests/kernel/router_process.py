@@ -7,6 +7,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +18,7 @@ import grpc
 from tests.kernel.namespaces import Netns
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterStub
+from weave_lab import interpreter
 from weave_runtime.client import connect
 
 if TYPE_CHECKING:
@@ -59,9 +61,10 @@ class RouterProcess:
 
     def start(self) -> None:
         """Starts the router without waiting."""
+        is_closed = bool(interpreter.covers(interpreter.needed_folders()))
         privileges = [
             # The router's user cannot read a checkout below a closed folder such as /root.
-            *(sys.executable, "-m", "weave_lab.open_paths"),
+            *((sys.executable, "-m", "weave_lab.open_paths") if is_closed else ()),
             "setpriv",
             *(f"--reuid={ROUTER_UID}", f"--regid={ROUTER_UID}", "--clear-groups"),
             *("--no-new-privs", f"--inh-caps={_CAPABILITIES}"),
@@ -100,6 +103,7 @@ class RouterProcess:
         reason = ""
         async with asyncio.timeout(_START_TIMEOUT_S):
             while True:
+                asked = time.monotonic()
                 with contextlib.suppress(grpc.aio.AioRpcError):
                     status = await stub.GetStatus(pb.GetStatusRequest(), wait_for_ready=True)
                     if status.ready:
@@ -107,4 +111,5 @@ class RouterProcess:
                     reason = status.reason
                 assert self.process is not None
                 assert self.process.poll() is None, f"router ended: {self.log} {reason}"
-                await asyncio.sleep(0.02)
+                # On a slow machine, frequent questions would delay the router.
+                await asyncio.sleep(min(0.02 + 5 * (time.monotonic() - asked), 0.5))
