@@ -8,9 +8,9 @@ from contextlib import contextmanager
 import pytest
 
 from tests.k8s import figures
-from tests.k8s.agents import install, kill_processes, weave
+from tests.k8s.agents import CHART, install, kill_processes, wait_ready, weave
 from tests.k8s.clear_packets import counting
-from tests.k8s.cluster import Cluster, run, wait
+from tests.k8s.cluster import ROOT, Cluster, run, wait
 from tests.k8s.residue import clean_helm_uninstall
 from tests.k8s.workload import (
     Object,
@@ -65,6 +65,35 @@ def test_no_unencrypted_packet_of_a_pod_leaves_a_node(
     assert passed("to_gateway") == before
     remove(cluster, "private")
     clean_helm_uninstall(cluster)
+
+
+def test_upgrades_turn_encryption_on_and_off_without_a_loss(
+    cluster: Cluster, passed: Callable[[str], int]
+) -> None:
+    install(cluster, {})
+    deploy(cluster, "private", 3)
+    pods = running(cluster, "private")
+
+    for mode in ("on", "off"):
+        with _pinging(cluster, *across(pods)) as ping:
+            _upgrade(cluster, mode)
+            assert ping().lost == 0, mode
+        before = passed("unencrypted")
+        assert failures(cluster, pods, pods, "ping") == []
+        assert (passed("unencrypted") > before) is (mode == "off")
+
+    remove(cluster, "private")
+    clean_helm_uninstall(cluster)
+
+
+def _upgrade(cluster: Cluster, mode: str) -> None:
+    def has_changed() -> bool:
+        lines = weave(cluster, cluster.nodes[0], "encryption", "status").splitlines()
+        return all(f" {mode} " in line for line in lines[: len(cluster.nodes)])
+
+    cluster.helm("upgrade", "weave-net", str(ROOT / CHART), f"--set-string=encryption={mode}")
+    wait_ready(cluster, timeout_s=240)
+    wait(f"all nodes are {mode}", has_changed)
 
 
 @contextmanager
