@@ -4,6 +4,7 @@ clear."""
 from __future__ import annotations
 
 import contextlib
+import socket
 from collections.abc import Iterator
 
 from tests.kernel.namespaces import Netns
@@ -47,6 +48,7 @@ _RULES = f"""table bridge weave-test {{
   }}
 }}"""
 
+_ALL_PROTOCOLS, _SO_RCVBUFFORCE = socket.htons(3), 33
 # All ports of tunnels between the nodes, but not the spare port.
 TUNNEL_PORTS = "udp dport 6784-6786"
 ALL_UDP = "meta l4proto udp"
@@ -72,6 +74,20 @@ def counted(switch: Netns) -> Iterator[None]:
     switch.run("nft", _RULES)
     yield
     switch.run("nft", "delete", "table", "bridge", "weave-test")
+
+
+@contextlib.contextmanager
+def captured(switch: Netns) -> Iterator[list[bytes]]:
+    """Records the frames on all devices of this namespace. The list has them afterwards."""
+    frames: list[bytes] = []
+    with switch.call(
+        lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, _ALL_PROTOCOLS)
+    ) as tap:
+        tap.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 32 << 20)
+        yield frames
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                frames.append(tap.recv(1 << 17, socket.MSG_DONTWAIT))
 
 
 def count(switch: Netns, name: str) -> int:

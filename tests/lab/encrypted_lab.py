@@ -38,19 +38,28 @@ def encrypted_lab(
 ) -> Iterator[Lab]:
     """Nodes that have encrypted since they booted, with a pod on each. `wiring` changes the network
     between them before the services start. All services get the `variables`."""
+    with unstarted_lab(name, secret, nodes, variables) as made:
+        wiring(made)
+        start(*made.nodes())
+        for node in made.nodes():
+            node.add_pod("a")
+        yield made
+
+
+@contextmanager
+def unstarted_lab(
+    name: str, secret: str, nodes: int = 2, variables: Mapping[str, str] | None = None
+) -> Iterator[Lab]:
+    """The same nodes before their services start."""
     environment = {"WEAVE_PASSWORD": secret, **(variables or {})}
     in_user_space = not WireguardDevices.is_possible()
     if in_user_space:
         environment["WEAVE_SLEEVE_SOCKET"] = f"/run/weave/{_SLEEVE_SOCKET}"
     spec = LabSpec(name=name, nodes=nodes, environment=environment)
     with Lab.create(spec) as made, counted(wire(made)), ExitStack() as sleeves:
-        wiring(made)
         if in_user_space:
             for node in made.nodes():
                 sleeves.enter_context(_sleeve(node))
-        start(*made.nodes())
-        for node in made.nodes():
-            node.add_pod("a")
         yield made
 
 

@@ -54,6 +54,8 @@ def has_session(near: End, far: End) -> bool:
 
 def passes(near: End, far: End) -> bool:
     """Does a packet from the near node arrive?"""
+    if near.stage is Stage.HOLD:
+        return False
     return has_session(near, far) if near.stage.is_encrypted else far.stage is not Stage.REFUSE
 
 
@@ -78,7 +80,9 @@ def events(world: World, *, keys: int) -> Iterator[World]:
     for index in (0, 1):
         near, far = world[index], world[1 - index]
         for mode in MODES:
-            if is_next(world, mode):
+            # As in `next_mode`.
+            waits = mode is Mode.OFF and near.known is not None and near.known.mode is Mode.ON
+            if is_next(world, mode) and not waits:
                 key = near.key or int(mode is not Mode.OFF)
                 yield with_end(world, index, replace(near, mode=mode, key=key))
         # The document arrives, a probe is answered or lost, the router starts again.

@@ -220,6 +220,27 @@ async def test_kernel_without_wireguard_is_reported(world: World, mode: Mode) ->
         assert ends(world) == ({UNDERLAY} if mode is Mode.PERMISSIVE else set())
 
 
+@pytest.mark.parametrize("mode", [Mode.OFF, Mode.PERMISSIVE])
+@pytest.mark.parametrize("peers", [1, 2])
+async def test_strict_peer_gets_no_unencrypted_packets(
+    world: World, mode: Mode, peers: int
+) -> None:
+    """The node stays ready unless most of its peers are strict."""
+    world.kernel.wireguard.is_possible = False
+    async with world.router(encryption=mode) as router:
+        router.node.mesh.present = frozenset(NAMES[1 : 1 + peers])
+
+        tell_endpoint(router, Mode.ON)
+
+        await eventually(lambda: any("only encrypted" in p.text for p in router.node.problems))
+        await eventually(lambda: not ends(world))
+        assert ("only encrypted" in router.not_ready()) is (peers == 1)
+
+        tell_endpoint(router, Mode.PERMISSIVE)
+
+        await eventually(lambda: ends(world) == {UNDERLAY} and not router.node.problems.stopping())
+
+
 async def test_nothing_is_encrypted_without_a_secret(world: World) -> None:
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.PERMISSIVE, knows=False) as router:

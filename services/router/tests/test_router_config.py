@@ -50,3 +50,12 @@ def test_a_secret_turns_encryption_on_unless_a_mode_is_given(
     implied = with_implied_options({"WEAVE_PASSWORD": "quick-sphinx-of-onyx", **environ})
 
     assert load(Config, arguments, implied).encryption.value == mode
+
+
+@pytest.mark.parametrize(
+    ("secret", "given", "reserves"), [("", "", False), ("onyx", "", True), ("onyx", "false", False)]
+)
+def test_a_secret_reserves_the_mtu(secret: str, given: str, reserves: bool) -> None:
+    environ = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "off", "WEAVE_RESERVE_MTU": given}
+
+    assert load(Config, [], with_implied_options(environ)).reserve_mtu is reserves

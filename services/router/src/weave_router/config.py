@@ -112,7 +112,7 @@ class Config(StoreOptions):
         False,
         parse=parse_bool,
         help="leave room for encryption in the MTU of pods while encryption is off; then the MTU "
-        "stays the same when it is turned on",
+        "stays the same when it is turned on; with WEAVE_PASSWORD the default is true",
     )
     sleeve_socket: Path | None = option(
         None,
@@ -172,13 +172,16 @@ class Config(StoreOptions):
 
 
 def with_implied_options(environ: Mapping[str, str]) -> Mapping[str, str]:
-    """Returns the environment with the mode `on` if it has a mesh secret and no mode, as in Weave
-    Net. An optional secret does not count, because other nodes may lack it."""
+    """Adds the defaults that a mesh secret implies: a reserved MTU, and the mode `on` as in Weave
+    Net. An optional secret implies no mode, because other nodes may lack it."""
     try:
         is_optional = parse_bool(environ.get("WEAVE_PASSWORD_OPTIONAL") or "false")
     except ValueError:
         # gossip reports this value.
         is_optional = False
-    if not environ.get("WEAVE_PASSWORD") or is_optional or environ.get("WEAVE_ENCRYPTION"):
+    if not environ.get("WEAVE_PASSWORD"):
         return environ
-    return {**environ, "WEAVE_ENCRYPTION": Mode.ON.value}
+    implied = {"WEAVE_RESERVE_MTU": "true"}
+    if not is_optional:
+        implied["WEAVE_ENCRYPTION"] = Mode.ON.value
+    return {**environ, **{name: environ.get(name) or value for name, value in implied.items()}}

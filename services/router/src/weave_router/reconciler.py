@@ -62,6 +62,7 @@ class Reconciler:
         self._locks = locks
         self._wake = asyncio.Event()
         self._on_standing: Callable[[], None] = lambda: None
+        self._lacks = ""
         # The previous round. None: this is the first one.
         self._last: _Round | None = None
         self._waiters: list[asyncio.Future[None]] = []
@@ -104,8 +105,11 @@ class Reconciler:
     async def _round(self) -> list[Failed]:
         self._wake.clear()
         waiters, self._waiters = self._waiters, []
+        before, self._lacks = self._lacks, self._node.lacks()
+        if self._lacks and self._lacks != before:
+            log.info("not ready: %s", self._lacks)
         try:
-            failed = await self._reconcile() if not self._node.lacks() else []
+            failed = await self._reconcile() if not self._lacks else []
         except Exception as error:
             for waiter in waiters:
                 if not waiter.done():

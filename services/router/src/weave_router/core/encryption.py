@@ -34,6 +34,8 @@ class Stage(enum.Enum):
     REFUSE = "refuse"
     # Replaces the two states above if both nodes trust each other (`trust`).
     TRUSTED = "trusted"
+    # This node does not encrypt, and the peer accepts nothing else. So it gets no packets.
+    HOLD = "hold"
 
     @property
     def is_encrypted(self) -> bool:
@@ -81,10 +83,11 @@ def stage(
     if mode is Mode.ON:
         return Stage.REFUSE
     if mode is Mode.OFF or not has_device:
-        return Stage.LISTEN
+        is_refused = before is Stage.HOLD if offer is None else offer.mode is Mode.ON
+        return Stage.HOLD if is_refused else Stage.LISTEN
     if offer is None:
         # Gossip may have lost its memory. Unencrypted packets must not come back for that.
-        return Stage.SEND if before.is_protected else Stage.LISTEN
+        return Stage.SEND if before.is_protected or before is Stage.HOLD else Stage.LISTEN
     if offer.mode is Mode.OFF or not offer.key:
         return Stage.LISTEN
     if is_answered or before.is_protected or offer.mode is Mode.ON:

@@ -44,6 +44,20 @@ class ReasonKeeper:
                 log.info("->[%s]: no encrypted packets: %s", title, reason.value)
         self._told = lasting
         self._node.problems.tell("unencrypted peers", self._problems(lasting))
+        self._node.problems.tell("held peers", self._held())
+
+    def _held(self) -> Iterator[Problem]:
+        """A few nodes in mode `on` must not make all others not ready."""
+        node = self._node
+        present = node.mesh.present - {node.own.name}
+        if held := sorted(present.intersection(node.encryption.held)):
+            is_off = node.encryption.chosen is Mode.OFF
+            advice = "choose one mode with `weave encryption set`"
+            text = (
+                f"no packets pass to {self._named(held)}: nodes in mode `on` accept only encrypted "
+                f"packets; {advice if is_off else Reason.NO_OWN_KEY.value}"
+            )
+            yield Problem("not-encrypted", text, stops_pods=2 * len(held) > len(present))
 
     def _reasons(self) -> Iterator[tuple[PeerName, Reason]]:
         node = self._node

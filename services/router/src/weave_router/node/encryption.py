@@ -153,6 +153,11 @@ class Encryption:
         return stays and any(each.offer.mode is Mode.ON for each in endpoints)
 
     @property
+    def held(self) -> list[PeerName]:
+        """The peers that get no packets, because this node does not encrypt."""
+        return [peer for peer, each in self.stages.items() if each is Stage.HOLD]
+
+    @property
     def offer(self) -> Offer:
         """What the other nodes are told."""
         return Offer(

@@ -277,11 +277,12 @@ class Node:
         return is_chosen and not self.encryption.stage(peer).is_protected
 
     def encrypted(self) -> dict[PeerName, tuple[Prefix, ...]]:
-        """The overlay addresses of all peers that get encrypted packets only."""
+        """The overlay addresses of all peers that get encrypted packets only. Empty: no packets."""
         known = self.mesh.endpoints if self.encryption.has_device else {}
         ends = wireguard.overlay_ends(known, self.mesh.rings or {})
         others = (peer.name for peer in self.others)
-        return {p: ends.get(p, ()) for p in others if self.encryption.stage(p).is_encrypted}
+        inside = {p: ends.get(p, ()) for p in others if self.encryption.stage(p).is_encrypted}
+        return inside | dict.fromkeys(self.encryption.held, ())
 
     def direct_link(self, peer: Peer) -> str:
         """The underlay device for packets to and from a peer without a tunnel. Empty:
