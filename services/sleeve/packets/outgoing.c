@@ -293,8 +293,11 @@ uint32_t device_send_waiting(struct device *device, uint32_t peer)
 {
 	pthread_rwlock_rdlock(&device->lock);
 	waiting_lock(&device->table->waiting);
-	uint32_t count = device->table->peers[peer].waiting ? send_waiting(device, peer) : 0;
-	device_discard(device, peer);
+	bool is_due = device->table->peers[peer].waiting && table_sending(device->table, peer, device_now());
+	uint32_t count = is_due ? send_waiting(device, peer) : 0;
+	/* If the session has just ended, the frames wait for the next one. */
+	if (table_sending(device->table, peer, device_now()))
+		device_discard(device, peer);
 	waiting_unlock(&device->table->waiting);
 	pthread_rwlock_unlock(&device->lock);
 	return count;

@@ -104,6 +104,13 @@ static void waiting_frame_is_tried_twice_and_never_late(void)
 		BEFORE_A_KILL(assert(count_waiting(1, NOW) == (attempt < 3)));
 }
 
+static void frames_stay_if_the_session_has_ended(void)
+{
+	struct device device = {.table = table, .events = -1};
+	keep_for_session(&device, 0, FRAME, sizeof FRAME);
+	assert(device_send_waiting(&device, 0) == 0 && count_waiting(0, device_now()) == 1);
+}
+
 static void full_list_has_room_after_a_removal(void)
 {
 	for (size_t bytes = 0; bytes < 2 * WAITING_BYTES; bytes += sizeof FRAME)
@@ -146,6 +153,7 @@ int main(void)
 		running_threads_keep_their_buffers,
 		frame_that_may_be_incomplete_is_dropped,
 		waiting_frame_is_tried_twice_and_never_late,
+		frames_stay_if_the_session_has_ended,
 		full_list_has_room_after_a_removal,
 		kill_during_a_removal_keeps_other_frames,
 	};

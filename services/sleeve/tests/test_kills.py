@@ -99,7 +99,8 @@ def test_kill_loses_no_packet_that_waits_for_a_handshake(tmp_path: Path, library
 
             missing = set(packets)
             while missing:
-                assert (packet := peer.receive()[1]) in packets
+                _, packet = peer.receive()
+                assert packet in packets
                 missing.discard(packet)
 
 
