@@ -241,6 +241,18 @@ async def test_strict_peer_gets_no_unencrypted_packets(
         await eventually(lambda: ends(world) == {UNDERLAY} and not router.node.problems.stopping())
 
 
+async def test_restart_brings_no_tunnel_to_a_strict_peer_back(world: World) -> None:
+    async with world.router() as router:
+        tell_endpoint(router, Mode.ON)
+        await eventually(lambda: not ends(world))
+
+    async with world.router() as router:
+        await router.reconciler.settled()
+
+        assert not ends(world)
+        assert "only encrypted" in path_statuses(router.node)[0].last_error
+
+
 async def test_nothing_is_encrypted_without_a_secret(world: World) -> None:
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.PERMISSIVE, knows=False) as router:

@@ -65,6 +65,11 @@ def test_relayed_packets_and_those_to_the_relay_take_the_normal_path() -> None:
     assert peers(inputs) == {OTHERS[2]: 1450}
 
 
+def test_peer_that_refuses_unencrypted_packets_gets_none_from_the_fast_path() -> None:
+    assert OTHERS[0] in peers(INPUTS)
+    assert OTHERS[0] not in peers(replace(INPUTS, encrypted={NAMES[1]: ()}))
+
+
 def test_there_is_none_if_packets_may_be_encrypted() -> None:
     inputs = replace(INPUTS, options=replace(OPTIONS, encryption=Mode.PERMISSIVE))
 

@@ -181,6 +181,7 @@ def _find_paths(
     def on_endpoints(found: Mapping[PeerName, Endpoint]) -> None:
         node.learn_endpoints(found)
         router.encryptor.refresh()
+        router.fast_path.refresh()
         finder.refresh()
         # They say which peers may send without a tunnel, and how to probe tunnels.
         router.reconciler.request()

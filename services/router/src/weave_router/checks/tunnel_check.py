@@ -62,7 +62,8 @@ class TunnelCheck:
         node = self._node
         if self._health is None:
             self._health = TunnelHealth(had_peers=node.data_path.inherits)
-        seen = {p: v.state for p, v in node.paths.verdicts.items() if p in node.mesh.present}
+        probed = node.mesh.present.difference(node.encryption.held)
+        seen = {p: v.state for p, v in node.paths.verdicts.items() if p in probed}
         working = [state for peer, state in seen.items() if peer in node.mesh.endpoints]
         standing = self._health.judge(seen.values(), working, self._clock())
         if standing is not Standing.SILENT:

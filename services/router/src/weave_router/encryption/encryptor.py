@@ -53,8 +53,8 @@ class Encryptor:
         self._devices = DeviceKeeper(node, kernel, executor)
         self._reconciler = reconciler
         self._wake = asyncio.Event()
-        # Peers that got only encrypted packets when this process started, by hardware address.
-        self._adopted: frozenset[bytes] = frozenset()
+        # Peers that got no unencrypted packets when this process started, by hardware address.
+        self._adopted: dict[bytes, Stage] = {}
         self._on_tcp_needs: Callable[[], None] = lambda: None
         self._on_places: Callable[[], None] = lambda: None
         # The time on the loop's clock when the peers became known.
@@ -68,7 +68,7 @@ class Encryptor:
         self._facts.adopt(rounds if rounds and await self._support.is_possible() else ())
         # The rules depend on it, and the device may not be read for a while.
         self._facts.learn_kind(is_process=any(link.is_tun for link in found.links))
-        self._adopted = wireguard.encrypted_macs(found.fdb, self._node.universes)
+        self._adopted = wireguard.found_stages(found, self._node.universes)
         self._trust.adopt(found)
         await self._support.step()
 
@@ -210,7 +210,7 @@ class Encryptor:
         elif facts.mode is Mode.ON:
             is_in_use = True
         elif facts.is_pending:
-            is_in_use = bool(self._adopted)
+            is_in_use = Stage.SEND in self._adopted.values()
         else:
             is_in_use = any(each.is_encrypted for each in facts.stages.values())
         reason = f"the device {naming.wireguard(round_)} cannot be used: {error}"
@@ -245,14 +245,14 @@ class Encryptor:
     def _stage(self, peer: PeerName) -> Stage:
         if self._facts.trust.decided.get(peer) is Trust.CLEAR:
             return Stage.TRUSTED
-        was_encrypted = naming.tunnel_mac(peer) in self._adopted
+        adopted = self._adopted.get(naming.tunnel_mac(peer), Stage.LISTEN)
         endpoint = self._node.mesh.endpoints.get(peer)
         if endpoint and is_outdated(endpoint.offer, endpoint.choice, self._facts.choice):
             endpoint = None
         return stage(
             self._facts.mode,
             endpoint.offer if endpoint is not None else None,
-            self._facts.stages.get(peer, Stage.SEND if was_encrypted else Stage.LISTEN),
+            self._facts.stages.get(peer, adopted),
             has_device=bool(self._facts.keys.public),
             is_answered=peer in self._facts.sessions,
         )

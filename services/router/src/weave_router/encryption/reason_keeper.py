@@ -50,12 +50,10 @@ class ReasonKeeper:
         """A few nodes in mode `on` must not make all others not ready."""
         node = self._node
         present = node.mesh.present - {node.own.name}
-        if held := sorted(present.intersection(node.encryption.held)):
-            is_off = node.encryption.chosen is Mode.OFF
-            advice = "choose one mode with `weave encryption set`"
+        if held := sorted(present.intersection(node.encryption.held, node.mesh.endpoints)):
             text = (
                 f"no packets pass to {self._named(held)}: nodes in mode `on` accept only encrypted "
-                f"packets; {advice if is_off else Reason.NO_OWN_KEY.value}"
+                "packets, and this node does not encrypt; see `weave encryption status`"
             )
             yield Problem("not-encrypted", text, stops_pods=2 * len(held) > len(present))
 

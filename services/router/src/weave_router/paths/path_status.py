@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_router.core.encryption import Mode
+from weave_router.core.encryption import Mode, Stage
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner import tunnels
@@ -66,6 +66,8 @@ def path_statuses(node: Node) -> list[PathStatus]:
         chains = node.data_path.blocked_by or node.data_path.barred.get(peer.name, "")
         blocked = f"refused here by {chains}" if chains else ""
         path = node.paths.chosen.get(peer.name, Path())
+        if path.via is None and node.encryption.stage(peer.name) is Stage.HOLD:
+            blocked = "the peer accepts only encrypted packets"
         end = ends.get(peer.name)
         kind = PathKind.NONE if end is None else path.kind
         verdict = node.paths.verdicts.get(peer.name, Verdict())

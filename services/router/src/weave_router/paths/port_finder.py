@@ -184,8 +184,8 @@ def _way(node: Node, peer: Peer, *, is_on_spare: bool) -> Way | None:
     if not (is_on_spare or is_suspect or is_by_tcp) or _lacks_spare_port(node, peer.name):
         return None
     stage = node.encryption.stage(peer.name)
-    if stage is Stage.TRUSTED:
-        # The pair is encrypted again if its port is blocked.
+    if stage in (Stage.TRUSTED, Stage.HOLD):
+        # A trusted pair is encrypted again if its port is blocked.
         return None
     if not stage.is_encrypted:
         end = tunnels.tunnel_to(node.options(), peer)

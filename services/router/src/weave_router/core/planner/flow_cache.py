@@ -108,18 +108,18 @@ def _peers(inputs: Inputs) -> dict[Prefix, int]:
     """The peers that are reached by a tunnel of their own.
 
     A relay is left out: the path behind it may have a smaller MTU. So is a peer at the spare port:
-    the programs know only the port of the device.
+    the programs know only the port of the device. And a peer may accept only encrypted packets.
     """
     options = inputs.options
     others = [peer for peer in inputs.peers or () if peer.name != options.name]
     ends = tunnels.hops(options, others, tunnels.owners(others, inputs.owners))
-    relays = _relays(inputs.paths.values())
+    left_out = {*_relays(inputs.paths.values()), *inputs.spare, *inputs.encrypted}
     device_mtu = min(options.mtu, options.tunnel_mtus.get(Family.IPV4, options.mtu))
     found = {}
     for peer, (link, address) in ends.items():
         path = inputs.paths.get(peer, Path())
         is_plain = path.kind is PathKind.VXLAN and link == naming.VXLAN[Family.IPV4]
-        if is_plain and peer not in relays and peer not in inputs.spare:
+        if is_plain and peer not in left_out:
             found[address] = path.mtu or device_mtu
     return found
 

@@ -13,11 +13,12 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import RingView
 from weave_router.core import naming
+from weave_router.core.encryption import Stage
 from weave_router.core.planner.inputs import Endpoint, Inputs, Path, PathKind, Peer
 from weave_router.core.planner.routes import Hops, blocks_by_owner
 from weave_router.core.planner.underlay_search import Place, TcpPath
 from weave_router.core.shared_keys import NO_SECRET, MeshSecret
-from weave_router.core.state import FdbEntry, Route
+from weave_router.core.state import FdbEntry, KernelState, Route
 
 # The overlay addresses of each peer.
 Ends = Mapping[PeerName, tuple[Prefix, ...]]
@@ -192,6 +193,13 @@ def led_inside(entries: Iterable[FdbEntry], encrypted: Ends) -> Iterator[FdbEntr
         for address in ends[entry.mac]:
             if address.family is entry.remote.family:
                 yield replace(entry, remote=address)
+
+
+def found_stages(found: KernelState, universes: Iterable[Prefix]) -> dict[bytes, Stage]:
+    """The peers, by their hardware address, that get no unencrypted packets now."""
+    known = {each.mac for each in found.neighbours if each.link in naming.VXLAN.values()}
+    held = dict.fromkeys(known - {entry.mac for entry in found.fdb}, Stage.HOLD)
+    return held | dict.fromkeys(encrypted_macs(found.fdb, universes), Stage.SEND)
 
 
 def encrypted_macs(entries: Iterable[FdbEntry], universes: Iterable[Prefix]) -> frozenset[bytes]:
