@@ -9,11 +9,13 @@ import json
 import tarfile
 from pathlib import Path
 
-from scripts.oci_archive import write_image
+from weave_lab.oci import write_archive
 
 
 def test_write_image_describes_each_blob_by_its_digest(tmp_path: Path) -> None:
-    write_image(tmp_path / "image.tar", "localhost/tool:1", {"bin/tool": b"program"}, ["/bin/tool"])
+    write_archive(
+        tmp_path / "image.tar", "localhost/tool:1", {"bin/tool": b"program"}, ["/bin/tool"]
+    )
 
     with tarfile.open(tmp_path / "image.tar") as archive:
         content = {name: archive.extractfile(name) for name in archive.getnames()}

@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cri import pause
-from tests.cri.containerd import Containerd
 from tests.cri.runtime import Cri
-from weave_lab import Lab, LabSpec, Node
+from weave_lab import Lab, LabSpec, Node, pause
+from weave_lab.containerd import Containerd
 
 CHAIN = ("--chain", "portmap")
 

@@ -15,8 +15,8 @@ from typing import Any
 
 import grpc
 
-from tests.cri.containerd import Containerd
 from weave_lab import Node
+from weave_lab.containerd import Containerd
 from weave_lab.processes import ProcessRecord
 
 # A kubelet waits for two minutes.

@@ -23,11 +23,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.cri import containerd, pause
 from tests.k8s import boot, certificates
 from tests.k8s.binaries import PACKAGES, find, find_all
 from tests.k8s.control_plane import ControlPlane, spawn
 from tests.k8s.processor_time import share_with_containers
+from weave_lab import containerd, pause
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = Path("/var/tmp/weave-kube")

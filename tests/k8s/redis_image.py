@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from scripts.oci_archive import write_image
 from tests.k8s.host_files import with_libraries
+from weave_lab import oci
 
 NAME = "localhost/redis:1"
 
 
 def write_archive(path: Path) -> None:
     """Writes an image with server, client and the programs of preStop, with their libraries."""
-    write_image(path, NAME, with_libraries("redis-server", "redis-cli", "sh", "rm"))
+    oci.write_archive(path, NAME, with_libraries("redis-server", "redis-cli", "sh", "rm"))

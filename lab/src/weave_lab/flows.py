@@ -52,7 +52,9 @@ def sending(
     Raises LabError if a flow does not start, or if none of its packets came back.
     """
     with contextlib.ExitStack() as stack:
-        senders = [(flow, stack.enter_context(_sender(flow, interval_s, late_s))) for flow in flows]
+        senders = [
+            (flow, stack.enter_context(run_sender(flow, interval_s, late_s))) for flow in flows
+        ]
         for flow, sender in senders:
             assert sender.stdout is not None
             if (line := sender.stdout.readline().strip()) != echo.STARTED:
@@ -62,7 +64,8 @@ def sending(
 
 
 @contextlib.contextmanager
-def _sender(flow: Flow, interval_s: float, late_s: float) -> Iterator[subprocess.Popen[str]]:
+def run_sender(flow: Flow, interval_s: float, late_s: float) -> Iterator[subprocess.Popen[str]]:
+    """The process that sends one flow, until its input is closed or the block ends."""
     program = [sys.executable, "-I", "-m", echo.__name__]
     with subprocess.Popen(
         [*flow.enter, *program, flow.address, f"{interval_s:g}", f"{late_s:g}"],

@@ -37,6 +37,7 @@ from weave_lab.layout import (
 )
 from weave_lab.namespaces import HeldNamespaces
 from weave_lab.node import Node
+from weave_lab.spec import DEFAULT_RANGE as DEFAULT_RANGE  # noqa: PLC0414 - its former place
 from weave_lab.spec import LabSpec
 
 # If new processes still appear after this time, the lab cannot end them.

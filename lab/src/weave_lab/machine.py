@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 
 from weave_lab import cni, interpreter, processes, services
@@ -19,11 +19,12 @@ from weave_lab.node_plan import READY, NodePlan
 from weave_lab.processes import ProcessRecord
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Machine:
     """A machine in namespaces of its own. It may run services and pods."""
 
     layout: NodeLayout
+    _: KW_ONLY
     traits: frozenset[Trait] = frozenset()
 
     @property

@@ -29,7 +29,7 @@ _POLL_S = 0.05
 _LOG_LINES_IN_ERROR = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Node(Machine):
     """A machine with its services and pods. All its data is on disk or in the kernel, so several of
     these objects may exist."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from scripts.oci_archive import write_image
 from tests.k8s.cluster import Cluster
 from tests.k8s.conformance import programs
 from tests.k8s.host_files import with_libraries
+from weave_lab.oci import write_archive
 
 # The names that Kubernetes, network-policy-api and cyclonus ask for.
 NAMES = (
@@ -23,7 +23,7 @@ def load(cluster: Cluster, folder: Path) -> None:
     # network-policy-api starts agnhost by /bin/bash.
     files = {name.removeprefix("usr/"): data for name, data in with_libraries("bash").items()}
     files |= {name: programs.find(name).read_bytes() for name in ("agnhost", "worker")}
-    write_image(archive, NAMES[0], files, ["/agnhost", "pause"])
+    write_archive(archive, NAMES[0], files, ["/agnhost", "pause"])
     images = ["ctr", "-n", "k8s.io", "images"]
     for node in cluster.nodes:
         node.exec(*images, "import", str(archive))

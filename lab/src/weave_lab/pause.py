@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from scripts.oci_archive import write_image
+from weave_lab import oci
 
 NAME = "localhost/pause:1"
 _SOURCE = """
@@ -29,4 +29,4 @@ def write_archive(path: Path) -> None:
     program = path.with_name("pause")
     command = ["cc", "-O2", "-static", "-s", "-x", "c", "-", "-o", str(program)]
     subprocess.run(command, input=_SOURCE.encode(), check=True)
-    write_image(path, NAME, {"pause": program.read_bytes()}, ["/pause"])
+    oci.write_archive(path, NAME, {"pause": program.read_bytes()}, ["/pause"])

@@ -13,8 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.cri import pause
-from weave_lab import cgroups, cni, processes
+from weave_lab import cgroups, cni, pause, processes
 from weave_lab.errors import LabError
 from weave_lab.node import START_TIMEOUT_S, Node
 from weave_lab.processes import ProcessRecord

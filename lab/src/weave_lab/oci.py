@@ -1,9 +1,9 @@
 """Writes an OCI archive that containerd imports under the full name of the image.
 
-    python -m scripts.oci_archive SOURCE NAME ARCHIVE
+    python -m weave_lab.oci SOURCE NAME ARCHIVE
 
 The source is an OCI layout, as buildah writes it, or an archive of `docker save`, whose layers are
-compressed on the way. Tests use `write_image`, which needs neither.
+compressed on the way. Tests use `write_archive`, which needs neither.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _TYPES = {
 }
 
 
-def write_image(
+def write_archive(
     path: Path, name: str, files: Mapping[str, bytes], entrypoint: Sequence[str] = ()
 ) -> None:
     """Writes an image with one layer. `files` are executable. Their names are paths without the
