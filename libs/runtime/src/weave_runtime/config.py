@@ -12,15 +12,17 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import logging
 import re
 import sys
 import typing
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, TypeVar
 
+from weave_runtime.former_variables import obstacle
 from weave_runtime.option_values import parser_of
 
 C = TypeVar("C")
@@ -42,14 +44,20 @@ def option(
     show: Callable[[Any], str] | None = None,
     secret: bool = False,
     positional: bool = False,
+    former_env: str = "",
+    retired: str = "",
 ) -> Any:
     """Declares an option as a dataclass field.
 
     `parse` turns text into a value, for a `tuple` field into one element. It raises ValueError with
     what it expects. Plain types need no `parse`. A secret has only the flag `--name-file`. One
     `tuple` option may be `positional`: it also takes the arguments without a flag.
+
+    `former_env` is the variable of an earlier release. `retired` tells the user of the flag what to
+    do instead. Both need a subclass of CommonOptions, whose `notes` are logged.
     """
-    spec = _Spec(help, env, parse, (lambda _: REDACTED) if secret else show, secret, positional)
+    show = (lambda _: REDACTED) if secret else show
+    spec = _Spec(help, env, parse, show, secret, positional, former_env, retired)
     return dataclasses.field(default=default, repr=not spec.show, metadata={_Spec: spec})
 
 
@@ -66,6 +74,8 @@ def load(config_class: type[C], argv: Sequence[str], environ: Mapping[str, str])
             values[name] = item.read(texts, source)
         elif item.default is REQUIRED:
             raise ConfigError(f"option {item.label} is required: set {item.flag} or {item.env}")
+    unset = {name: item.default for name, item in options.items() if name not in values}
+    values |= _by_former_names(options.values(), given, environ, unset)
     try:
         return config_class(**values)
     except ValueError as error:
@@ -114,6 +124,8 @@ class _Spec:
     show: Callable[[Any], str] | None
     secret: bool
     positional: bool
+    former_env: str
+    retired: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +212,29 @@ def _options(config_class: type[Any]) -> list[_Option]:
         for field in dataclasses.fields(config_class)
         if _Spec in field.metadata
     ]
+
+
+def _by_former_names(
+    options: Iterable[_Option],
+    flags: Container[str],
+    environ: Mapping[str, str],
+    unset: Mapping[str, Any],
+) -> dict[str, Any]:
+    """The values of former variables, and `notes` about each former name in use."""
+    values, notes = {}, []
+    for item in options:
+        if item.spec.retired and item.name in flags:
+            notes.append((logging.WARNING, f"{item.flag} is a former option: {item.spec.retired}"))
+        former = item.spec.former_env
+        if not environ.get(former):
+            continue
+        if found := obstacle(former, item.name, environ, unset):
+            text = f"{former} has no effect here: {found.reason}; this service reads {item.env}"
+            notes.append((found.level, text))
+        else:
+            values[item.name] = item.read([environ[former]], f"environment {former}")
+            notes.append((logging.WARNING, f"{former} is a former name: set {item.env}"))
+    return {**values, "notes": tuple(notes)} if notes else {}
 
 
 def _flags(argv: Sequence[str], options: Iterable[_Option]) -> dict[str, list[str]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from weave_runtime.addresses import (
@@ -60,6 +60,8 @@ class CommonOptions:
     otlp_signals: tuple[Signal, ...] = option(
         (Signal.TRACES,), help="what the collector gets: traces, metrics, logs, flows"
     )
+    # Not an option: level and text of a log line for each former name in use.
+    notes: tuple[tuple[int, str], ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)

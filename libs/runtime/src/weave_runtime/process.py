@@ -106,6 +106,8 @@ def run(
     """
     logs.set_up(service, logging.getLevelName(config.log_level.name), config.log_format.value)
     log.info("Command line options: %s", describe(config))
+    for level, note in config.notes:
+        log.log(level, "%s", note)
     raise_file_limit()
     forbid_core_dumps()
     faulthandler.enable()

@@ -9,7 +9,7 @@ from pathlib import Path
 from weave_cni_shim.chain import AUTO, NONE
 from weave_cni_shim.core.add_options import MTU_RANGE
 from weave_cni_shim.core.conflist import CHAINABLE
-from weave_runtime.addresses import parse_listener, parse_socket
+from weave_runtime.addresses import hide_password, parse_listener, parse_socket
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder, parse_int, parse_interval
 from weave_runtime.options import CommonOptions
@@ -40,20 +40,29 @@ class Config(CommonOptions):
     socket_path: Path = option(
         Path("/run/weave/cni/api.sock"),
         env="WEAVE_CNI_SOCKET_PATH",
+        former_env="WEAVE_SOCKET_PATH",
         parse=parse_socket,
         help="unix socket of the gRPC interface",
     )
     state_dir: Path = option(
         Path("/var/lib/weave/cni"),
         env="WEAVE_CNI_STATE_DIR",
+        former_env="WEAVE_STATE_DIR",
         parse=parse_folder,
         help="directory of the durable state",
     )
     http_addr: str = option(
         "127.0.0.1:6788",
         env="WEAVE_CNI_HTTP_ADDR",
+        former_env="WEAVE_HTTP_ADDR",
         parse=parse_listener,
         help="host:port for health, readiness and metrics; empty: off",
+    )
+    store_url: str = option(
+        "",
+        show=hide_password,
+        retired="leave it out, because cni-shim has no store",
+        help="no effect: cni-shim keeps its state in the state directory",
     )
     exec_socket: Path = option(
         Path("/run/weave/cni/exec.sock"), parse=parse_socket, help="socket of the host executable"

@@ -44,6 +44,11 @@ class MeshCollector(Collector):
             "Links that have ended.",
             value=status.terminated_connections,
         )
+        yield CounterMetricFamily(
+            "weave_gossip_connection_terminations",
+            "The former name of weave_connection_terminations_total.",
+            value=status.terminated_connections,
+        )
         peers = GaugeMetricFamily(
             "weave_gossip_peers", "Known peers, this one included.", labels=["reachable"]
         )
