@@ -35,6 +35,7 @@ help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
 
 setup: $(INSTALLED) ## Install what is missing: Debian packages (as root), the locked tools, our packages
+	@$(BIN)/python -m scripts.release.build_version >/dev/null
 
 $(LOCKED):
 	scripts/install-debian-packages || [ "$$(id -u)" -ne 0 ]

@@ -12,7 +12,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 # Only gossip and npc get a token, through the volume api-access.
 automountServiceAccountToken: false
@@ -25,7 +25,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # The addresses of the Nodes are the peers of the mesh.
@@ -65,7 +65,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net}
 subjects:
@@ -79,7 +79,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
@@ -101,7 +101,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -116,7 +116,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net}
 subjects:
@@ -130,7 +130,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-events}
 subjects:
@@ -144,7 +144,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   # A faulty update stops at the first nodes.
@@ -159,7 +159,7 @@ spec:
     metadata:
       labels:
         name: weave-net
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0-dev"
         app.kubernetes.io/managed-by: kubectl
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
@@ -183,7 +183,7 @@ spec:
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
-          image: "weave-net:0.1.0"
+          image: "weave-net:0.2.0-dev"
           imagePullPolicy: IfNotPresent
           command: [/usr/libexec/weave/make-folders]
           resources: {requests: {cpu: 10m, memory: 16Mi}}
@@ -199,7 +199,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
       containers:
         - name: gossip
-          image: "weave-net:0.1.0"
+          image: "weave-net:0.2.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip]
           args:
@@ -251,7 +251,7 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: mesh-secret, mountPath: /etc/weave/mesh, readOnly: true}
         - name: ipam
-          image: "weave-net:0.1.0"
+          image: "weave-net:0.2.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_ipam]
           env:
@@ -290,7 +290,7 @@ spec:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
         - name: router
-          image: "weave-net:0.1.0"
+          image: "weave-net:0.2.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts the router with ambient capabilities, which a pod specification cannot request. It cannot gain more.
           command: [/usr/libexec/weave/start-router]
@@ -343,7 +343,7 @@ spec:
             # Network namespaces of pods, including those created later.
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
         - name: npc
-          image: "weave-net:0.1.0"
+          image: "weave-net:0.2.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts npc with one ambient capability. It cannot gain more.
           command: [/usr/libexec/weave/start-npc]
@@ -386,7 +386,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         - name: cni-shim
-          image: "weave-net:0.1.0"
+          image: "weave-net:0.2.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cni_shim]
           env:

@@ -11,12 +11,13 @@ import grpc
 import pytest
 
 from cli.tests.command import Weave
-from scripts.release.versions import project_version
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
 from weave_cli import commands
+from weave_cli.__main__ import main
 from weave_client.testing.node import FakeNode
+from weave_model.version import VERSION
 
 
 def test_connect_sends_the_targets(node: FakeNode, weave: Weave) -> None:
@@ -187,7 +188,14 @@ def test_version_works_without_a_node(node: FakeNode, weave: Weave) -> None:
     done = weave("version")
 
     assert done.status == 0
-    assert done.out == f"weave command {project_version()}\n"
+    assert done.out == f"weave command {VERSION}\n"
+
+
+def test_version_flag_names_the_build(capsys):
+    with pytest.raises(SystemExit, match="0"):
+        main(["--version"])
+
+    assert capsys.readouterr().out == f"weave {VERSION}\n"
 
 
 @pytest.mark.parametrize(

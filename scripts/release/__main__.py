@@ -13,7 +13,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from scripts.release.archives import checksums, pack_chart, settle_bill
+from scripts.release.archives import checksums, settle_bill
+from scripts.release.build_version import build_version
+from scripts.release.chart import write_charts
 from scripts.release.notes import release_notes
 from scripts.release.versions import ROOT, project_version, stale_files
 
@@ -29,6 +31,9 @@ def main() -> int:
     version = project_version()
     if tag not in (None, f"v{version}"):
         return _refuse(f"tag {tag} does not fit version {version} in the file VERSION")
+    build = build_version()
+    if tag is not None and build != version:
+        return _refuse(f"these sources are {build}; check out {tag} without changes")
     if stale := [str(path.relative_to(ROOT)) for path, _ in stale_files()]:
         return _refuse(f"run `make version`; another version is in {', '.join(stale)}")
     if shutil.which("syft") is None:
@@ -39,7 +44,7 @@ def main() -> int:
         return _refuse(str(error))
 
     time = int(os.environ.get("SOURCE_DATE_EPOCH") or _output("git", "log", "-1", "--format=%ct"))
-    _build(version, time)
+    _build(build, time)
     (FOLDER / "release-notes.md").write_text(notes)
     (FOLDER / "SHA256SUMS").write_text(checksums(FOLDER))
     sys.stdout.write((FOLDER / "SHA256SUMS").read_text())
@@ -48,7 +53,12 @@ def main() -> int:
 
 def _build(version: str, time: int) -> None:
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
-    environment = {**os.environ, "SOURCE_DATE_EPOCH": str(time), "BUILDER": "buildah"}
+    environment = {
+        **os.environ,
+        "SOURCE_DATE_EPOCH": str(time),
+        "BUILDER": "buildah",
+        "ONE_TAG": "1",
+    }
     subprocess.run([ROOT / "scripts" / "build-images"], env=environment, check=True)
     subprocess.run(["make", "--silent", "-C", EXECUTABLE], check=True)
 
@@ -57,15 +67,12 @@ def _build(version: str, time: int) -> None:
     files = {
         IMAGE: f"weave-net-image-{version}-{machine}.tar",
         EXECUTABLE / "build" / "weave-net": f"weave-net-cni-{version}-{machine}",
-        ROOT / "charts" / "weave-net.yaml": f"weave-net-{version}.yaml",
-        ROOT / "charts" / "weave-net-uninstall.yaml": f"weave-net-uninstall-{version}.yaml",
         ROOT / "requirements" / "runtime.txt": f"requirements-{version}.txt",
         **{wheel: wheel.name for wheel in (ROOT / "build" / "wheels" / "own").glob("*.whl")},
     }
     for source, name in files.items():
         shutil.copy(source, FOLDER / name)
-    chart = pack_chart(ROOT / "charts" / "weave-net", time)
-    (FOLDER / f"weave-net-{version}.tgz").write_bytes(chart)
+    write_charts(version, FOLDER, time)
     bill = settle_bill(_bill_of(IMAGE, version), time)
     (FOLDER / f"weave-net-image-{version}-{machine}.cdx.json").write_text(bill)
 

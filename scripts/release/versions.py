@@ -19,7 +19,7 @@ _PLACES = {
     "*/pyproject.toml": _PYPROJECT,
     "libs/*/pyproject.toml": _PYPROJECT,
     "services/*/pyproject.toml": _PYPROJECT,
-    "services/gossip/src/weave_gossip/__init__.py": r'^(__version__ = ").+(")$',
+    "libs/model/src/weave_model/version.py": r'^( +VERSION = ").+(")$',
     "charts/weave-net/Chart.yaml": r"^((?:version|appVersion): ).+()$",
     "charts/weave-net*.yaml": r'^( *(?:image: "weave-net:|app.kubernetes.io/version: ")).+(")$',
 }

@@ -36,7 +36,7 @@ def peers(answers: Answers) -> str:
         return answers.problems["gossip"]
     lines = []
     for peer in answers.gossip.peers:
-        lines.append(_peer_line(text.peer(peer.name, peer.nickname), peer.reachable))
+        lines.append(_peer_line(peer))
         for link in peer.links:
             arrow = "->" if link.outbound else "<-"
             name = text.peer(link.peer, link.nickname)
@@ -134,8 +134,10 @@ def _share_line(share: ipam_pb2.GetStatusResponse.Share, active: int) -> str:
     return line if share.reachable else f"{line} - unreachable!"
 
 
-def _peer_line(name: str, is_reachable: bool) -> str:
-    return name if is_reachable else f"{name} - unreachable!"
+def _peer_line(peer: gossip_pb2.GetStatusResponse.PeerLinks) -> str:
+    state = "" if peer.reachable else " - unreachable!"
+    version = f" version={peer.software_version}" if peer.software_version else ""
+    return f"{text.peer(peer.name, peer.nickname)}{state}{version}"
 
 
 def _encrypted(is_encrypted: bool) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import importlib.metadata
 import os
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from weave_cli.verify.command import verify
 from weave_cli.web import PORT
 from weave_cli.why.command import why
 from weave_client import RUN_DIR, Node
+from weave_model.version import VERSION
 
 
 def _report(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
@@ -55,7 +55,7 @@ def _web(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:
 
 
 def _version(node: Node, _: argparse.Namespace) -> tuple[str, int]:
-    lines = [f"weave command {importlib.metadata.version('weave-cli')}"]
+    lines = [f"weave command {VERSION}"]
     answers = ask(node, "gossip")
     if answers.gossip:
         lines.append(f"weave {answers.gossip.version}")
@@ -67,6 +67,7 @@ def make_parser() -> tuple[argparse.ArgumentParser, Any]:
     parser = argparse.ArgumentParser(
         prog="weave", description="Show and control the pod network of this node."
     )
+    parser.add_argument("--version", action="version", version=f"weave {VERSION}")
     default = os.environ.get("WEAVE_RUN_DIR") or RUN_DIR
     parser.add_argument(
         "--run-dir",

@@ -83,6 +83,7 @@ def _peer(peer: gossip_pb2.GetStatusResponse.PeerLinks) -> Json:
     return {
         "Name": peer.name,
         "NickName": peer.nickname,
+        "SoftwareVersion": peer.software_version,
         "Reachable": peer.reachable,
         "Incarnation": peer.incarnation,
         "UnderlayAddresses": list(peer.underlay_addresses),

@@ -1,6 +1,6 @@
-"""Writes an OCI archive that containerd imports under the full name of the image.
+"""Writes an OCI archive that containerd imports under the full names of the image.
 
-    python -m weave_lab.oci SOURCE NAME ARCHIVE
+    python -m weave_lab.oci SOURCE NAME... ARCHIVE
 
 The source is an OCI layout, as buildah writes it, or an archive of `docker save`, whose layers are
 compressed on the way. Tests use `write_archive`, which needs neither.
@@ -47,14 +47,17 @@ def write_archive(
     }
     path.parent.mkdir(parents=True, exist_ok=True)
     packed = gzip.compress(layer.getvalue(), compresslevel=1, mtime=0)
-    _write(path, name, *_image(_json(config), [packed]))
+    _write(path, [name], *_image(_json(config), [packed]))
 
 
-def _write(path: Path, name: str, top: Object, blobs: Blobs) -> None:
-    top["annotations"] = {**top.get("annotations", {}), "io.containerd.image.name": name}
+def _write(path: Path, names: Sequence[str], top: Object, blobs: Blobs) -> None:
+    manifests = [
+        {**top, "annotations": {**top.get("annotations", {}), "io.containerd.image.name": name}}
+        for name in dict.fromkeys(names)
+    ]
     with tarfile.open(path, "w") as output:
         _add(output, "oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
-        _add(output, "index.json", _json({"schemaVersion": 2, "manifests": [top]}))
+        _add(output, "index.json", _json({"schemaVersion": 2, "manifests": manifests}))
         for digest, blob in blobs:
             _add(output, f"blobs/sha256/{digest}", blob)
 
@@ -119,9 +122,9 @@ def _add(archive: tarfile.TarFile, name: str, content: bytes, mode: int = 0o644)
 
 def main() -> None:
     """The command line."""
-    source, name, archive = sys.argv[1:]
+    source, *names, archive = sys.argv[1:]
     path = Path(source)
-    _write(Path(archive), name, *(_of_layout(path) if path.is_dir() else _of_docker(path)))
+    _write(Path(archive), names, *(_of_layout(path) if path.is_dir() else _of_docker(path)))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ async def test_expected_failure_is_one_line() -> None:
     status, err = await end_of(process)
 
     assert status == 1
-    _, line = err.splitlines()
+    _version, _options, line = err.splitlines()
     assert line.startswith("FATA: ")
     assert line.endswith("cannot continue: socket /x is in use by another process")
 

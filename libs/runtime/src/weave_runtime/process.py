@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from weave_model.errors import DomainError
+from weave_model.version import VERSION
 from weave_runtime import exports, logs, memory, removal
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.config import describe
@@ -105,6 +106,7 @@ def run(
     `has_fast_loop`: the event loop of uvloop, for services that pods wait for (docs/adr/0003).
     """
     logs.set_up(service, logging.getLevelName(config.log_level.name), config.log_format.value)
+    log.info("weave-net %s, version %s", service, VERSION)
     log.info("Command line options: %s", describe(config))
     for level, note in config.notes:
         log.log(level, "%s", note)

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from weave.gossip.v1 import gossip_pb2_grpc, secrets_pb2_grpc
-from weave_gossip import __version__
 from weave_gossip.address_changes import AddressChanges
 from weave_gossip.config import Config
 from weave_gossip.coordination.backend import Coordination
@@ -39,6 +38,7 @@ from weave_gossip.state import SeenDocuments, load_state, targets_entry
 from weave_gossip.tcp_path.paths import TcpPaths
 from weave_gossip.underlay import Underlay
 from weave_gossip.views import Views
+from weave_model.version import VERSION
 from weave_runtime import removal
 from weave_runtime.http import HttpServer
 from weave_runtime.metrics_port import MetricsPort
@@ -89,7 +89,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             name=loaded.name,
             nickname=nickname,
             port=port,
-            version=__version__,
+            version=VERSION,
             is_encrypted=config.is_protected,
             discovery=not config.no_discovery,
         )

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from threading import Thread
 
+from weave_model.version import VERSION
 from weave_sleeve.carrier import Carrier
 from weave_sleeve.router_link import RouterLink
 from weave_sleeve.watchdog import watch
@@ -39,6 +40,7 @@ class Running:
 
 def run(router: str, library: str) -> None:
     """Waits for devices of the router, and carries the packets of each one."""
+    sys.stderr.write(f"weave-net sleeve, version {VERSION}\n")
     forbid_core_dumps()
     running: dict[str, Running] = {}
     Thread(target=watch, args=(lambda: works(running), _HANGS_S), daemon=True).start()

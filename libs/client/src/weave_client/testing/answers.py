@@ -86,6 +86,7 @@ def gossip_status() -> gossip_pb2.GetStatusResponse:
                 nickname="n1",
                 reachable=True,
                 incarnation=3,
+                software_version="0.1.0",
                 links=[
                     link(
                         address="10.99.0.2:6783",
@@ -101,6 +102,7 @@ def gossip_status() -> gossip_pb2.GetStatusResponse:
                 name=N2,
                 nickname="n2",
                 reachable=True,
+                software_version="0.2.0",
                 links=[
                     link(address="10.99.0.1:51234", peer=N1, nickname="n1", established=True),
                     link(address="10.99.0.3:6783", peer=N3, nickname="n3", outbound=True),

@@ -309,6 +309,7 @@ class Peer(_message.Message):
     FEATURES_FIELD_NUMBER: _builtins.int
     DEPARTED_FIELD_NUMBER: _builtins.int
     COLLISION_FIELD_NUMBER: _builtins.int
+    SOFTWARE_VERSION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     nickname: _builtins.str
     self: _builtins.bool
@@ -325,6 +326,8 @@ class Peer(_message.Message):
     One sentence, or empty. While it is set, no service may give addresses to pods, because both
     machines would give the same ones.
     """
+    software_version: _builtins.str
+    """The build that the peer runs, as its `weave --version` prints it."""
     @_builtins.property
     def underlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Where peers send tunnel packets: "10.0.0.2", preferred first."""
@@ -347,10 +350,11 @@ class Peer(_message.Message):
         features: _abc.Iterable[_builtins.str] | None = ...,
         departed: _builtins.bool = ...,
         collision: _builtins.str = ...,
+        software_version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "departed", b"departed", "features", b"features", "incarnation", b"incarnation", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "reachable", b"reachable", "self", b"self", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "departed", b"departed", "features", b"features", "incarnation", b"incarnation", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "reachable", b"reachable", "self", b"self", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -824,10 +828,13 @@ class GetStatusResponse(_message.Message):
         INCARNATION_FIELD_NUMBER: _builtins.int
         LINKS_FIELD_NUMBER: _builtins.int
         UNDERLAY_ADDRESSES_FIELD_NUMBER: _builtins.int
+        SOFTWARE_VERSION_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         nickname: _builtins.str
         reachable: _builtins.bool
         incarnation: _builtins.int
+        software_version: _builtins.str
+        """As in Peer."""
         @_builtins.property
         def links(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.PeerLinks.Link]: ...
         @_builtins.property
@@ -841,10 +848,11 @@ class GetStatusResponse(_message.Message):
             incarnation: _builtins.int = ...,
             links: _abc.Iterable[Global___GetStatusResponse.PeerLinks.Link] | None = ...,
             underlay_addresses: _abc.Iterable[_builtins.str] | None = ...,
+            software_version: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "links", b"links", "name", b"name", "nickname", b"nickname", "reachable", b"reachable", "underlay_addresses", b"underlay_addresses"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "links", b"links", "name", b"name", "nickname", b"nickname", "reachable", b"reachable", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -88,6 +88,7 @@ def peer_to_proto(peer: PeerView) -> gossip_pb2.Peer:
         features=peer.features,
         departed=peer.departed,
         collision=peer.collision,
+        software_version=peer.software_version,
     )
 
 
@@ -125,6 +126,7 @@ def peer_links_to_proto(item: PeerLinks) -> gossip_pb2.GetStatusResponse.PeerLin
         reachable=item.peer.reachable,
         incarnation=item.peer.incarnation,
         underlay_addresses=map(address_text, item.peer.underlay_addresses),
+        software_version=item.peer.software_version,
         links=[
             gossip_pb2.GetStatusResponse.PeerLinks.Link(
                 address=link.address,

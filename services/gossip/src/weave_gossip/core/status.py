@@ -28,6 +28,7 @@ class PeerView:
     collision: str = ""
     # Set by the shell: the machine was deleted from the cluster.
     departed: bool = False
+    software_version: str = ""
 
 
 class ConnectionState(Enum):

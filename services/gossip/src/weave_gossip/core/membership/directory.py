@@ -100,6 +100,7 @@ class Directory:
             underlay_addresses=facts.underlay_addresses,
             universes=facts.universes,
             features=facts.features,
+            software_version=facts.software_version,
             collision=self._own_collision if name == self.own_name else "",
         )
 

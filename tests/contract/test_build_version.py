@@ -1,0 +1,67 @@
+"""Builds from different sources have different versions."""
+
+import re
+import subprocess
+import tarfile
+
+import pytest
+
+from scripts.release.build_version import build_version
+from scripts.release.chart import write_charts
+
+
+def git(root, *arguments):
+    author = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    subprocess.run(["git", *author, *arguments], cwd=root, check=True, capture_output=True)
+
+
+@pytest.fixture
+def clone(tmp_path):
+    (tmp_path / "VERSION").write_text("1.2.3\n")
+    (tmp_path / "code").write_text("first")
+    git(tmp_path, "init")
+    git(tmp_path, "add", ".")
+    git(tmp_path, "commit", "-m", "first")
+    return tmp_path
+
+
+def test_each_commit_and_each_edit_has_its_own_version(clone):
+    versions = [build_version(clone)]
+    git(clone, "commit", "--allow-empty", "-m", "second")
+    versions.append(build_version(clone))
+    for name, text in [("code", "a"), ("code", "b"), ("new", "a"), ("new", "b")]:
+        (clone / name).write_text(text)
+        versions.append(build_version(clone))
+
+    assert len(set(versions)) == len(versions)
+    assert build_version(clone) == versions[-1]
+    for version in versions:
+        assert re.fullmatch(r"1\.2\.3-dev\.\d{14}\.g\w{8}(\.d\w{7})?", version)
+
+
+def test_only_the_unchanged_tag_has_the_version_of_the_release(clone):
+    git(clone, "tag", "v1.2.3")
+    assert build_version(clone) == "1.2.3"
+
+    (clone / "code").write_text("patched")
+    assert build_version(clone).startswith("1.2.3-dev.")
+
+
+def test_sources_inside_another_clone_do_not_take_its_commit(clone):
+    (clone / "unpacked").mkdir()
+    (clone / "unpacked" / "VERSION").write_text("4.5.6\n")
+
+    assert build_version(clone / "unpacked") == "4.5.6"
+
+
+def test_chart_and_manifests_of_a_build_name_its_image(tmp_path):
+    version = "1.2.3-dev.20260131120000.g1a2b3c4d"
+
+    write_charts(version, tmp_path, 0)
+
+    with tarfile.open(tmp_path / f"weave-net-{version}.tgz") as package:
+        chart = package.extractfile("weave-net/Chart.yaml").read().decode()
+    assert f"\nversion: {version}\nappVersion: {version}\n" in chart
+    for name in ("weave-net", "weave-net-uninstall"):
+        manifest = (tmp_path / f"{name}-{version}.yaml").read_text()
+        assert set(re.findall('image: "(.*)"', manifest)) == {f"weave-net:{version}"}
