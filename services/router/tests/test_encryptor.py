@@ -216,6 +216,7 @@ async def test_kernel_without_wireguard_is_reported(world: World, mode: Mode) ->
         (problem,) = router.node.problems
 
         assert "the kernel has no WireGuard" in problem.text
+        assert "WEAVE_ENCRYPTION=off" in problem.text
         assert ("no WireGuard" in router.not_ready()) is (mode is Mode.ON)
         assert ends(world) == ({UNDERLAY} if mode is Mode.PERMISSIVE else set())
 

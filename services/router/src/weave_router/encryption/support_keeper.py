@@ -18,6 +18,10 @@ PATIENCE_S = 5.0
 _CUT = "no packets pass to other nodes"
 _CLEAR = "packets are not encrypted"
 _OLD_KEYS = "the keys cannot change"
+_NO_WIREGUARD = (
+    "the kernel has no WireGuard: load the module `wireguard`, run sleeve, or turn encryption off"
+    " on all nodes (on plain hosts WEAVE_PASSWORD turns it on, unless WEAVE_ENCRYPTION=off)"
+)
 _FROZEN = (
     "the mesh has no secret any more, so this node accepts no new keys:"
     " set WEAVE_PASSWORD on all nodes"
@@ -58,7 +62,7 @@ class SupportKeeper:
         self._next_at = time.monotonic() + ASK_S
         able = await self.is_possible()
         self._facts.learn_support(has_device=able)
-        self.tell("" if able else "the kernel has no WireGuard: load the module `wireguard`")
+        self.tell("" if able else _NO_WIREGUARD)
         return able
 
     def tell(self, reason: str) -> None:
