@@ -158,7 +158,8 @@ async def test_node_is_not_ready_when_the_kernel_refuses_objects_of_all_pods(
         for _ in range(3):
             await router.reconciler.settled()
 
-        assert "being set up" in router.not_ready()
+        assert router.not_ready().startswith("the kernel refused: table inet weave")
+        assert "Operation not supported" in router.not_ready()
 
 
 def _is_idle(router: Router) -> bool:

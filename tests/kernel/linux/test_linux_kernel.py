@@ -294,3 +294,15 @@ def test_objects_of_other_programs_stay_unchanged(rig: Rig, node: Netns) -> None
 
     gone, new = set(before) - set(dump()), set(dump()) - set(before)
     assert (gone, new) == (set(), set())
+
+
+def test_mtu_and_source_of_a_tunnel_change_together_in_place(rig: Rig, node: Netns) -> None:
+    wanted = inputs()
+    rig.reconcile(replace(wanted, options=replace(wanted.options, routes_choose_source=True)))
+    (before,) = node.ip_json("link", "show", "vxlan-6784")
+
+    desired = rig.reconcile(replace(wanted, options=replace(wanted.options, mtu=1390)))
+
+    assert diff(desired, rig.found()) == []
+    (after,) = node.ip_json("link", "show", "vxlan-6784")
+    assert (after["ifindex"], after["mtu"]) == (before["ifindex"], 1390)

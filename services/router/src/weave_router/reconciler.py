@@ -28,7 +28,7 @@ from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed, Kernel
 from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
-from weave_router.refusals import Refusals, is_refused
+from weave_router.refusals import Refusals, is_refused, unchangeable_tunnels
 from weave_router.threads import run_in
 from weave_runtime.waits import is_set_within
 
@@ -132,6 +132,9 @@ class Reconciler:
             shared = [operation for operation in shared if id(operation) not in seen]
             by_port = {link: [o for o in ops if id(o) not in seen] for link, ops in by_port.items()}
         failed = await run_in(self._executor, lambda: self._kernel.apply(shared))
+        if tunnels := unchangeable_tunnels(failed):
+            observed = [] if self._node.settings.repairs_drift else drifted
+            failed = await self._create_again(tunnels, inputs, desired, observed)
         if any(map(_changes_judgement, shared)):
             await run_in(self._executor, lambda: self._end_outdated(inputs, desired))
         links = {link.name for link in found.links}
@@ -152,6 +155,25 @@ class Reconciler:
         self._locks.forget_epochs(moment)
         self.rounds += 1
         return failed
+
+    async def _create_again(
+        self, links: set[Link], inputs: Inputs, desired: KernelState, observed: list[Operation]
+    ) -> list[Failed]:
+        """Replaces devices with all that is on them. Drift that is only `observed` stays.
+
+        There is no new plan: one without the ring takes its routes from the kernel.
+        """
+        for link in links:
+            log.warning("the kernel cannot change %s, so it is created again", link)
+
+        def remove() -> list[Operation]:
+            # If a device stays, its change is refused again below.
+            self._kernel.apply([Remove(link) for link in links])
+            return diff(desired, self._kernel.found(switches.paths(inputs.options)))
+
+        shared, _ = partition(await run_in(self._executor, remove), self._node.attachments.link_of)
+        wanted = [operation for operation in shared if operation not in observed]
+        return await run_in(self._executor, lambda: self._kernel.apply(wanted))
 
     async def host_differences(self, record: Record) -> list[Difference]:
         """Changes that other programs made to an attachment outside its sandbox. Changes nothing.

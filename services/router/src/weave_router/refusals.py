@@ -3,10 +3,12 @@ them at growing intervals."""
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterable
 
-from weave_router.core.changes.diff import Operation, UpdateSets
+from weave_router.core.changes.diff import Change, Operation, UpdateSets
 from weave_router.core.changes.needs import is_needed
+from weave_router.core.state import Link, LinkKind
 from weave_router.kernel.api import Failed
 from weave_router.problems import Problem, Problems
 
@@ -35,6 +37,8 @@ class Refusals:
 
     def note(self, failed: Iterable[Failed]) -> None:
         """Takes the refused changes of a round."""
+        # Readiness names the first one.
+        failed = sorted(failed, key=lambda each: not is_needed(each.operation))
         before, self.texts = self.texts, tuple(map(_describe, failed))
         # Without a growing interval, a lasting cause would keep an idle node busy.
         again_s = 2 * self.retry_s if self.texts == before else RETRY_INTERVAL_S
@@ -43,6 +47,22 @@ class Refusals:
         if len(self.texts) > _MAX_SHOWN:
             shown.append(f"the kernel refused {len(self.texts) - _MAX_SHOWN} more changes")
         self._problems.tell("kernel", [Problem("kernel-refused", text) for text in shown])
+
+
+def unchangeable_tunnels(failed: Iterable[Failed]) -> set[Link]:
+    """The VXLAN devices that the kernel will not correct at a later try either.
+
+    The plan has all that such a device holds. That is not so for the link of a pod, or for a
+    WireGuard device with its sessions.
+    """
+    return {
+        each.operation.found
+        for each in failed
+        if each.code in (errno.EOPNOTSUPP, errno.EINVAL)
+        and isinstance(each.operation, Change)
+        and isinstance(each.operation.found, Link)
+        and each.operation.found.kind is LinkKind.VXLAN
+    }
 
 
 def is_refused(operation: Operation, failed: Iterable[Failed]) -> bool:

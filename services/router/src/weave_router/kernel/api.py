@@ -33,6 +33,8 @@ class Failed:
 
     operation: Operation
     reason: str
+    # The errno, if netlink refused it.
+    code: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

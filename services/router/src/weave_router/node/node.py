@@ -181,7 +181,8 @@ class Node:
         if reason := self.lacks():
             return reason
         if not self.data_path.stands:
-            return self.awaits() or "the data plane is being set up"
+            refusals = (each.text for each in self.problems if each.kind == "kernel-refused")
+            return self.awaits() or next(refusals, "the data plane is being set up")
         return ""
 
     def awaits(self) -> str:

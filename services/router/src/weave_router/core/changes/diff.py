@@ -8,11 +8,20 @@ in the reverse order.
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from weave_router.core import naming
-from weave_router.core.state import Element, KernelObject, KernelState, Link, LinkKind, RouteKind
+from weave_router.core.state import (
+    Element,
+    KernelObject,
+    KernelState,
+    Link,
+    LinkKind,
+    RouteKind,
+    Vxlan,
+)
 
 # A text names this many elements and counts the rest.
 MAX_LISTED = 8
@@ -254,15 +263,22 @@ def _in_route_order(operations: list[Operation]) -> list[Operation]:
     return sorted(operations, key=is_block)
 
 
-def _difference(found: KernelObject, desired: KernelObject) -> str:
-    names = getattr(type(desired), "__slots__", ())
-    parts = [
-        f"{name} {_show(getattr(found, name))} instead of {_show(getattr(desired, name))}"
-        for name in names
-        if getattr(found, name) != getattr(desired, name)
-    ]
+def _difference(found: KernelObject | Vxlan, desired: KernelObject | Vxlan) -> str:
+    parts = []
+    for name in getattr(type(desired), "__slots__", ()):
+        have, wanted = getattr(found, name), getattr(desired, name)
+        if have == wanted:
+            continue
+        if isinstance(have, Vxlan) and isinstance(wanted, Vxlan):
+            parts.append(_difference(have, wanted))
+        else:
+            parts.append(f"{name} {_show(have)} instead of {_show(wanted)}")
     return ", ".join(parts)
 
 
 def _show(value: object) -> str:
+    if isinstance(value, enum.Enum):
+        return value.name.lower()
+    if value is None or value == "":
+        return "none"
     return value.hex(":") if isinstance(value, bytes) else str(value)

@@ -147,6 +147,8 @@ class _Batch:
 
     def flush(self) -> None:
         failures = self.socket.execute(self._requests)
-        self.failed += [Failed(self._owners[id(f.request)], str(f.error)) for f in failures]
+        self.failed += [
+            Failed(self._owners[id(f.request)], str(f.error), f.error.errno) for f in failures
+        ]
         self._requests = []
         self._owners = {}

@@ -130,13 +130,14 @@ def change(link: Link, found: Link | None = None) -> list[Request]:
         attributes.append(wire.u32(_IFLA_MTU, link.mtu))
     if found is not None and found.master != link.master:
         attributes.append(wire.u32(_IFLA_MASTER, 0))
-    if found is not None and found.vxlan != link.vxlan and link.vxlan is not None:
-        info = wire.nested(_IFLA_INFO_DATA, vxlan.encode_source(link.vxlan))
-        kind = wire.text(_IFLA_INFO_KIND, LinkKind.VXLAN)
-        attributes.append(wire.nested(_IFLA_LINKINFO, kind, info))
     requests = []
     if attributes:
         requests.append(_set(link, b"".join(attributes)))
+    if found is not None and found.vxlan != link.vxlan and link.vxlan is not None:
+        info = wire.nested(_IFLA_INFO_DATA, vxlan.encode_source(link.vxlan))
+        kind = wire.text(_IFLA_INFO_KIND, LinkKind.VXLAN)
+        # In a separate request: the kernel refuses settings of VXLAN together with an MTU.
+        requests.append(_set(link, wire.nested(_IFLA_LINKINFO, kind, info)))
     if found is not None and found.group != link.group:
         # In a separate request: if the named device is gone, kernels before 5.19 apply the whole
         # request to every device of the group.
