@@ -6,6 +6,7 @@ import contextlib
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -46,18 +47,23 @@ class Node(Machine):
         *,
         arguments: Sequence[str] = (),
         environment: Mapping[str, str] | None = None,
+        python: str = "",
     ) -> None:
         """Starts one or all services without waiting. Running ones are not changed.
 
-        `arguments` and `environment` are added to the lab's, only for this start.
+        `arguments` and `environment` are added to the lab's, only for this start. `python` is
+        the interpreter of another installation, for example of a former release.
         """
         # With this file STATUS succeeds before an ADD does (docs/adr/0003).
         (self.layout.run_dir / "cni" / "restarting").unlink(missing_ok=True)
         variables = self._service_variables(environment)
+        if python not in ("", sys.executable):
+            # The byte code of `make build` is only that of this installation.
+            variables.pop("PYTHONPYCACHEPREFIX", None)
         for service in services.selected(name):
             if self.service_process(service.name) is not None:
                 continue
-            command = self._service_command(service, arguments)
+            command = self._service_command(service, arguments, python)
             with self._log_path(service).open("ab") as log:
                 output = log.fileno()
                 pid = processes.spawn(command, variables, stdout=output, stderr=output)
@@ -180,9 +186,11 @@ class Node(Machine):
         """The existing pods."""
         return pods.listing(self)
 
-    def _service_command(self, service: Service, arguments: Sequence[str]) -> list[str]:
+    def _service_command(
+        self, service: Service, arguments: Sequence[str], python: str = ""
+    ) -> list[str]:
         given = self.service_arguments.get(service.name, ())
-        return [*self.enter(), *self._service_view(), *service.command(), *given, *arguments]
+        return [*self.enter(), *self._service_view(), *service.command(python), *given, *arguments]
 
     def _service_view(self) -> list[str]:
         is_read_only = Trait.READ_ONLY_SYSCTLS in self.traits

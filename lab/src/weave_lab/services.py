@@ -39,7 +39,7 @@ class Service:
     groups: tuple[int, ...] = ()
     capabilities: tuple[str, ...] = ()
 
-    def command(self) -> list[str]:
+    def command(self, python: str = "") -> list[str]:
         """The command prefix that gives a service only the rights from docs/adr/0004."""
         wanted = ",".join(f"+{name}" for name in self.capabilities)
         bounding = f"-all,{wanted}" if wanted else "-all"
@@ -55,7 +55,7 @@ class Service:
             *raised,
             f"--bounding-set={bounding}",
             "--",
-            sys.executable,
+            python or sys.executable,
             "-m",
             self.module,
         ]
