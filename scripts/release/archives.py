@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 _CHART_FILES = (
-    *("Chart.yaml", "README.md", "values.yaml", "values.schema.json"),
+    *("Chart.yaml", "README.md", "values.yaml", "values.schema.json", "defaults.json"),
     *("monitoring/**/*", "templates/**/*"),
 )
 

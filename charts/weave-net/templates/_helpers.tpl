@@ -146,10 +146,10 @@ livenessProbe:
 {{- toYaml (get ($root.Values.resources | default dict) (index . 1) | default $default) }}
 {{- end }}
 
-{{/* YAML reads `on` and `off` without quotes as true and false. */}}
+{{/* YAML reads `on` and `off` without quotes as true and false. `enabled` is the former name of `mode`. */}}
 {{- define "weave-net.encryption" -}}
 {{- $mode := .Values.encryption }}
-{{- if kindIs "map" $mode }}{{ $mode = $mode.mode }}{{ end }}
+{{- if kindIs "map" $mode }}{{ $mode = dig "mode" $mode.enabled $mode }}{{ end }}
 {{- if kindIs "bool" $mode }}{{ ternary "on" "off" $mode }}{{ else }}{{ $mode }}{{ end }}
 {{- end }}
 

@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 {{- include "weave-net.validate" . }}
 {{- $encrypts := ne "" (include "weave-net.encrypts" .) }}
 apiVersion: apps/v1
@@ -11,7 +12,7 @@ spec:
   minReadySeconds: 5
   updateStrategy:
     type: RollingUpdate
-    rollingUpdate: {maxUnavailable: {{ .Values.maxUnavailable }}}
+    rollingUpdate: {maxUnavailable: {{ if include "weave-net.restartsTogether" . }}100%{{ else }}{{ .Values.maxUnavailable }}{{ end }}}
   selector:
     matchLabels: {{- include "weave-net.selector" . | nindent 6 }}
   template:

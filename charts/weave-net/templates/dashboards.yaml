@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 {{- if .Values.metrics.dashboards.enabled }}
 {{- range $path, $content := .Files.Glob "monitoring/dashboards/*.json" }}
 ---

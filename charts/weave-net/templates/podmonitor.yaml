@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 {{- if .Values.metrics.podMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 # Used by the containers gossip and npc.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 {{- if and .Values.mesh.secret.enabled (not .Values.mesh.secret.existingSecret) }}
 {{- $kept := lookup "v1" "Secret" .Release.Namespace "weave-net-mesh" }}
 apiVersion: v1

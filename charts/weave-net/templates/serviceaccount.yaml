@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 {{- if include "weave-net.encrypts" . }}
 # Encrypts packets on nodes whose kernel has no WireGuard. An update of the agent does not end these pods.
 apiVersion: apps/v1

@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 # Tells all nodes to clean up before the release is deleted, and waits until they have confirmed it.
 {{- $hook := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 apiVersion: v1

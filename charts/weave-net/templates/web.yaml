@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 {{- if .Values.web.enabled }}
 apiVersion: apps/v1
 kind: Deployment

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from scripts.compatibility.__main__ import unpack
 from tests.k8s.rendering import Object, Refused, one, render
 from weave_kubernetes.testing.api_server import TOKEN, FakeApiServer
 from weave_kubernetes.testing.fixtures import server
@@ -106,3 +107,21 @@ async def test_upgrade_keeps_the_range_of_a_running_cluster(
 
     with pytest.raises(Refused, match=reason) if reason else nullcontext():
         assert await upgraded(server, tmp_path, {"ipam": {"ranges": ranges}})
+
+
+@pytest.mark.parametrize(
+    ("release", "at_once"), [("8b88488", "100%"), ("ad7b1ef1", 1), ("7e9261b2", 1)]
+)
+async def test_only_agents_with_unsigned_links_restart_together(
+    server: FakeApiServer, present: Object, tmp_path: Path, release: str, at_once: object
+) -> None:
+    unpack(release, tmp_path)
+    path = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
+    server.objects[path] = one(render(chart=tmp_path / "charts/weave-net"), "DaemonSet")
+
+    server.objects[path] = first = one(await upgraded(server, tmp_path, {}), "DaemonSet")
+    second = one(await upgraded(server, tmp_path, {}), "DaemonSet")
+
+    assert first["spec"]["updateStrategy"]["rollingUpdate"] == {"maxUnavailable": at_once}
+    assert second["spec"]["updateStrategy"]["rollingUpdate"] == {"maxUnavailable": 1}
+    assert first["spec"]["template"] == second["spec"]["template"]

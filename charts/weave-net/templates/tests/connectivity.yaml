@@ -1,3 +1,4 @@
+{{- include "weave-net.defaults" . -}}
 # `helm test`: starts a web server pod on every node. Another pod fetches a page from each, by its pod address.
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $restricted := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
