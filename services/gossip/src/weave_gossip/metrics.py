@@ -33,11 +33,12 @@ class MeshCollector(Collector):
         )
         connections = GaugeMetricFamily(
             "weave_gossip_connections",
-            "Links, and addresses without one. Packets of pods do not use links.",
-            labels=["state", "link_encryption"],
+            "Links, and addresses without one. Packets of pods do not use links. "
+            "The label encryption is the former name of link_encryption.",
+            labels=["state", "link_encryption", "encryption"],
         )
         for state in ConnectionState:
-            connections.add_metric([state.value, self._encryption], states[state])
+            connections.add_metric([state.value, self._encryption, self._encryption], states[state])
         yield connections
         yield CounterMetricFamily(
             "weave_connection_terminations",
