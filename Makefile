@@ -89,7 +89,7 @@ lint: setup ## Style, format, types, import rules, and changes that break gRPC c
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-logo
-	$(BIN)/python -m scripts.proto_changes
+	$(BIN)/python -m scripts.compatibility
 
 format: setup ## Format the code and fix what can be fixed
 	$(BIN)/ruff check --fix .

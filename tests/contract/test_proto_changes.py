@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from scripts import proto_changes
+from scripts.compatibility import protos
 
 BEFORE = """syntax = "proto3";
 package weave.toy.v1;
@@ -75,75 +74,29 @@ CHANGES = [
 ]
 
 
-class Repository:
-    """A temporary git repository with one interface."""
-
-    def __init__(self, root: Path) -> None:
-        self.root = root
-        self.file = root / "proto" / "weave" / "toy" / "v1" / "toy.proto"
-        self.file.parent.mkdir(parents=True)
-        self.file.write_text(BEFORE)
-        self.git("init", "--quiet")
-        self.commit()
-
-    def commit(self) -> None:
-        self.git("add", ".")
-        identity = ("-c", "user.name=a", "-c", "user.email=a@example.org")
-        self.git(*identity, "commit", "--quiet", "--message=first")
-
-    def git(self, *argv: str) -> None:
-        subprocess.run(["git", *argv], cwd=self.root, check=True)
-
-    def change(self, old: str, new: str) -> None:
-        assert old in self.file.read_text()
-        self.file.write_text(self.file.read_text().replace(old, new, 1))
+def breaks(folder: Path, changed: str) -> list[str]:
+    for name, text in (("old", BEFORE), ("new", changed)):
+        file = folder / name / "proto/weave/toy/v1/toy.proto"
+        file.parent.mkdir(parents=True)
+        file.write_text(text)
+    return list(protos.breaks(folder / "old", folder / "new"))
 
 
-@pytest.fixture
-def repository(tmp_path: Path) -> Repository:
-    return Repository(tmp_path)
+def test_check_accepts_additions_and_reserved_removals(tmp_path: Path) -> None:
+    changed = BEFORE
+    for old, new in (
+        ("string name = 1;", "string name = 1;\n    string more = 4;"),
+        ("reserved 3;", "reserved 2, 3;"),
+        ("    uint32 port = 2;\n", ""),
+        ("STATE_READY = 1;", "STATE_READY = 1;\n  STATE_BROKEN = 2;"),
+        ("message ListRequest {}", "message ListRequest { string name = 1; }"),
+    ):
+        assert old in changed
+        changed = changed.replace(old, new, 1)
 
-
-def test_check_says_that_there_is_no_release(
-    repository: Repository, capsys: pytest.CaptureFixture[str]
-) -> None:
-    repository.change("  rpc List(ListRequest) returns (ListResponse);\n", "")
-
-    assert proto_changes.main(repository.root) == 0
-    assert capsys.readouterr().out == "interfaces: no release to compare with\n"
-
-
-def test_check_finds_a_release_in_the_changelog_if_there_are_no_tags(
-    repository: Repository,
-) -> None:
-    (repository.root / "CHANGELOG.md").write_text("## [0.1.0] - 2026-01-01\n")
-    repository.commit()
-    repository.change("  rpc List(ListRequest) returns (ListResponse);\n", "")
-    repository.commit()
-
-    assert proto_changes.main(repository.root) == 1
-
-
-def test_check_accepts_additions_and_reserved_removals(
-    repository: Repository, capsys: pytest.CaptureFixture[str]
-) -> None:
-    repository.git("tag", "v0.1.0")
-    repository.change("string name = 1;", "string name = 1;\n    string more = 4;")
-    repository.change("reserved 3;", "reserved 2, 3;")
-    repository.change("    uint32 port = 2;\n", "")
-    repository.change("STATE_READY = 1;", "STATE_READY = 1;\n  STATE_BROKEN = 2;")
-    repository.change("message ListRequest {}", "message ListRequest { string name = 1; }")
-
-    assert proto_changes.main(repository.root) == 0
-    assert capsys.readouterr().out == "interfaces: compatible with v0.1.0\n"
+    assert breaks(tmp_path, changed) == []
 
 
 @pytest.mark.parametrize(("old", "new", "found"), CHANGES, ids=[found for _, _, found in CHANGES])
-def test_check_names_a_breaking_change(
-    repository: Repository, capsys: pytest.CaptureFixture[str], old: str, new: str, found: str
-) -> None:
-    repository.git("tag", "v0.1.0")
-    repository.change(old, new)
-
-    assert proto_changes.main(repository.root) == 1
-    assert capsys.readouterr().err == f"breaks clients of v0.1.0: {found}\n"
+def test_check_names_a_breaking_change(tmp_path: Path, old: str, new: str, found: str) -> None:
+    assert breaks(tmp_path, BEFORE.replace(old, new, 1)) == [found]

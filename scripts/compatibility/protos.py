@@ -6,9 +6,6 @@ change. A removed field or enum value must be reserved, so that no later one get
 
 from __future__ import annotations
 
-import subprocess
-import sys
-import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TypeVar
@@ -23,15 +20,12 @@ from google.protobuf.descriptor_pb2 import (
 
 from scripts.site.interfaces import descriptors
 
-ROOT = Path(__file__).resolve().parents[1]
 Named = TypeVar("Named", DescriptorProto, EnumDescriptorProto, MethodDescriptorProto)
 
 
-def breaking_changes(
-    old: Iterable[FileDescriptorProto], new: Iterable[FileDescriptorProto]
-) -> Iterator[str]:
+def breaks(old: Path, new: Path) -> Iterator[str]:
     """One line for each change that breaks something. New parts break nothing."""
-    before, now = _Interface(old), _Interface(new)
+    before, now = (_Interface(descriptors(tree / "proto")) for tree in (old, new))
     for name, method in before.methods.items():
         yield from _method_changes(name, method, now.methods.get(name))
     for name, message in before.messages.items():
@@ -142,41 +136,3 @@ def _enum_changes(
             yield f"{name}: {value.name} was removed: add `reserved {value.number};`"
         elif now is not None and now != value.name:
             yield f"{name}: {value.name} is called {now} now"
-
-
-def last_release(root: Path) -> str:
-    """The tag of the newest release that this commit contains. Empty: there is no release.
-
-    A clone may have no tags. Then it is the commit that gave a version its section in the
-    changelog.
-    """
-    by_tag = ["describe", "--tags", "--abbrev=0", "--match=v*"]
-    by_section = ["log", "-1", "--format=%h", r"-G^## \[[0-9]", "--", "CHANGELOG.md"]
-    return _git(root, by_tag) or _git(root, by_section)
-
-
-def _git(root: Path, command: list[str]) -> str:
-    done = subprocess.run(["git", *command], cwd=root, capture_output=True, text=True, check=False)
-    return done.stdout.strip()
-
-
-def main(root: Path = ROOT) -> int:
-    release = last_release(root)
-    if not release:
-        print("interfaces: no release to compare with")
-        return 0
-    archive = ["git", "archive", release, "proto/weave"]
-    packed = subprocess.run(archive, cwd=root, capture_output=True, check=True).stdout
-    with tempfile.TemporaryDirectory() as folder:
-        subprocess.run(["tar", "-x", "-C", folder], input=packed, check=True)
-        old = descriptors(Path(folder) / "proto")
-    found = list(breaking_changes(old, descriptors(root / "proto")))
-    for change in found:
-        print(f"breaks clients of {release}: {change}", file=sys.stderr)
-    if not found:
-        print(f"interfaces: compatible with {release}")
-    return int(bool(found))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
