@@ -22,6 +22,7 @@ from weave_cli.states import (
 # A peer can write thousands of documents, so the list needs a limit.
 _MAX_QUARANTINED = 8
 _MAX_POLICY_PROBLEMS = 8
+_MAX_UNREADABLE = 8
 
 
 def summary(answers: Answers) -> str:
@@ -35,7 +36,18 @@ def summary(answers: Answers) -> str:
     ]
     if answers.npc or "npc" in answers.problems:
         blocks.append([text.field("Service", "npc"), *_npc(answers)])
+    if kept := _unreadable(answers):
+        blocks.append(kept)
     return "\n\n".join("\n".join(block) for block in blocks)
+
+
+def _unreadable(answers: Answers) -> list[str]:
+    services = (answers.gossip, answers.router, answers.ipam, answers.cni, answers.npc)
+    files = [path for each in services if each for path in each.unreadable_records]
+    shown = [f"record kept in {path}" for path in files[:_MAX_UNREADABLE]]
+    if (more := len(files) - _MAX_UNREADABLE) > 0:
+        shown.append(f"{more} more records")
+    return [text.field("Unreadable", line) for line in shown]
 
 
 def _mesh(answers: Answers) -> list[str]:

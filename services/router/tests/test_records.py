@@ -13,17 +13,6 @@ from weave_runtime.testing.store import FakeStore
 from weave_runtime.testing.waiting import in_virtual_time
 
 
-async def test_unreadable_records_are_ignored_with_a_warning(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    store = FakeStore({"node": b"\xff", "attachment/weave/c1/eth0": b"\xff"})
-
-    records, facts = await Records(store).load()
-
-    assert (records, facts) == ([], NodeFacts())
-    assert caplog.messages == ["ignored an unreadable record"] * 2
-
-
 @pytest.mark.parametrize(
     ("write", "lasting"),
     [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 from weave.cni.v1 import cni_pb2, cni_pb2_grpc
@@ -19,6 +20,7 @@ from weave_cni_shim.spool import Spool
 from weave_model.attachment import why_never_an_interface
 from weave_model.errors import Invalid
 from weave_runtime.messages import read_all, read_host, read_key, read_workload
+from weave_runtime.store import unreadable
 
 
 class CniService(cni_pb2_grpc.CniServicer):
@@ -32,7 +34,9 @@ class CniService(cni_pb2_grpc.CniServicer):
         files: HostFiles,
         counters: Counters,
         spool: Spool,
+        state_dir: Path | None = None,
     ) -> None:
+        self._state_dir = state_dir
         self._attacher = attacher
         self._ipam = ipam
         self._readiness = readiness
@@ -57,6 +61,7 @@ class CniService(cni_pb2_grpc.CniServicer):
             spooled=len(self._spool),
             enforces_policy=self._attacher.enforces_policy,
             shortage=self._readiness.shortage,
+            unreadable_records=unreadable.files(self._state_dir) + self._spool.unreadable(),
         )
 
     async def Attach(self, request: cni_pb2.AttachRequest, context: Any) -> cni_pb2.AttachResponse:

@@ -75,6 +75,14 @@ class Spool:
     def __len__(self) -> int:
         return len(self._entries())
 
+    def unreadable(self) -> list[str]:
+        """The paths of the entries that were set aside."""
+        found: list[str] = []
+        for folder in self._folders:
+            with contextlib.suppress(OSError):
+                found += map(str, folder.glob("*.bad"))
+        return sorted(found)
+
     async def settled(self, key: AttachmentKey) -> None:
         """Waits until no DEL of the attachment is left. An ADD may begin then.
 

@@ -100,7 +100,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         lifecycle = Lifecycle(attacher, address_adds, sources, spool, mtu=config.mtu)
         verbs = Verbs(lifecycle, sources, collector, ipam, router, readiness)
         files = HostFiles(conflist, config.bin_dir / "weave-net")
-        service = CniService(attacher, ipam, readiness, files, verbs.counters, spool)
+        service = CniService(
+            attacher, ipam, readiness, files, verbs.counters, spool, config.state_dir
+        )
         server = Server(
             config.socket_path, group=config.socket_group, ready=lambda: "; ".join(readiness.last)
         )

@@ -54,15 +54,20 @@ class Machine:
     def from_bytes(cls, data: bytes) -> Machine:
         """Reads the stored form. Unreadable data gives an unknown machine."""
         try:
-            fields = json.loads(data)
-            return cls(
-                id=str(fields["id"]),
-                adapters=tuple(map(str, fields["adapters"])),
-                node=str(fields["node"]),
-                node_uid=str(fields["node_uid"]),
-            )
+            return cls.parse(data)
         except (ValueError, TypeError, KeyError):
             return cls()
+
+    @classmethod
+    def parse(cls, data: bytes) -> Machine:
+        """Reads the stored form. Raises ValueError, TypeError or KeyError."""
+        fields = json.loads(data)
+        return cls(
+            id=str(fields["id"]),
+            adapters=tuple(map(str, fields["adapters"])),
+            node=str(fields["node"]),
+            node_uid=str(fields["node_uid"]),
+        )
 
 
 def this_machine(

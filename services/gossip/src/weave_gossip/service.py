@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import aclosing, contextmanager
+from pathlib import Path
 from typing import Any
 
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
@@ -19,6 +20,7 @@ from weave_gossip.settings import Settings
 from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
+from weave_runtime.store import unreadable
 from weave_runtime.watch import Upsert
 
 # Messages are for small questions and answers. Larger data belongs in documents.
@@ -39,7 +41,9 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         settings: Settings,
         network: TcpNetwork,
         deleted_nodes: DeletedNodes,
+        state_dir: Path | None = None,
     ) -> None:
+        self._state_dir = state_dir
         self._driver = driver
         self._views = views
         self._settings = settings
@@ -205,6 +209,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             terminated_connections=status.terminated_connections,
             connection_limit=status.connection_limit,
             collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
+            unreadable_records=unreadable.files(self._state_dir),
         )
 
 

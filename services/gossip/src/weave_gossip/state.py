@@ -19,13 +19,20 @@ import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
+from weave_gossip import format1
 from weave_gossip.codec.frames import decode_document, encode_document
 from weave_gossip.core.documents import LAST_LIFE, TOPIC_LINKS, Document, DocumentId
 from weave_gossip.errors import StartError
 from weave_gossip.machine import Machine
 from weave_model.peer import PEER_NAME_BYTES, PeerName
-from weave_runtime.store import Store, StoreError
+from weave_model.target import Target
+from weave_runtime.store import Format, Store, StoreError, unreadable
+from weave_runtime.store.migration import migrate
+
+# Releases that call their format 1 can read these entries, see docs/formats.md.
+STATE_FORMAT = Format(version=2, oldest_reader=1)
 
 _NAME = "name"
 _INCARNATION = "incarnation"
@@ -36,6 +43,7 @@ _OWN = "own/"
 _SEEN = "seen/"
 _INCARNATION_BYTES = 8
 _KEY_BYTES = 32
+_SIZES = {_KEY: _KEY_BYTES, _INCARNATION: _INCARNATION_BYTES}
 # Documents of other peers are written together, at most once per period: a mesh of 1,000 peers must
 # not wear out a disk. The first write comes after the delay, in case the process is killed soon.
 SEEN_PERIOD_S = 5.0
@@ -59,6 +67,14 @@ class Loaded:
     former_name: PeerName | None = None
     # The state was copied from another machine.
     is_copied: bool = False
+    # Peers that only documents of format 1 name.
+    former_peers: tuple[Target, ...] = ()
+
+
+async def prepare(store: Store, state_dir: Path) -> None:
+    """Migrates old records, and sets unreadable ones aside. Raises StoreError."""
+    await migrate(store, 1, format1.changes)
+    await unreadable.set_aside(store, state_dir, _check)
 
 
 async def load_state(
@@ -134,6 +150,7 @@ async def load_state(
         is_key_new=is_key_new,
         former_name=kept_name if kept_name != name else None,
         is_copied=is_copied,
+        former_peers=tuple(format1.former_peers(entries)),
     )
 
 
@@ -155,6 +172,17 @@ def own_document_entry(document: Document) -> tuple[str, bytes]:
 def seen_document_key(document_id: DocumentId) -> str:
     """The key of another peer's document in the store."""
     return f"{_SEEN}{document_id.topic}\0{document_id.writer.hex()}\0{document_id.key}"
+
+
+def _check(key: str, value: bytes) -> None:
+    """Reads the entries that this peer can replace. `load_state` refuses a damaged name or list of
+    targets."""
+    if key.startswith((_OWN, _SEEN)):
+        decode_document(value)
+    elif key == _MACHINE:
+        Machine.parse(value)
+    elif key in _SIZES and len(value) != _SIZES[key]:
+        raise ValueError(f"{len(value)} bytes, not {_SIZES[key]}")
 
 
 def _is_copied(

@@ -34,7 +34,7 @@ from weave_gossip.service import CoordinationService, GossipService
 from weave_gossip.settings import Settings
 from weave_gossip.signing import Ed25519Signer
 from weave_gossip.start import choose_targets, log_start, machine_of_state, make_facts, make_mesh
-from weave_gossip.state import SeenDocuments, load_state, targets_entry
+from weave_gossip.state import STATE_FORMAT, SeenDocuments, load_state, prepare, targets_entry
 from weave_gossip.tcp_path.paths import TcpPaths
 from weave_gossip.underlay import Underlay
 from weave_gossip.views import Views
@@ -71,9 +71,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             config.store_url,
             config.state_dir,
             owner=owner,
+            own_format=STATE_FORMAT,
             is_last_life=lambda: removal.is_marked(config.run_dir),
         )
         await stack.enter_async_context(store)
+        await prepare(store, config.state_dir)
         port = sockets[0].getsockname()[1]
         cluster = await _find_cluster(config, port, store)
         config = cluster.configured(config) if cluster else config
@@ -104,6 +106,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         # A later start with `--resume` dials the peers of this run.
         if (kept := tuple(map(str, targets))) != loaded.targets:
             await store.commit(dict([targets_entry(kept)]))
+        if settings.discovery and not cluster:
+            targets += [each for each in loaded.former_peers if each not in targets]
 
         views = Views()
         seen = SeenDocuments(store, loaded.name)
@@ -153,7 +157,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             cluster.begin(supervisor, driver, views)
         supervisor.start("first view", _complete(driver, views, network, wait=bool(targets)))
         deleted = cluster.deleted if cluster else _no_nodes
-        gossip = GossipService(driver, views, settings, network, deleted)
+        gossip = GossipService(driver, views, settings, network, deleted, config.state_dir)
         if config.metrics_addr:
             metrics_port = MetricsPort(config.metrics_addr, config.metrics_of)
             supervisor.start("metrics port", metrics_port.serve())

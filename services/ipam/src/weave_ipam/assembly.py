@@ -15,7 +15,8 @@ from weave_ipam import identity
 from weave_ipam.audit import Finding
 from weave_ipam.auditor import Auditor
 from weave_ipam.callers import margin
-from weave_ipam.codec.store import STATE_FORMAT, for_ranges, state_of
+from weave_ipam.codec.format1 import Removals
+from weave_ipam.codec.store import STATE_FORMAT, for_ranges, prepare, state_of
 from weave_ipam.config import Config, GuessedConsensus
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.documents import TOPIC_MESSAGES
@@ -40,7 +41,7 @@ from weave_runtime.boot import current_boot_id
 from weave_runtime.client import connect
 from weave_runtime.latency import Latency
 from weave_runtime.process import Supervisor
-from weave_runtime.store import Store, open_store
+from weave_runtime.store import Store, open_store, unreadable
 from weave_runtime.waits import is_set_within
 from weave_runtime.watch import Table
 
@@ -149,6 +150,7 @@ class Node:
             own_format=STATE_FORMAT,
             is_last_life=self._is_last_life,
         )
+        await prepare(self._store, self._config.state_dir)
         return await self._store.load()
 
     async def _run(
@@ -172,7 +174,7 @@ class Node:
             quarantine_s=self._config.quarantine.total_seconds(),
             has_rebooted=boot.generation >= state.generation,
             boot_generation=boot.generation,
-            may_lack_allocations=is_shared,
+            may_lack_allocations=is_shared or bool(unreadable.files(folder)),
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())
@@ -183,7 +185,9 @@ class Node:
         inputs.replay(seen_documents(entries), state.ended)
         if state.documents:
             owner.post(lambda _: self.ring.complete())
-        self._runner = EffectRunner(owner, self._gossip, self.ring, self._is_last_life)
+        self._runner = EffectRunner(
+            owner, self._gossip, self.ring, self._is_last_life, Removals.of(entries)
+        )
         self._waits("waiting for the router to say which addresses are in use")
         self._auditor = Auditor(owner, RouterClient(self._channels[1]), boot.generation)
         self._owner = owner

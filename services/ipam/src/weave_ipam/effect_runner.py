@@ -16,6 +16,7 @@ from typing import Any
 from weave_ipam import fence_book, message_traces
 from weave_ipam.codec.coordination import decode_genesis, decode_returns, encode_genesis
 from weave_ipam.codec.documents import encode_document
+from weave_ipam.codec.format1 import Removals
 from weave_ipam.codec.messages import encode_message
 from weave_ipam.core.documents import TOPIC_MESSAGES, Fence, Registration, SpaceRequest
 from weave_ipam.core.effects import (
@@ -70,9 +71,11 @@ class EffectRunner:
         gossip: GossipClient,
         ring: Table[Family, RingView],
         is_last_life: Callable[[], bool] = lambda: False,
+        old_removals: Removals | None = None,
     ) -> None:
         """`is_last_life` returns whether weave-net was uninstalled from this node."""
         self._owner = owner
+        self._old_removals = old_removals or Removals()
         self._is_last_life = is_last_life
         self._name = owner.allocator.name
         self._inputs = owner.allocator.coordination
@@ -168,7 +171,7 @@ class EffectRunner:
         returns = b""
         try:
             _, value = await self._gossip.get(fence_book.key_of(peer))
-            fence = fence_book.find(value, peer)
+            fence = fence_book.find(value, peer) or await self._migrate_fence(value, peer)
             if fence is not None or peer == self._name:
                 _, returns = await self._gossip.get(fence_book.RETURNS)
             registered = fence_book.life_of(returns, peer)
@@ -181,6 +184,21 @@ class EffectRunner:
         if fence is not None and fence_book.drop(returns, fence) != returns:
             # A peer that did not know of the removal yet has registered the old life again.
             self._drop(fence)
+
+    async def _migrate_fence(self, value: bytes, peer: PeerName) -> Fence | None:
+        """Writes a fence of format 1 in format 2 if it still counts, and returns the result."""
+        fence = self._old_removals.fence(value, peer, self._name)
+        if fence is None:
+            return None
+        _, returns = await self._gossip.get(fence_book.RETURNS)
+        if peer != self._name and any(each.peer == peer for each in decode_returns(returns)):
+            return None  # It has run since, and decides for itself.
+        key = fence_book.key_of(peer)
+        await self._change(
+            key, lambda now: None if fence_book.find(now, peer) else fence_book.put(now, fence)
+        )
+        _, value = await self._gossip.get(key)
+        return fence_book.find(value, peer)
 
     async def _write_fence(self, effect: WriteFence) -> None:
         fence = effect.fence

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import Any, Protocol
 
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
@@ -17,6 +18,7 @@ from weave_model.prefix import Family
 from weave_model.ring import RingView
 from weave_runtime.client import time_left
 from weave_runtime.messages import read_all, read_host, read_key, read_workload, write_address
+from weave_runtime.store import unreadable
 from weave_runtime.watch import Table
 from weave_runtime.watch_messages import event_encoder
 
@@ -62,7 +64,10 @@ class Node(Protocol):
 class IpamService(ipam_pb2_grpc.IpamServicer):
     """Converts messages and passes requests to the owner."""
 
-    def __init__(self, node: Node, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, node: Node, clock: Callable[[], float] = time.monotonic, state_dir: Path | None = None
+    ) -> None:
+        self._state_dir = state_dir
         self._node = node
         self._clock = clock
 
@@ -204,4 +209,5 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
             reason=reason,
             store=self._node.store_name,
             exhausted=exhausted,
+            unreadable_records=unreadable.files(self._state_dir),
         )

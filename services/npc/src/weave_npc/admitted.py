@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from pathlib import Path
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import PodKey
+from weave_runtime.store import Format, Store, unreadable
+
+STATE_FORMAT = Format(version=1, oldest_reader=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +23,11 @@ class Admitted:
     uid: str
     addresses: tuple[Prefix, ...]
     labels: dict[str, str]
+
+
+async def prepare(store: Store, state_dir: Path) -> None:
+    """Sets unreadable entries aside. Their pods are found by their objects. Raises StoreError."""
+    await unreadable.set_aside(store, state_dir, lambda name, value: (key_of(name), decode(value)))
 
 
 def entry_name(key: AttachmentKey) -> str:
@@ -53,4 +62,4 @@ def decode(value: bytes) -> Admitted:
     """Reads the value of an entry."""
     found = json.loads(value)
     addresses = tuple(map(Prefix.parse, found["addresses"]))
-    return Admitted(PodKey(*found["pod"]), found["uid"], addresses, found["labels"])
+    return Admitted(PodKey(*found["pod"]), found["uid"], addresses, dict(found["labels"]))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from weave.npc.v1 import npc_pb2 as pb
@@ -16,6 +17,7 @@ from weave_npc.flows import Flows, Question
 from weave_npc.service_names import ServiceNames
 from weave_runtime.background import BackgroundWork
 from weave_runtime.messages import read_key, write_address
+from weave_runtime.store import unreadable
 
 # The number of differences in a dry run if the caller sets no limit.
 _LISTED = 20
@@ -30,7 +32,8 @@ def open_flows(node: PolicyNode) -> Flows:
 class NpcService(NpcServicer):
     """Translates messages and decides nothing."""
 
-    def __init__(self, node: PolicyNode) -> None:
+    def __init__(self, node: PolicyNode, state_dir: Path | None = None) -> None:
+        self._state_dir = state_dir
         self._node = node
         self._work = BackgroundWork()
         self._flows = open_flows(node)
@@ -60,6 +63,7 @@ class NpcService(NpcServicer):
             ],
             repairs=node.writer.repairs,
             staged_policies=len(node.cluster.policies.staged),
+            unreadable_records=unreadable.files(self._state_dir),
         )
 
     async def Explain(self, request: pb.ExplainRequest, context: Any) -> pb.ExplainResponse:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from weave.npc.v1.npc_pb2_grpc import add_NpcServicer_to_server
 from weave_kubernetes.api import ApiClient
 from weave_npc import flow_log
+from weave_npc.admitted import STATE_FORMAT, prepare
 from weave_npc.assembly import PolicyNode
 from weave_npc.config import Config
 from weave_npc.service import NpcService, open_flows
@@ -32,16 +33,18 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             config.store_url,
             config.state_dir,
             owner=f"npc:{config.kube_node}",
+            own_format=STATE_FORMAT,
             is_last_life=lambda: removal.is_marked(config.run_dir),
         )
         stack.push_async_callback(store.close)
+        await prepare(store, config.state_dir)
         node = PolicyNode(config, api, store, random.Random())
         stack.push_async_callback(node.close)
         stack.push_async_callback(supervisor.close)
         server = Server(
             config.socket_path, group=config.socket_group, ready=node.not_ready, has_open_calls=True
         )
-        server.add(add_NpcServicer_to_server, NpcService(node))
+        server.add(add_NpcServicer_to_server, NpcService(node, config.state_dir))
         await stack.enter_async_context(server)
         if config.http_addr:
             http = HttpServer(

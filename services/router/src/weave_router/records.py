@@ -10,21 +10,23 @@ from __future__ import annotations
 import asyncio
 import logging
 from dataclasses import dataclass
-
-from google.protobuf.message import DecodeError
+from pathlib import Path
 
 from weave.router.v1 import state_pb2
 from weave_model.attachment import AttachmentKey
-from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_router import codec
+from weave_router import codec, format1
 from weave_router.core.attach.attachments import Record
 from weave_router.core.chosen_mode import StoredMode
 from weave_router.core.planner.switches import TRACKING
 from weave_runtime.messages import read_address, read_all, write_address
-from weave_runtime.store import Store, StoreError
+from weave_runtime.store import Format, Store, StoreError, unreadable
+from weave_runtime.store.migration import migrate
 from weave_runtime.waits import is_set_within
+
+# Releases that call their format 1 can read these entries, see docs/formats.md.
+STATE_FORMAT = Format(version=2, oldest_reader=1)
 
 _ATTACHMENT = "attachment/"
 _NODE = "node"
@@ -50,6 +52,12 @@ class NodeFacts:
     loosened: frozenset[str] = frozenset()
 
 
+async def prepare(store: Store, state_dir: Path) -> None:
+    """Migrates old records, and sets unreadable ones aside. Raises StoreError."""
+    await migrate(store, 1, format1.changes)
+    await unreadable.set_aside(store, state_dir, _check)
+
+
 class Records:
     """Reads the store at the start and writes it in the background. Belongs to one event loop."""
 
@@ -66,18 +74,9 @@ class Records:
         self._is_failing = False
 
     async def load(self) -> tuple[list[Record], NodeFacts]:
-        """All records. Unreadable ones are skipped, since the kernel has their facts, too."""
+        """All records. `prepare` must have run."""
         entries = await self._store.load()
-        records = []
-        for key, value in entries.items():
-            if key.startswith(_ATTACHMENT):
-                try:
-                    message = state_pb2.AttachmentRecord.FromString(value)
-                    records.append(codec.read_record(message))
-                except (DecodeError, Invalid) as error:
-                    log.warning(
-                        "ignored an unreadable record", extra={"key": key, "reason": str(error)}
-                    )
+        records = [_read(value) for key, value in entries.items() if key.startswith(_ATTACHMENT)]
         return records, _read_facts(entries.get(_NODE, b""))
 
     def put(self, record: Record) -> None:
@@ -161,17 +160,24 @@ def _key(key: AttachmentKey) -> str:
     return f"{_ATTACHMENT}{key}"
 
 
+def _check(key: str, value: bytes) -> None:
+    if key == _NODE:
+        _read_facts(value)
+    elif key.startswith(_ATTACHMENT):
+        _read(value)
+
+
+def _read(value: bytes) -> Record:
+    return codec.read_record(state_pb2.AttachmentRecord.FromString(value))
+
+
 def _read_facts(value: bytes) -> NodeFacts:
-    try:
-        message = state_pb2.NodeRecord.FromString(value)
-        return NodeFacts(
-            name=PeerName(message.name) if message.name else None,
-            underlay=read_all(read_address, message.underlay_addresses, "underlay_addresses"),
-            overlay=read_all(read_address, message.overlay_addresses, "overlay_addresses"),
-            hidden=message.hidden,
-            encryption=codec.read_stored_mode(message.encryption),
-            loosened=frozenset(message.loosened_settings).intersection(TRACKING),
-        )
-    except (DecodeError, Invalid, ValueError) as error:
-        log.warning("ignored an unreadable record", extra={"key": _NODE, "reason": str(error)})
-        return NodeFacts()
+    message = state_pb2.NodeRecord.FromString(value)
+    return NodeFacts(
+        name=PeerName(message.name) if message.name else None,
+        underlay=read_all(read_address, message.underlay_addresses, "underlay_addresses"),
+        overlay=read_all(read_address, message.overlay_addresses, "overlay_addresses"),
+        hidden=message.hidden,
+        encryption=codec.read_stored_mode(message.encryption),
+        loosened=frozenset(message.loosened_settings).intersection(TRACKING),
+    )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 from weave.router.v1 import router_pb2 as pb
@@ -21,6 +22,7 @@ from weave_router.inputs import OVERLAY_KEY
 from weave_router.paths.path_status import PathState, PathStatus, path_statuses
 from weave_router.router import Router
 from weave_runtime.messages import read_address, read_key, write_address, write_key, write_route
+from weave_runtime.store import unreadable
 
 _PATH_KINDS = {
     PathKind.NONE: pb.PATH_KIND_NONE,
@@ -46,7 +48,9 @@ class RouterService(RouterServicer):
         translator: Translator,
         tracer: ConnectionTracer,
         firewall: FirewallReader,
+        state_dir: Path | None = None,
     ) -> None:
+        self._state_dir = state_dir
         self._router = router
         self._translator = translator
         self._firewall = firewall
@@ -226,6 +230,7 @@ class RouterService(RouterServicer):
                 pb.GetStatusResponse.Problem(kind=p.kind, text=p.text, stops_pods=p.stops_pods)
                 for p in node.problems
             ],
+            unreadable_records=unreadable.files(self._state_dir),
         )
 
 

@@ -37,7 +37,7 @@ from weave_router.paths.path_finder import Echoes, PathFinder
 from weave_router.paths.port_finder import PortFinder, bound
 from weave_router.problems import Problem
 from weave_router.questions import answer_questions
-from weave_router.records import Records
+from weave_router.records import STATE_FORMAT, Records, prepare
 from weave_router.router import Router
 from weave_router.service import RouterService
 from weave_runtime import removal
@@ -64,9 +64,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             config.store_url,
             config.state_dir,
             owner=config.store_owner,
+            own_format=STATE_FORMAT,
             is_last_life=lambda: removal.is_marked(config.run_dir),
         )
         await stack.enter_async_context(store)
+        await prepare(store, config.state_dir)
         records = Records(store)
         supervisor.start("records", records.run())
         router = Router(config, kernel, records)
@@ -83,7 +85,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         pods = kernel.probe_pods()
         place = ProbePlace(router.node, kernel, pods, router.attacher.locks)
         tracer = ConnectionTracer(router.node, place, kernel.connections())
-        service = RouterService(router, Translator(place, pods), tracer, FirewallReader())
+        service = RouterService(
+            router, Translator(place, pods), tracer, FirewallReader(), config.state_dir
+        )
         server.add(add_RouterServicer_to_server, service)
         await stack.enter_async_context(server)
         http = partial(

@@ -51,6 +51,7 @@ class GetStatusResponse(_message.Message):
     SPOOLED_FIELD_NUMBER: _builtins.int
     ENFORCES_POLICY_FIELD_NUMBER: _builtins.int
     SHORTAGE_FIELD_NUMBER: _builtins.int
+    UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     conflist: _builtins.str
     """Path of the conflist while it is present, else empty."""
@@ -73,6 +74,10 @@ class GetStatusResponse(_message.Message):
 
     @_builtins.property
     def cni_versions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The files with stored records that the service could not read (docs/formats.md)."""
+
     def __init__(
         self,
         *,
@@ -87,10 +92,11 @@ class GetStatusResponse(_message.Message):
         spooled: _builtins.int = ...,
         enforces_policy: _builtins.bool = ...,
         shortage: _builtins.str = ...,
+        unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds", b"adds", "cni_versions", b"cni_versions", "conflist", b"conflist", "dels", b"dels", "enforces_policy", b"enforces_policy", "executable", b"executable", "failures", b"failures", "ready", b"ready", "reasons", b"reasons", "shortage", b"shortage", "spooled", b"spooled"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds", b"adds", "cni_versions", b"cni_versions", "conflist", b"conflist", "dels", b"dels", "enforces_policy", b"enforces_policy", "executable", b"executable", "failures", b"failures", "ready", b"ready", "reasons", b"reasons", "shortage", b"shortage", "spooled", b"spooled", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -908,6 +908,7 @@ class GetStatusResponse(_message.Message):
     TERMINATED_CONNECTIONS_FIELD_NUMBER: _builtins.int
     CONNECTION_LIMIT_FIELD_NUMBER: _builtins.int
     COLLISION_FIELD_NUMBER: _builtins.int
+    UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     name: _builtins.str
     nickname: _builtins.str
@@ -930,6 +931,10 @@ class GetStatusResponse(_message.Message):
     def peers(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.PeerLinks]: ...
     @_builtins.property
     def quarantined(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.QuarantinedDocument]: ...
+    @_builtins.property
+    def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The files with stored records that the service could not read (docs/formats.md)."""
+
     def __init__(
         self,
         *,
@@ -950,10 +955,11 @@ class GetStatusResponse(_message.Message):
         terminated_connections: _builtins.int = ...,
         connection_limit: _builtins.int = ...,
         collision: _builtins.str = ...,
+        unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "targets", b"targets", "terminated_connections", b"terminated_connections", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

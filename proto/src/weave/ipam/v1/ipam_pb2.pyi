@@ -727,6 +727,7 @@ class GetStatusResponse(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     STORE_FIELD_NUMBER: _builtins.int
     EXHAUSTED_FIELD_NUMBER: _builtins.int
+    UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     ready: _builtins.bool
     """True while Allocate would succeed."""
@@ -739,6 +740,10 @@ class GetStatusResponse(_message.Message):
     """
     @_builtins.property
     def families(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Family]: ...
+    @_builtins.property
+    def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The files with stored records that the service could not read (docs/formats.md)."""
+
     def __init__(
         self,
         *,
@@ -748,10 +753,11 @@ class GetStatusResponse(_message.Message):
         reason: _builtins.str = ...,
         store: _builtins.str = ...,
         exhausted: _builtins.str = ...,
+        unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exhausted", b"exhausted", "families", b"families", "name", b"name", "ready", b"ready", "reason", b"reason", "store", b"store"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exhausted", b"exhausted", "families", b"families", "name", b"name", "ready", b"ready", "reason", b"reason", "store", b"store", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

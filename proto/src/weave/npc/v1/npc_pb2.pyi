@@ -173,6 +173,7 @@ class GetStatusResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _builtins.int
     REPAIRS_FIELD_NUMBER: _builtins.int
     STAGED_POLICIES_FIELD_NUMBER: _builtins.int
+    UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     reason: _builtins.str
     policies: _builtins.int
@@ -184,6 +185,10 @@ class GetStatusResponse(_message.Message):
     """Policies that only report what they would block; they are among `policies`."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Problem]: ...
+    @_builtins.property
+    def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The files with stored records that the service could not read (docs/formats.md)."""
+
     def __init__(
         self,
         *,
@@ -194,10 +199,11 @@ class GetStatusResponse(_message.Message):
         problems: _abc.Iterable[Global___GetStatusResponse.Problem] | None = ...,
         repairs: _builtins.int = ...,
         staged_policies: _builtins.int = ...,
+        unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

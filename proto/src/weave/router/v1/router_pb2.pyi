@@ -1309,6 +1309,7 @@ class GetStatusResponse(_message.Message):
     CHANGES_KEYS_FIELD_NUMBER: _builtins.int
     KEY_ROUND_FIELD_NUMBER: _builtins.int
     TRUSTED_SUBNETS_FIELD_NUMBER: _builtins.int
+    UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """True while Prepare would succeed and no problem stops the packets of pods."""
     reason: _builtins.str
@@ -1348,6 +1349,10 @@ class GetStatusResponse(_message.Message):
     def trusted_subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The option of this node: "192.0.2.0/24"."""
 
+    @_builtins.property
+    def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The files with stored records that the service could not read (docs/formats.md)."""
+
     def __init__(
         self,
         *,
@@ -1369,10 +1374,11 @@ class GetStatusResponse(_message.Message):
         changes_keys: _builtins.bool = ...,
         key_round: _builtins.int = ...,
         trusted_subnets: _abc.Iterable[_builtins.str] | None = ...,
+        unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

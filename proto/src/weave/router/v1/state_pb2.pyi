@@ -3,7 +3,7 @@
 isort:skip_file
 The records in the router's store. Only the router reads and writes them.
 
-A record that cannot be read is ignored, and the router logs a warning. It gets the same facts from
+A record that cannot be read is set aside (docs/formats.md). The router gets the same facts from
 the kernel and the other services, except generations, workloads, `weave hide` and the mode of
 encryption.
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from weave.ipam.v1 import ring_pb2
+from weave_ipam.codec import format1
 from weave_ipam.codec.values import (
     genesis_from_proto,
     parse,
@@ -42,7 +43,7 @@ def decode_document(topic: str, payload: bytes) -> DocumentValue:
     try:
         match topic:
             case documents.TOPIC_RING:
-                return decode_ring(payload)
+                return decode_ring(format1.ring(payload))
             case documents.TOPIC_PAXOS:
                 return decode_acceptor(payload)
             case documents.TOPIC_SPACE:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 from weave.ipam.v1 import state_pb2
+from weave_ipam.codec import format1
 from weave_ipam.codec.documents import decode_acceptor, decode_ring, encode_acceptor, encode_ring
 from weave_ipam.codec.values import parse, prefix_from_proto, prefixes_to_proto
 from weave_ipam.core import records
@@ -17,15 +19,22 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, address_from_bytes
 from weave_model.ring import Epoch, Genesis, RingDocument
 from weave_runtime.messages import read_key, read_workload, write_key, write_workload
-from weave_runtime.store import Format
+from weave_runtime.store import Format, Store, unreadable
+from weave_runtime.store.migration import migrate
 
-# This number grows when an older ipam could not read the entries any more.
-STATE_FORMAT = Format(version=1, oldest_reader=1)
+# Releases that call their format 1 can read these entries, see docs/formats.md.
+STATE_FORMAT = Format(version=2, oldest_reader=1)
 
 NAME = "name"
 GENERATION = "generation"
 ENDED = "ended"
 ENDED_ORDER = "ended-order"
+
+
+async def prepare(store: Store, state_dir: Path) -> None:
+    """Migrates old records, and sets unreadable ones aside. Raises StoreError."""
+    await migrate(store, 1, format1.changes)
+    await unreadable.set_aside(store, state_dir, _check)
 
 
 def entries_of(batch: Iterable[Record]) -> dict[str, bytes | None]:
@@ -76,6 +85,24 @@ def for_ranges(
 def allocation_key(key: AttachmentKey) -> str:
     """The store's key of an allocation."""
     return f"allocation/{key.network}/{key.container_id}/{key.interface}"
+
+
+def _check(key: str, value: bytes) -> None:
+    """Reads the entries without which ipam can start. Without one of the others, it could allocate
+    the addresses of another peer. So `state_of` refuses those."""
+    match key.split("/"):
+        case ["allocation" | "quarantine" | "ended-order", *_]:
+            _Draft().read(key, value)
+        case ["seen", *_, writer]:
+            PeerName.parse(writer)
+            decode_ring(value)
+        case ["fence"]:
+            int(value)
+        case ["boot"]:
+            _, generation = value.decode().split()
+            int(generation)
+        case _:
+            pass
 
 
 def _aside_key(universe: Prefix) -> str:
