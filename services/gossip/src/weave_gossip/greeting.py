@@ -40,6 +40,8 @@ class Greeting:
     datagram_peer: PeerName | None = None
     # TLS follows the verdict about this path.
     datagram_tls: bool = False
+    # The version of the build. Empty: an earlier release.
+    software_version: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,8 +62,8 @@ def judge(mine: Greeting, theirs: Greeting) -> Agreement | Refusal:
     if protocol < max(mine.min_protocol, theirs.min_protocol):
         return Refusal(
             RefusalCode.PROTOCOL,
-            f"no common protocol version: here {mine.min_protocol}..{mine.max_protocol}, "
-            f"there {theirs.min_protocol}..{theirs.max_protocol}",
+            f"no common protocol version: here {_versions(mine)}, there {_versions(theirs)}; "
+            f"upgrade {'this node' if mine.max_protocol < theirs.min_protocol else 'that peer'}",
         )
     if mine.cluster_id != theirs.cluster_id:
         return Refusal(
@@ -69,6 +71,11 @@ def judge(mine: Greeting, theirs: Greeting) -> Agreement | Refusal:
             f"another cluster: here {mine.cluster_id!r}, there {theirs.cluster_id[:64]!r}",
         )
     return _judge_keys(mine, theirs, protocol)
+
+
+def _versions(side: Greeting) -> str:
+    build = f" (weave {side.software_version})" if side.software_version else ""
+    return f"{side.min_protocol}..{side.max_protocol}{build}"
 
 
 def _judge_keys(ours: Greeting, other: Greeting, protocol: int) -> Agreement | Refusal:

@@ -67,7 +67,7 @@ def test_judge_chooses_the_newest_common_protocol() -> None:
             replace(PLAIN, min_protocol=2, max_protocol=3),
             PLAIN,
             RefusalCode.PROTOCOL,
-            "no common protocol version: here 2..3, there 1..1",
+            "no common protocol version: here 2..3, there 1..1; upgrade that peer",
         ),
         (
             replace(PLAIN, cluster_id="red"),

@@ -112,6 +112,7 @@ class Greeting(_message.Message):
     DATAGRAM_PORT_FIELD_NUMBER: _builtins.int
     DATAGRAM_PEER_FIELD_NUMBER: _builtins.int
     DATAGRAM_TLS_FIELD_NUMBER: _builtins.int
+    SOFTWARE_VERSION_FIELD_NUMBER: _builtins.int
     magic: _builtins.int
     """0x57454156 ("WEAV"). With any other value the sender is not a peer."""
     min_protocol: _builtins.int
@@ -138,6 +139,8 @@ class Greeting(_message.Message):
     """TLS 1.3 follows the last Verdict, with the certificates of the common secret. The datagrams are
     inside it. It must be set if both peers have the feature "tcp-path-tls".
     """
+    software_version: _builtins.str
+    """The version of the sender's build, to name it in a refusal. Earlier releases send none."""
     @_builtins.property
     def key_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """One for each secret that this peer accepts: the current one, then the previous one while the
@@ -157,10 +160,11 @@ class Greeting(_message.Message):
         datagram_port: _builtins.int = ...,
         datagram_peer: _builtins.bytes = ...,
         datagram_tls: _builtins.bool = ...,
+        software_version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "datagram_peer", b"datagram_peer", "datagram_port", b"datagram_port", "datagram_tls", b"datagram_tls", "key_ids", b"key_ids", "magic", b"magic", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "nonce", b"nonce", "secret_optional", b"secret_optional"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "datagram_peer", b"datagram_peer", "datagram_port", b"datagram_port", "datagram_tls", b"datagram_tls", "key_ids", b"key_ids", "magic", b"magic", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "nonce", b"nonce", "secret_optional", b"secret_optional", "software_version", b"software_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

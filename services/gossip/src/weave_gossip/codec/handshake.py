@@ -18,6 +18,12 @@ from weave_model.peer import PeerName
 _KNOWN_CODES = frozenset(map(int, RefusalCode))
 # Addresses that a refused peer may try instead. A few are enough.
 _MAX_ALTERNATIVES = 8
+_MAX_VERSION = 64
+
+
+class UnsignedHelloError(ValueError):
+    """The Hello is that of a build without signatures. The text is for the operators of both
+    sides."""
 
 
 def encode_greeting(greeting: Greeting) -> bytes:
@@ -33,6 +39,7 @@ def encode_greeting(greeting: Greeting) -> bytes:
         datagram_port=greeting.datagram_port,
         datagram_peer=greeting.datagram_peer or b"",
         datagram_tls=greeting.datagram_tls,
+        software_version=greeting.software_version,
     ).SerializeToString()
 
 
@@ -51,6 +58,7 @@ def decode_greeting(data: bytes) -> Greeting:
         datagram_port=message.datagram_port,
         datagram_peer=PeerName(message.datagram_peer) if message.datagram_peer else None,
         datagram_tls=message.datagram_tls,
+        software_version=printable(message.software_version, _MAX_VERSION),
     )
 
 
@@ -80,6 +88,12 @@ def decode_hello(data: bytes) -> tuple[Hello, bytes] | Refusal:
     if not message.name and (refusal := _refusal_in_place_of(data)):
         return refusal
     check_identity(message)
+    if not message.key and not message.proof:
+        peer = f"{PeerName(message.name)}({printable(message.nickname, MAX_NICKNAME)})"
+        raise UnsignedHelloError(
+            f"incompatible peer {peer}: it runs a build before release 0.1.0, such as 8b88488 "
+            "(protocol 1 without signatures); upgrade all nodes with that build together"
+        )
     if len(message.key) != KEY_BYTES:
         raise ValueError(f"key of {len(message.key)} bytes, not {KEY_BYTES}")
     if not 0 < message.listen_port < 1 << 16:

@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from weave_gossip.codec.handshake import (
+    UnsignedHelloError,
     decode_greeting,
     decode_hello,
     decode_verdict,
@@ -126,6 +127,11 @@ async def agree(
             own = replace(own, proof=side.sign(hello_bytes(own, digest)))
             stream.write(encode_message(encode_hello(own, digest)))
             hello, their_digest = await _read_hello(stream)
+    except UnsignedHelloError as error:
+        # That side has our Hello, and reads a verdict next.
+        too_old = Refusal(RefusalCode.PROTOCOL, str(error))
+        await tell(stream, encode_verdict(too_old))
+        raise LinkError(too_old) from error
     except LinkError as error:
         if error.refusal.code is RefusalCode.MALFORMED and not error.told_by_peer:
             await tell(stream, encode_refusal(error.refusal))
@@ -178,6 +184,8 @@ async def _read_hello(stream: ByteStream) -> tuple[Hello, bytes]:
     data = await read_message(stream, MAX_HELLO_BYTES)
     try:
         decoded = decode_hello(data)
+    except UnsignedHelloError:
+        raise
     except ValueError as error:
         raise LinkError(Refusal(RefusalCode.MALFORMED, f"malformed hello: {error}")) from error
     if isinstance(decoded, Refusal):
