@@ -47,7 +47,7 @@ def prefixes(draw: st.DrawFn, *, hosts: bool = False) -> Prefix:
 hosts = prefixes(hosts=True)
 geneses = st.lists(peer_names, min_size=1, unique=True).map(lambda n: Genesis(tuple(sorted(n))))
 blocks = st.builds(Block, prefixes(), UINT64)
-grants = st.builds(Grant, prefixes(), UINT64, peer_names, epochs, UINT64)
+grants = st.builds(Grant, prefixes(), UINT64, peer_names, epochs, UINT64.filter(bool))
 ended = st.lists(st.builds(Ended, peer_names, epochs)).map(tuple)
 registrations = st.lists(st.builds(Registration, peer_names, epochs, st.text(max_size=50))).map(
     tuple
@@ -61,7 +61,7 @@ ring_documents = st.builds(
     epoch=epochs,
     granted=UINT64,
     received=st.lists(st.builds(Received, peer_names, epochs, UINT64)).map(tuple),
-    claim=st.none() | st.builds(Claim, UINT64, st.lists(prefixes()).map(tuple)),
+    claim=st.none() | st.builds(Claim, UINT64, st.lists(prefixes(), min_size=1).map(tuple)),
     ended=ended,
 )
 ballots = st.builds(Ballot, UINT64, peer_names)

@@ -22,6 +22,7 @@ from weave_cni_shim.core.frame import (
 )
 from weave_model.attachment import AttachmentKey
 from weave_runtime.files import replace_file
+from weave_runtime.store import unreadable
 
 log = logging.getLogger(__name__)
 
@@ -35,7 +36,7 @@ class Delegations:
     async def note(self, key: AttachmentKey, removal: Request) -> None:
         """Stores the DEL of an attachment. If the disk fails, this only logs a warning."""
         try:
-            await asyncio.to_thread(replace_file, self._path(key), encode_request(removal))
+            await asyncio.to_thread(self._write, key, encode_request(removal))
         except OSError as error:
             log.warning(
                 "cannot store a DEL; if the runtime loses it, its address leaks: %s",
@@ -47,8 +48,7 @@ class Delegations:
         """The stored DEL of an attachment. None if its addresses do not
         come from another plugin."""
         try:
-            data = self._path(key).read_bytes()
-            call = parse_call(decode_request(data[:HEADER_BYTES], data[HEADER_BYTES:]))
+            call = _parse(self._path(key).read_bytes())
         except FileNotFoundError:
             return None
         except (FrameError, CniError, OSError) as error:
@@ -60,10 +60,30 @@ class Delegations:
         """Removes the DEL of an attachment that is gone. Idempotent. A disk error
         does not fail the caller."""
         try:
+            self._keep_unreadable(key)
             self._path(key).unlink(missing_ok=True)
         except OSError as error:
             log.warning("cannot remove a stored DEL: %s", error, extra={"attachment": str(key)})
 
+    def _write(self, key: AttachmentKey, data: bytes) -> None:
+        self._keep_unreadable(key)
+        replace_file(self._path(key), data)
+
+    def _keep_unreadable(self, key: AttachmentKey) -> None:
+        """Copies a file that cannot be read, before it is replaced or removed. Raises OSError."""
+        try:
+            data = self._path(key).read_bytes()
+        except FileNotFoundError:
+            return
+        try:
+            _parse(data)
+        except (FrameError, CniError) as error:
+            unreadable.keep(self._folder.parent, f"delegated/{key}", data, str(error))
+
     def _path(self, key: AttachmentKey) -> Path:
         # Network names can be longer than file names.
         return self._folder / f"{hashlib.sha256(str(key).encode()).hexdigest()}.del"
+
+
+def _parse(data: bytes) -> Call:
+    return parse_call(decode_request(data[:HEADER_BYTES], data[HEADER_BYTES:]))

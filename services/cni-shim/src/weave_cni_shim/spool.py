@@ -195,8 +195,10 @@ def _read(path: Path) -> Call | None:
     try:
         data = path.read_bytes()
         call = parse_call(decode_request(data[:HEADER_BYTES], data[HEADER_BYTES:]))
-    except (FrameError, CniError, FileNotFoundError) as error:
-        log.debug("cannot read a stored DEL: %s", error, extra={"file": str(path)})
+    except FileNotFoundError:
+        return None
+    except (FrameError, CniError) as error:
+        log.info("cannot read a stored DEL: %s", error, extra={"file": str(path)})
         return None
     except OSError as error:
         raise NotReady(f"{path} cannot be read: {error.strerror}") from error

@@ -44,7 +44,7 @@ from weave_runtime.http import HttpServer
 from weave_runtime.metrics_port import MetricsPort
 from weave_runtime.process import Supervisor
 from weave_runtime.server import Server
-from weave_runtime.store import Store, open_store
+from weave_runtime.store import Store, open_store, unreadable
 
 if TYPE_CHECKING:
     from prometheus_client.registry import Collector
@@ -125,6 +125,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             cluster_id=config.cluster_id,
             key_ids=tuple(contexts),
             secret_optional=config.password_optional,
+            software_version=settings.version,
         )
         known_hosts = KnownHosts(
             views.peers.items, lambda: driver.ask(lambda mesh: mesh.queries.targets()), now
@@ -134,7 +135,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         stack.push_async_callback(tcp_paths.close)
         network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths)
         stack.push_async_callback(network.shut_down)
-        coordination = _open_coordination(config, store)
+        coordination = await _open_coordination(config, store)
         stack.push_async_callback(coordination.close)
 
         driver.start(network)
@@ -223,7 +224,7 @@ def _close_all(sockets: Iterable[socket.socket]) -> None:
         each.close()
 
 
-def _open_coordination(config: Config, store: Store) -> Coordination:
+async def _open_coordination(config: Config, store: Store) -> Coordination:
     scheme, _, path = config.coordination.partition(":")
     if scheme == "redis":
         from weave_gossip.coordination.redis import RedisCoordination
@@ -231,9 +232,10 @@ def _open_coordination(config: Config, store: Store) -> Coordination:
         return RedisCoordination(config.coordination, config.cluster_id)
     if scheme == "configmap":
         from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-        from weave_gossip.kubernetes.kept import KeptEntries
+        from weave_gossip.kubernetes.kept import KeptEntries, check_entry
         from weave_kubernetes.api import ApiClient
 
+        await unreadable.set_aside(store, config.state_dir, check_entry)
         namespace, _, name = path.partition("/")
         api = ApiClient.in_cluster(os.environ)
         return ConfigMapCoordination(api, namespace, name, kept=KeptEntries(store))

@@ -181,7 +181,7 @@ class Node:
         owner = Owner(allocator, self._store)
         for key, value in (*aside.items(), (identity.BOOT, boot.to_entry())):
             owner.remember(key, value)
-        inputs = MeshInputs(owner, name, self.ring.complete, self._name_changed)
+        inputs = MeshInputs(owner, name, self.ring.complete, self._name_changed, folder)
         inputs.replay(seen_documents(entries), state.ended)
         if state.documents:
             owner.post(lambda _: self.ring.complete())

@@ -19,6 +19,7 @@ from weave_model.ring import FIRST, Epoch
 
 # All fences need about 300 KB, and 400 KB in a ConfigMap. The first hundred need 10 KB.
 KEYS = 32
+PREFIX = "ipam/reclaims/"
 FENCES_PER_KEY = 128
 # The key with the registered life of each peer.
 RETURNS = "ipam/returns"
@@ -29,7 +30,7 @@ MAX_RETURNS_BYTES = 60 << 10
 
 def key_of(peer: PeerName) -> str:
     """The key of Coordination that has the fence of this peer."""
-    return f"ipam/reclaims/{hashlib.sha256(peer).digest()[0] % KEYS}"
+    return f"{PREFIX}{hashlib.sha256(peer).digest()[0] % KEYS}"
 
 
 def find(value: bytes, peer: PeerName) -> Fence | None:

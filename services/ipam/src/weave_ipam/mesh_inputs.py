@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
 
 from weave_ipam import fence_book, message_traces
 from weave_ipam.codec.coordination import decode_genesis, decode_returns
@@ -30,6 +32,7 @@ from weave_ipam.gossip_client import Document, DocumentKey, Peer
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import Epoch, RingDocument
+from weave_runtime.store import unreadable
 
 TOPICS = (TOPIC_RING, TOPIC_PAXOS, TOPIC_SPACE)
 SEEN = "seen"
@@ -72,7 +75,9 @@ class MeshInputs:
         name: PeerName,
         ring_known: Callable[[], None],
         fail: Callable[[str], None],
+        state_dir: Path | None = None,
     ) -> None:
+        self._state_dir = state_dir
         self._owner = owner
         self._gossip = owner.allocator.gossip
         self._coordination = owner.allocator.coordination
@@ -159,6 +164,8 @@ class MeshInputs:
         try:
             if key == fence_book.key_of(self._name):
                 self._post_fence(value)
+            elif key.startswith(fence_book.PREFIX):
+                fence_book.find(value, self._name)  # This finds a damaged value.
             if key == fence_book.RETURNS:
                 self._post_registrations(value)
             for family in Family:
@@ -168,6 +175,10 @@ class MeshInputs:
             log.warning(
                 "ignored an invalid entry of Coordination", extra={"key": key, "reason": str(error)}
             )
+            # The entry stays in Coordination. The copy makes the status report it.
+            if self._state_dir:
+                with suppress(OSError):
+                    unreadable.keep(self._state_dir, f"coordination/{key}", value, str(error))
 
     def _post_fence(self, value: bytes) -> None:
         fence = fence_book.find(value, self._name)

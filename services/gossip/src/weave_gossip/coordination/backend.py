@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from weave_gossip.errors import CoordinationAwayError
 from weave_model.errors import Invalid
 from weave_runtime.watch import Table
 
@@ -22,6 +23,10 @@ MAX_ENTRIES = 1024
 
 # The uninstall hook writes this key. Then all nodes clean up.
 UNINSTALL_KEY = "uninstall"
+# The version of the layout in Redis and in a ConfigMap. A release with a later one writes
+# "<version> <oldest reader>" to FORMAT_KEY. Without that entry the version is 1.
+FORMAT = 1
+FORMAT_KEY = "weave.format"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +73,23 @@ class Coordination(Protocol):
         ...
 
 
+def check_format(place: str, entry: Entry) -> None:
+    """Takes the entry of FORMAT_KEY. Raises CoordinationAwayError if this release is too old for
+    the other entries, and ValueError."""
+    version, oldest_reader = map(int, entry.value.split())
+    if oldest_reader > FORMAT:
+        raise CoordinationAwayError(
+            f"{place} was written by a newer version (format {version}, needs {oldest_reader} to "
+            f"read, this is {FORMAT}). It was not changed. Run that version"
+        )
+
+
 def check_limits(key: str, value: bytes) -> None:
     """Raises Invalid for an empty key or a value over a limit."""
     if not key:
         raise Invalid("a key may not be empty")
+    if key == FORMAT_KEY:
+        raise Invalid(f"the key {key!r} is reserved")
     if len(key.encode()) > MAX_KEY_BYTES:
         raise Invalid(f"the key {key[:32]!r}... is over the limit of {MAX_KEY_BYTES} bytes")
     if len(value) > MAX_VALUE_BYTES:

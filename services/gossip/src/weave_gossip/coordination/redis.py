@@ -11,14 +11,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
 import redis.asyncio
 from redis.exceptions import RedisError, ResponseError
 
-from weave_gossip.coordination.backend import MAX_ENTRIES, Entry, check_limits
+from weave_gossip.coordination.backend import (
+    FORMAT_KEY,
+    MAX_ENTRIES,
+    Entry,
+    check_format,
+    check_limits,
+)
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Exhausted
 from weave_runtime.logs import once_per
@@ -80,6 +85,8 @@ class RedisCoordination:
     async def compare_and_swap(self, key: str, expected_revision: int, value: bytes) -> int:
         """See Coordination. Durable only if Redis is configured so, see `_NEEDED`."""
         check_limits(key, value)
+        # This refuses a hash that this release cannot read.
+        await self._refresh()
         try:
             outcome, revision = await self._redis.eval(
                 _SWAP, 1, self._key, key, expected_revision, value, MAX_ENTRIES
@@ -151,7 +158,9 @@ class RedisCoordination:
             except (RedisError, OSError) as error:
                 raise self._away(error) from error
             try:
-                entries = _decode(raw)
+                if stamp := raw.get(FORMAT_KEY.encode()):
+                    check_format(self._place, _decode(FORMAT_KEY.encode(), stamp))
+                entries = {key.decode(): _decode(key, field) for key, field in raw.items()}
             except ValueError as error:
                 raise CoordinationAwayError(
                     f"{self._place}: the hash {self._key!r} has unknown content ({error})"
@@ -175,11 +184,8 @@ def _text(value: bytes | str) -> str:
     return value.decode() if isinstance(value, bytes) else value
 
 
-def _decode(raw: Mapping[bytes, bytes]) -> dict[str, Entry]:
-    entries = {}
-    for key, field in raw.items():
-        revision, separator, value = field.partition(b":")
-        if not separator:
-            raise ValueError(f"field {key!r}")
-        entries[key.decode()] = Entry(int(revision), value)
-    return entries
+def _decode(key: bytes, field: bytes) -> Entry:
+    revision, separator, value = field.partition(b":")
+    if not separator or not revision.isdigit():
+        raise ValueError(f"field {key!r}")
+    return Entry(int(revision), value)

@@ -9,12 +9,12 @@ from dataclasses import replace
 from weave_gossip.config import Config
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes.events import EventWriter, Observer
-from weave_gossip.kubernetes.membership import Membership, Start
+from weave_gossip.kubernetes.membership import Membership, Start, check_entry
 from weave_gossip.kubernetes.node_status import READY_PORT, NodeStatus
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiClient
 from weave_runtime.process import Supervisor
-from weave_runtime.store import Store
+from weave_runtime.store import Store, unreadable
 
 
 class Cluster:
@@ -42,6 +42,7 @@ class Cluster:
         Raises ApiAway outside a cluster.
         """
         api = ApiClient.in_cluster(os.environ)
+        await unreadable.set_aside(store, config.state_dir, check_entry)
         membership = Membership(api, config.kube_node, port, store)
         taint = config.kube_startup_taint
         status = NodeStatus(api, config.kube_node, membership.own_uid, taint, READY_PORT)

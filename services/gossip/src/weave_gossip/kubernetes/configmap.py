@@ -17,7 +17,13 @@ import random
 import re
 from collections.abc import Mapping
 
-from weave_gossip.coordination.backend import MAX_ENTRIES, Entry, check_limits
+from weave_gossip.coordination.backend import (
+    FORMAT_KEY,
+    MAX_ENTRIES,
+    Entry,
+    check_format,
+    check_limits,
+)
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_gossip.kubernetes.kept import KeptEntries
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
@@ -201,12 +207,11 @@ class ConfigMapCoordination:
         """The entries. Watchers get them unless they have already seen newer ones."""
         if found is None:
             return {}
-        entries = {}
         try:
-            for data_key, text in (found.get("data") or {}).items():
-                revision, _, value = text.partition(":")
-                key = decode_key(data_key)
-                entries[key] = Entry(int(revision), base64.b64decode(value, validate=True))
+            data = found.get("data") or {}
+            if FORMAT_KEY in data:
+                check_format(self._place, _decode(FORMAT_KEY, data[FORMAT_KEY]))
+            entries = {decode_key(key): _decode(key, text) for key, text in data.items()}
             version = int(found["metadata"]["resourceVersion"])
         except (ValueError, KeyError, AttributeError, TypeError) as error:
             raise CoordinationAwayError(
@@ -217,6 +222,14 @@ class ConfigMapCoordination:
             self._version = version
             self._see(entries)
         return entries
+
+
+def _decode(data_key: str, text: str) -> Entry:
+    revision, _, value = text.partition(":")
+    try:
+        return Entry(int(revision), base64.b64decode(value, validate=True))
+    except ValueError as error:
+        raise ValueError(f"key {data_key!r}: {error}") from None
 
 
 def encode_key(key: str) -> str:

@@ -41,10 +41,19 @@ class KeptEntries:
     async def load(self) -> dict[str, Entry] | None:
         """The entries stored since the machine booted. None if there are none."""
         raw = (await self._store.load(_KEY)).get(_KEY)
-        document = json.loads(raw) if raw else {}
-        if document.get("boot") != self._boot_id.read_text():
-            return None
-        return {
-            key: Entry(revision, base64.b64decode(value))
-            for key, (revision, value) in document["entries"].items()
-        }
+        boot, entries = _decode(raw) if raw else (None, None)
+        return entries if boot == self._boot_id.read_text() else None
+
+
+def check_entry(key: str, value: bytes) -> None:
+    """Raises an error if this is the entry of `KeptEntries`, and it cannot be read."""
+    if key == _KEY:
+        _decode(value)
+
+
+def _decode(raw: bytes) -> tuple[str, dict[str, Entry]]:
+    document = json.loads(raw)
+    return document["boot"], {
+        key: Entry(revision, base64.b64decode(value))
+        for key, (revision, value) in document["entries"].items()
+    }

@@ -202,8 +202,17 @@ class Membership:
 
     async def _kept(self) -> dict[str, NodeFacts]:
         entries = await self._store.load(_KEPT)
-        kept = json.loads(entries.get(_KEPT, b"[]"))
-        return {name: NodeFacts(name, uid, tuple(rest)) for name, uid, *rest in kept}
+        return _decode(entries.get(_KEPT, b"[]"))
+
+
+def check_entry(key: str, value: bytes) -> None:
+    """Raises an error if this is the entry with the Nodes, and it cannot be read."""
+    if key == _KEPT:
+        _decode(value)
+
+
+def _decode(value: bytes) -> dict[str, NodeFacts]:
+    return {name: NodeFacts(name, uid, tuple(rest)) for name, uid, *rest in json.loads(value)}
 
 
 def _connect(driver: Driver, targets: tuple[str, ...]) -> None:
