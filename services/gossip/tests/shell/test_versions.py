@@ -17,8 +17,9 @@ from pathlib import Path
 import pytest
 
 from services.gossip.tests.shell import frozen_values as values
-from services.gossip.tests.shell.cluster import Node
+from services.gossip.tests.shell.cluster import Node, errors
 from services.gossip.tests.shell.scripted import ScriptedPeer
+from tests.formats.recorded import OLDEST
 from weave.gossip.v1 import gossip_pb2
 from weave.mesh.v1 import mesh_pb2
 from weave_gossip.codec.facts import FactsCodec
@@ -174,13 +175,18 @@ async def test_peer_without_a_common_protocol_is_refused_with_the_reason(nodes: 
     [node] = nodes(1)
     await node.start()
     stream = PlainStream(*await asyncio.open_connection("127.0.0.1", node.config.port))
-    stream.write(encode_message(greeting(min_protocol=2, max_protocol=3).SerializeToString()))
+    newer = greeting(min_protocol=2, max_protocol=3)
+    newer.software_version = "7.0.0"
+    stream.write(encode_message(newer.SerializeToString()))
     await read_message(stream)
     refusal = mesh_pb2.Refusal.FromString(await read_message(stream))
     stream.abort()
 
     assert refusal.code == mesh_pb2.REFUSAL_CODE_PROTOCOL
-    assert refusal.reason == "no common protocol version: here 1..1, there 2..3"
+    assert refusal.reason == (
+        f"no common protocol version: here 1..1 (weave {(await node.status()).version}), "
+        "there 2..3 (weave 7.0.0); upgrade this node"
+    )
 
 
 async def test_unknown_topics_and_fields_are_forwarded_unchanged(nodes: Nodes, dial: Dial) -> None:
@@ -216,3 +222,36 @@ async def test_refusal_of_a_newer_release_keeps_its_text(nodes: Nodes, dial: Dia
     newer.say(mesh_pb2.Frame(close=refusal))
 
     await node.until(lambda status: status.terminated_connections == 1)
+
+
+@pytest.mark.parametrize("we_dial", [False, True])
+@pytest.mark.parametrize(
+    ("protocol", "named"),
+    [(1, "a build before release 0.1.0"), (2, "2..2 (weave 7.0.0); upgrade this node")],
+)
+async def test_incompatible_peer_is_named_on_both_sides(nodes, caplog, we_dial, protocol, named):
+    caplog.set_level("INFO")
+    [node] = nodes(1)
+    accepted = asyncio.Queue()
+    async with await asyncio.start_server(lambda *ends: accepted.put(ends), "127.0.0.1") as server:
+        if we_dial:
+            await node.start(f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
+            stream = PlainStream(*await accepted.get())
+        else:
+            await node.start()
+            stream = PlainStream(*await asyncio.open_connection("127.0.0.1", node.config.port))
+        first = greeting(min_protocol=protocol, max_protocol=protocol)
+        first.software_version = "7.0.0" if protocol == 2 else ""
+        stream.write(encode_message(first.SerializeToString()))
+        await read_message(stream)
+        if protocol == 1:
+            stream.write(encode_message(bytes.fromhex(OLDEST["unsigned hello"])))
+            await read_message(stream)
+            told = decode_verdict(await read_message(stream))
+        else:
+            told = decode_hello(await read_message(stream))
+        stream.abort()
+
+    assert named in told.reason
+    await node.until(lambda status: any(named in each for each in errors(status)))
+    assert named in caplog.text
