@@ -6,7 +6,6 @@ It imports the code of that tree, so it runs in a process of its own.
 from __future__ import annotations
 
 import argparse
-import enum
 import sys
 import tomllib
 from collections.abc import Iterable, Iterator
@@ -69,7 +68,7 @@ def _of_services(tree: Path) -> Iterator[str]:
             yield from (f"{service}: argument {at + 1}" for at in range(len(defaults)))
             continue
         for item in options_of(import_module(f"{service}.config").Config):
-            members = item.kind.__members__ if isinstance(item.kind, enum.EnumType) else {}
+            members = getattr(item.kind, "__members__", {})
             nargs = "?" if item.kind is bool else None
             choices = (each.value for each in members.values())
             yield from _of_input(f"{service}: flag {item.flag}", nargs, choices)
