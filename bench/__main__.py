@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import json
 import os
@@ -24,7 +23,7 @@ from bench import (
     steps,
     throughput,
 )
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 from bench.plugin import BenchError, Plugin, reference, started
 from bench.throughput import Way
 from weave_client import Node as Services
@@ -117,15 +116,15 @@ def bridged(other: Plugin) -> Iterator[Way]:
             other.call("DEL", name, result)
 
 
-def report(rows: list[Row]) -> int:
-    """Prints the table. Returns 1 if a goal is missed, and otherwise 0."""
-    sys.stdout.write(markdown(rows) + "\n")
-    return 0 if all(row.is_met for row in rows) else 1
+def report(rows: list[Row], *, check: bool) -> int:
+    """Prints the table, and returns the exit status."""
+    sys.stdout.write(markdown(rows, check=check) + "\n")
+    return exit_status(rows, check=check)
 
 
 def main() -> int:
-    """The exit status is 1 if a goal is missed, and 2 if nothing could be measured."""
-    parser = argparse.ArgumentParser(prog="bench", description=__doc__)
+    """The exit status is 1 if --check finds a regression, and 2 if a measurement fails."""
+    parser = command_line("bench", __doc__)
     parser.add_argument("--samples", type=int, default=40, help="calls of each kind (default 40)")
     parser.add_argument("--rounds", type=int, default=5, help="of each load (default 5)")
     parser.add_argument(
@@ -147,9 +146,9 @@ def main() -> int:
     arguments = parser.parse_args()
     try:
         if arguments.delays:
-            return report(fast_path.delays(arguments.rounds, tell))
+            return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
         if arguments.idle:
-            return report(admitted_pods.idle_rows())
+            return report(admitted_pods.idle_rows(), check=arguments.check)
         tell("bringing up a lab")
         with tempfile.TemporaryDirectory(prefix="weave-bench.") as folder:
             work_dir, samples, rounds = Path(folder), arguments.samples, arguments.rounds
@@ -160,7 +159,7 @@ def main() -> int:
                 if arguments.fast_path:
                     with reference(work_dir, handmade.MTU) as other:
                         rows = throughput_rows(lab, other, rounds, fast_only=True)
-                    return report(rows)
+                    return report(rows, check=arguments.check)
                 rows = measure(lab, samples, rounds, work_dir, attach_only=arguments.attach)
             # The first lab is gone now. Its processes would share memory with the next ones.
             tell("ADD and DEL with npc")
@@ -178,7 +177,7 @@ def main() -> int:
         "rows": [asdict(row) | {"met": row.is_met} for row in rows],
     }
     arguments.json.write_text(json.dumps(figures, indent=2) + "\n")
-    return report(rows)
+    return report(rows, check=arguments.check)
 
 
 if __name__ == "__main__":

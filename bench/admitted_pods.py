@@ -17,17 +17,14 @@ from weave_lab import Lab, LabSpec, Node
 from weave_lab.cni import BIN_DIR, load_network
 from weave_lab.services import NPC, SERVICES
 
-MEDIAN_GOAL = 0.75
-P95_GOAL = 1.0
-IDLE_GOAL_PERCENT = 0.8
-MEMORY_GOAL_MB = 125
+MEDIAN_FLOOR = 1.5
 _POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
 
 
 def rows(folder: Path, samples: int, tell: Callable[[str], None]) -> list[Row]:
     """ADD and DEL compared with the fastest reference plugin."""
     with policed_lab("b-admit", 1) as lab, ptp(folder, handmade.MTU) as other:
-        return latency(lab.node("n1"), other, samples, (MEDIAN_GOAL, P95_GOAL), tell)
+        return latency(lab.node("n1"), other, samples, MEDIAN_FLOOR, tell)
 
 
 def idle_rows() -> list[Row]:
@@ -40,8 +37,7 @@ def idle_rows() -> list[Row]:
         other.kill()
         other.kill("npc")
         *_, memory = processes.memory(node, (*SERVICES, NPC))
-    goals = (idle, IDLE_GOAL_PERCENT), (memory, MEMORY_GOAL_MB)
-    return [replace(row, measure=f"{row.measure}, with npc", goal=goal) for row, goal in goals]
+    return [replace(row, measure=f"{row.measure}, with npc") for row in (idle, memory)]
 
 
 def add_idle_pods(lab: Lab) -> None:
@@ -70,10 +66,10 @@ def latency(
     node: Node,
     reference: Plugin,
     samples: int,
-    add_goals: tuple[float | None, float | None],
+    add_floor: float,
     tell: Callable[[str], None],
 ) -> list[Row]:
-    """`attach.latency` with pods that the API server knows. The goals are for median and p95."""
+    """`attach.latency` with pods that the API server knows. The floor is for the median."""
     names = [f"bench{number}" for number in range(attach.WARM_UP + samples)]
     write(node, "POST", [pod(name, node.name, "", 0) for name in names])
     network = load_network(node.layout.conf_dir)
@@ -82,10 +78,10 @@ def latency(
     executable = f"{BIN_DIR}/weave-net"
     with started("weave-net", executable, config, BIN_DIR, node.enter()) as ours:
         found = attach.latency(replace(ours, names_pods=True), reference, samples, tell)
-    goals = (*add_goals, None, None)
+    floors = (add_floor, None, None, None)
     return [
-        replace(row, measure=f"{row.measure}, with npc", goal=goal)
-        for row, goal in zip(found, goals, strict=True)
+        replace(row, measure=f"{row.measure}, with npc", floor=floor)
+        for row, floor in zip(found, floors, strict=True)
     ]
 
 

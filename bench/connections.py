@@ -17,7 +17,7 @@ PAIRS_A_ROUND = 4
 
 
 def compare_connections(
-    measure: str, ours: Way, reference: Way, rounds: int, goal: float
+    measure: str, ours: Way, reference: Way, rounds: int, floor: float
 ) -> list[Row]:
     """The medians, and the median of the ratios of two measurements in a row."""
     rates: dict[str, list[float]] = {ours.name: [], reference.name: []}
@@ -27,7 +27,7 @@ def compare_connections(
     ratios = [a / b for a, b in zip(rates[ours.name], rates[reference.name], strict=True)]
     mine, theirs = (f"{statistics.median(rates[way.name]):.0f}/s" for way in (ours, reference))
     name = f"{measure} against {reference.name}"
-    return [Row(name, mine, theirs, statistics.median(ratios), goal, is_at_least=True)]
+    return [Row(name, mine, theirs, statistics.median(ratios), floor, is_at_least=True)]
 
 
 def _rate(way: Way) -> float:

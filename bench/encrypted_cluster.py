@@ -6,14 +6,13 @@ it has no WireGuard, the nodes encrypt in user space.
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import sys
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 from bench.stream import counters, retransmissions
 from bench.throughput import Way
 from tests.debian_kernel.underlay import count
@@ -164,14 +163,15 @@ def _has_no_more_answers(pod: Pod, before: int) -> bool:
 
 
 def main() -> int:
-    """Prints the table. Returns 1 if a goal is missed."""
+    """Prints the table. Returns the exit status."""
     groups = {"switch": switch, "leaks": leaks, "rotation": rotation}
-    parser = argparse.ArgumentParser(prog="bench.encrypted_cluster", description=__doc__)
+    parser = command_line("bench.encrypted_cluster", __doc__)
     parser.add_argument("group", choices=groups, help="the rows to measure")
-    rows = groups[parser.parse_args().group]()
-    print(markdown(rows))
+    options = parser.parse_args()
+    rows = groups[options.group]()
+    print(markdown(rows, check=options.check))
     print("WireGuard ran in", "the kernel." if WireguardDevices.is_possible() else "user space.")
-    return int(not all(row.is_met for row in rows))
+    return exit_status(rows, check=options.check)
 
 
 if __name__ == "__main__":

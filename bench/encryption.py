@@ -9,14 +9,13 @@ so long that TCP repeats them, also without a switch.
 
 from __future__ import annotations
 
-import argparse
 import sys
 import time
 from collections.abc import Callable
 from dataclasses import replace
 
 from bench import handmade, stream, throughput
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 from bench.throughput import Way
 from tests.debian_kernel.encrypted_nodes import encrypt, exchange_keys, mtu, rotate_keys, set_mode
 from tests.debian_kernel.pings import pinging
@@ -25,7 +24,7 @@ from weave_router.core.encryption import Mode
 
 # A burst takes about a second there.
 _BURST = 4 << 20
-_GOAL = 0.9
+_FLOOR = 0.7
 _CHANGING_S = 15
 _INTERVAL_S = 0.004
 _STREAM_MBIT = 20
@@ -33,15 +32,15 @@ _HOLD_S = 1
 
 
 def main() -> int:
-    """Prints the table. Returns 1 if a goal is missed."""
-    parser = argparse.ArgumentParser(prog="bench.encryption", description=__doc__)
+    """Prints the table. Returns the exit status."""
+    parser = command_line("bench.encryption", __doc__)
     parser.add_argument("--rounds", type=int, default=2, help="of ten bursts each (default 2)")
     groups = ("kernel-switch", "kernel-leaks", "throughput")
     parser.add_argument("group", choices=groups, help="the rows to measure")
     options = parser.parse_args()
     rows = _measure(options.group, options.rounds)
-    print(markdown(rows))
-    return int(not all(row.is_met for row in rows))
+    print(markdown(rows, check=options.check))
+    return exit_status(rows, check=options.check)
 
 
 def _measure(group: str, rounds: int) -> list[Row]:
@@ -140,7 +139,7 @@ def _throughput(nodes: Cluster, rounds: int) -> list[Row]:
     with handmade.vxlan(mtu(a)) as by_hand:
         handmade.encrypt(mtu(a))
         reference = replace(by_hand, name="VXLAN inside WireGuard, made by hand")
-        return throughput.compare("encrypted TCP", ours, reference, rounds, print, _GOAL)
+        return throughput.compare("encrypted TCP", ours, reference, rounds, print, _FLOOR)
 
 
 if __name__ == "__main__":

@@ -2,33 +2,38 @@
 
 from __future__ import annotations
 
+import argparse
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One measurement. `goal` is the maximum, or the minimum for a rate. None: there is no goal."""
+    """One measurement. `floor` is the worst figure that is no regression.
+
+    Only ratios within one run and counts have one, because times and memory depend on the machine.
+    """
 
     measure: str
     ours: str
     reference: str
     figure: float
-    goal: float | None = None
+    floor: float | None = None
     is_at_least: bool = False
     unit: str = ""
 
     @property
     def is_met(self) -> bool:
-        """Whether the goal is reached, or there is none."""
-        if self.goal is None:
+        """Whether the figure is no worse than its floor, or there is none."""
+        if self.floor is None:
             return True
-        return self.figure >= self.goal if self.is_at_least else self.figure <= self.goal
+        return self.figure >= self.floor if self.is_at_least else self.figure <= self.floor
 
     @property
     def verdict(self) -> str:
         """The text for the last column."""
-        return "-" if self.goal is None else "met" if self.is_met else "missed"
+        return "-" if self.floor is None else "met" if self.is_met else "missed"
 
 
 def percentile(values: Sequence[float], percent: float) -> float:
@@ -42,17 +47,28 @@ def ms(seconds: float) -> str:
     return f"{seconds * 1000:.1f} ms"
 
 
-def markdown(rows: Sequence[Row]) -> str:
-    """The table as Markdown."""
-    lines = [
-        "| measure | weave-net | reference | figure | goal | verdict |",
-        "|---|---|---|---|---|---|",
-    ]
+def command_line(program: str, description: str | None) -> argparse.ArgumentParser:
+    """A parser with the option that all benchmarks have."""
+    parser = argparse.ArgumentParser(prog=program, description=description)
+    parser.add_argument(
+        "--check", action="store_true", help="fail if a figure is worse than its regression floor"
+    )
+    return parser
+
+
+def exit_status(rows: Sequence[Row], *, check: bool) -> int:
+    """2: a row has no figure. 1: the check has found a regression."""
+    if not all(math.isfinite(row.figure) for row in rows):
+        return 2
+    return int(check and not all(row.is_met for row in rows))
+
+
+def markdown(rows: Sequence[Row], *, check: bool) -> str:
+    """The table as Markdown. `check` adds the floors."""
+    lines = [["measure", "weave-net", "reference", "figure", "floor", "verdict"], ["---"] * 6]
     for row in rows:
-        sign = "" if row.goal is None else ">= " if row.is_at_least else "<= "
-        goal = "-" if row.goal is None else f"{sign}{row.goal:g}{row.unit}"
-        lines.append(
-            f"| {row.measure} | {row.ours} | {row.reference or '-'} "
-            f"| {row.figure:.3g}{row.unit} | {goal} | {row.verdict} |"
-        )
-    return "\n".join(lines)
+        sign = ">=" if row.is_at_least else "<="
+        floor = "-" if row.floor is None else f"{sign} {row.floor:g}{row.unit}"
+        figure = f"{row.figure:.3g}{row.unit}"
+        lines.append([row.measure, row.ours, row.reference or "-", figure, floor, row.verdict])
+    return "\n".join(f"| {' | '.join(cells if check else cells[:-2])} |" for cells in lines)

@@ -3,7 +3,6 @@ and cold start of ipam."""
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import contextlib
 import os
@@ -13,7 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from bench.figures import Row, markdown, ms, percentile
+from bench.figures import Row, command_line, exit_status, markdown, ms, percentile
 from bench.processes import pss_mb
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.types.v1 import types_pb2
@@ -30,12 +29,8 @@ from weave_model.ring import FIRST, Genesis
 from weave_runtime.testing import RedisServer
 
 CALLERS = 64
-RATE_GOAL = 1000.0
-CORE_GOAL = 10_000.0
 # Callers that a turn of the owner meets at a time: from one alone to all of them.
 CORE_BATCHES = (1, CALLERS)
-# The share of ipam in the 160 MB that a node's processes may have together.
-MEMORY_GOAL_MB = 40.0
 
 
 def core_rate(count: int, batch: int) -> float:
@@ -67,12 +62,12 @@ def core_rate(count: int, batch: int) -> float:
 
 
 def core_rows(count: int) -> list[Row]:
-    """The core alone, the slower of its ways to be driven against the goal."""
+    """The core alone, in each of its ways to be driven."""
     rows = []
     for batch in CORE_BATCHES:
         figure = core_rate(count, batch)
         name = f"allocations/s, core alone, {batch} at a time"
-        rows.append(Row(name, "", "", figure, CORE_GOAL, is_at_least=True, unit="/s"))
+        rows.append(Row(name, "", "", figure, unit="/s"))
     return rows
 
 
@@ -109,7 +104,7 @@ def cpu_s(pid: int) -> float:
 
 
 async def measure(store: str, directory: Path, count: int, *options: str) -> list[Row]:
-    """All figures with one store; the goal is for the embedded one."""
+    """All figures with one store."""
     async with IpamProcess(directory, *options) as ipam:
         await ipam.start()
         cold_s = await ipam.ready()
@@ -126,8 +121,6 @@ async def measure(store: str, directory: Path, count: int, *options: str) -> lis
             f"p50 {ms(middle)}, p95 {ms(high)}",
             "",
             per_second,
-            None if options else RATE_GOAL,
-            is_at_least=True,
             unit="/s",
         ),
         Row(
@@ -137,7 +130,7 @@ async def measure(store: str, directory: Path, count: int, *options: str) -> lis
             (busy_s - idle_s) / count * 1000,
             unit=" ms",
         ),
-        Row(f"memory (PSS) at rest, {store}", f"{idle_mb:.1f} MB", "", idle_mb, MEMORY_GOAL_MB),
+        Row(f"memory (PSS) at rest, {store}", f"{idle_mb:.1f} MB", "", idle_mb),
         Row(f"memory with {count} allocations, {store}", f"{busy_mb:.1f} MB", "", busy_mb),
         Row(f"start to ready without state, {store}", ms(cold_s), "", cold_s, unit=" s"),
         Row(f"start to ready with {count} allocations", ms(warm_s), "", warm_s, unit=" s"),
@@ -163,14 +156,14 @@ async def run(count: int, *, with_redis: bool) -> list[Row]:
 
 
 def main() -> int:
-    """Exit status 1 when a goal is missed."""
-    parser = argparse.ArgumentParser(prog="bench-ipam", description=__doc__)
+    """Prints the table. Returns the exit status."""
+    parser = command_line("bench-ipam", __doc__)
     parser.add_argument("--count", type=int, default=5000, help="allocations (default 5000)")
     parser.add_argument("--redis", action="store_true", help="measure with Redis as well")
     arguments = parser.parse_args()
     rows = asyncio.run(run(arguments.count, with_redis=arguments.redis))
-    sys.stdout.write(markdown(rows) + "\n")
-    return 0 if all(row.is_met for row in rows) else 1
+    sys.stdout.write(markdown(rows, check=arguments.check) + "\n")
+    return exit_status(rows, check=arguments.check)
 
 
 if __name__ == "__main__":

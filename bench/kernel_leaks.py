@@ -36,7 +36,7 @@ def leaks(nodes: Cluster) -> list[Row]:
     ):
         assert reaches(a.pods[0], b.pods[0].ip)
         control, *rows = asyncio.run(_faults(nodes, Path(root)))
-    return [*rows, replace(control, goal=1, is_at_least=True)]
+    return [*rows, replace(control, floor=1, is_at_least=True)]
 
 
 async def _faults(nodes: Cluster, root: Path) -> list[Row]:

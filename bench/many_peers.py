@@ -26,7 +26,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bench import sleeve_peers, wireguard_codec
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 from bench.plugin import BenchError
 from services.sleeve.tests.library import CIPHERS
 from tests.debian_kernel.encrypted_nodes import set_mode
@@ -48,8 +48,6 @@ _MACHINE = Path(__file__).parents[1] / "scripts/run-on-debian-kernel"
 _PEERS = 1000
 # A ring of the tests has a power of two of blocks.
 _BLOCKS = 1024
-_MEMORY_GOAL_MIB = 10
-_CPU_GOAL_PERCENT = 0.5
 # WireGuard makes a new session with each peer after this time, and keeps the one before.
 _REKEY_S = 120
 _SESSIONS = 2
@@ -60,8 +58,8 @@ _ANSWER_S = 30
 
 
 def main() -> int:
-    """Prints a table for the kernel, and one for sleeve. Returns 1 if a goal is missed."""
-    parser = argparse.ArgumentParser(prog="bench.many_peers", description=__doc__)
+    """Prints a table for the kernel, and one for sleeve. Returns the exit status."""
+    parser = command_line("bench.many_peers", __doc__)
     parser.add_argument("-b", action="store_true", help="Linux 6.12")
     parser.add_argument("--real-curve-s", type=float, help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -72,8 +70,8 @@ def main() -> int:
         rows += wireguard_codec.rows(_PEERS)
     else:
         status, rows = 0, _rows(*_measure(), speed=_curve_s() / options.real_curve_s)
-    print(markdown(rows))
-    return status or int(not all(row.is_met for row in rows))
+    print(markdown(rows, check=options.check))
+    return status or exit_status(rows, check=options.check)
 
 
 def _measure() -> tuple[float, float, float]:
@@ -120,7 +118,6 @@ def _rows(clear_mib: float, encrypted_mib: float, handshakes_s: float, speed: fl
             f"{encrypted_mib:.2f} MiB, {encrypted_mib - clear_mib:.2f} of it for encryption",
             f"{clear_mib:.2f} MiB in mode `off`",
             encrypted_mib,
-            _MEMORY_GOAL_MIB,
             unit=" MiB",
         ),
         Row(
@@ -128,7 +125,6 @@ def _rows(clear_mib: float, encrypted_mib: float, handshakes_s: float, speed: fl
             f"{handshakes_s / _PEERS * 1000:.2f} million instructions each",
             f"this processor: {speed:.1f} in a nanosecond",
             100 * handshakes_s / speed / _REKEY_S,
-            _CPU_GOAL_PERCENT,
             unit=" %",
         ),
     ]

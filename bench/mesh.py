@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 from bench.processes import pss_mb
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_runtime.client import connect
@@ -30,9 +30,8 @@ PORT = 6783
 # pod of the DaemonSet gets.
 TARGETS = 3
 PATIENCE_S = 120
-# The goals of the mesh: bytes that an idle peer sends, and megabytes of a process.
-WIRE_GOAL_BYTES_S = 3000
-MEMORY_GOAL_MB = 32
+# Bytes that an idle peer sends. They do not depend on the machine.
+WIRE_FLOOR_BYTES_S = 3000
 UPDATES = 20
 # FULL_MESH_PEERS of the overlay, and its LOW_DEGREE, which a peer reaches at once.
 FULL_MESH = 32
@@ -185,31 +184,28 @@ async def measure(count: int, idle_s: float, secret: str) -> list[Row]:
         Row("links per process, mean", f"{statistics.mean(links):.1f}", "", statistics.mean(links)),
         Row("all know all after", f"{converged_s:.1f} s", "", converged_s, unit=" s"),
         Row("all links are up after", f"{linked_s:.1f} s", "", linked_s, unit=" s"),
-        Row(
-            "an update is everywhere, p95", f"{update_s * 1000:.0f} ms", "", update_s, 2, unit=" s"
-        ),
+        Row("an update is everywhere, p95", f"{update_s * 1000:.0f} ms", "", update_s, unit=" s"),
         Row("idle: CPU per process", f"{statistics.mean(load):.2f} %", "", max(load)),
         Row(
             "idle: bytes/s a process sends, headers included",
             f"{rate:.0f}",
             "",
             rate,
-            WIRE_GOAL_BYTES_S,
+            WIRE_FLOOR_BYTES_S,
         ),
         Row(
             "memory per process (PSS), mean",
             f"{statistics.mean(memory):.1f} MB",
             "",
             statistics.mean(memory),
-            MEMORY_GOAL_MB,
             unit=" MB",
         ),
     ]
 
 
 def main() -> int:
-    """The exit status is 1 if a goal is missed."""
-    parser = argparse.ArgumentParser(prog="bench.mesh", description=__doc__)
+    """Prints the table. Returns the exit status."""
+    parser = command_line("bench.mesh", __doc__)
     parser.add_argument("--peers", type=int, default=25)
     parser.add_argument("--idle", type=float, default=30, help="seconds to watch the idle mesh")
     parser.add_argument("--secret", action="store_true", help="encrypt the links")
@@ -221,8 +217,8 @@ def main() -> int:
     bring_up_loopback()
     secret = os.urandom(16).hex() if arguments.secret else ""
     rows = asyncio.run(measure(arguments.peers, arguments.idle, secret))
-    sys.stdout.write(markdown(rows) + "\n")
-    return 0 if all(row.is_met for row in rows) else 1
+    sys.stdout.write(markdown(rows, check=arguments.check) + "\n")
+    return exit_status(rows, check=arguments.check)
 
 
 if __name__ == "__main__":

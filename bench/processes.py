@@ -11,10 +11,7 @@ from weave_lab import LabError, Node
 from weave_lab.cold_start import cold_start_s
 from weave_lab.services import SERVICES, Service
 
-MEMORY_GOAL_MB = 160
-EXPORTING_MEMORY_GOAL_MB = 200
 IDLE_PODS = 20
-IDLE_GOAL_PERCENT = 1
 # Long enough for several rounds of all periodic work.
 IDLE_S = 40
 # After this time no earlier work is left: a released address stays in quarantine for a minute, and
@@ -47,7 +44,6 @@ def memory(node: Node, services: Sequence[Service] = SERVICES) -> list[Row]:
             f"{total:.1f} MB",
             "",
             total,
-            MEMORY_GOAL_MB,
             unit=" MB",
         ),
     ]
@@ -64,7 +60,6 @@ def exporting_memory(node: Node, pods: int) -> list[Row]:
         f"{total:.1f} MB",
         "",
         total,
-        EXPORTING_MEMORY_GOAL_MB,
         unit=" MB",
     )
     node.kill()
@@ -90,7 +85,6 @@ def idle(node: Node, services: Sequence[Service] = SERVICES) -> list[Row]:
             f"{total:.2f} % ({shares})",
             "",
             total,
-            IDLE_GOAL_PERCENT,
             unit=" %",
         )
     ]

@@ -20,7 +20,6 @@ from weave_router.kernel.pods import namespace
 
 NETNS = "weave-bench-routes"
 ROUTES = 10_000
-GOAL_S = 2.0
 UNIVERSE = Prefix.parse("10.32.0.0/12")
 SELF, *OTHERS = (PeerName(bytes([2, 0, 0, 0, 0, number])) for number in range(1, 12))
 
@@ -36,7 +35,6 @@ def rows() -> list[Row]:
             f"{first_s:.2f} s",
             "",
             first_s,
-            GOAL_S,
             unit=" s",
         ),
         Row(f"{what} and in order (CPU)", f"{again_s:.2f} s", "", again_s, unit=" s"),

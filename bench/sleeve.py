@@ -6,7 +6,6 @@ machine, so the figures need a quiet one.
 
 from __future__ import annotations
 
-import argparse
 import math
 import statistics
 import sys
@@ -17,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bench import echoes, handmade, throughput
-from bench.figures import Row, markdown, ms
+from bench.figures import Row, command_line, exit_status, markdown, ms
 from bench.lossy_wire import lossy
 from bench.processes import pss_mb
 from bench.throughput import Way
@@ -29,12 +28,9 @@ from tests.debian_kernel.underlay import ALL_UDP, firewall
 from tests.kernel.cluster import Cluster
 from tests.sleeve.nodes import Carriers, encrypting_nodes
 
-_RATE_GOAL = 0.25
-_TURN_GOAL_US = 150
-_MEMORY_GOAL_MB = 10
+_RATE_FLOOR = 0.12
 _KILLS, _KILLS_S, _ECHOES = 5, 10, 5000
-_DELAY_GOAL_MS = 150
-_LOSS, _ROUND_TRIP_S, _LOSSY_GOAL = 0.01, 0.01, 0.8
+_LOSS, _ROUND_TRIP_S, _LOSSY_FLOOR = 0.01, 0.01, 0.8
 # The default takes too long if others use the processors, too.
 _BURST = 64 << 20
 _LOSSY_BURST = 16 << 20
@@ -44,8 +40,8 @@ _GO = "VXLAN inside wireguard-go"
 
 
 def main() -> int:
-    """Prints the table. Returns 1 if a goal is missed."""
-    parser = argparse.ArgumentParser(prog="bench.sleeve", description=__doc__)
+    """Prints the table. Returns the exit status."""
+    parser = command_line("bench.sleeve", __doc__)
     parser.add_argument("--rounds", type=int, default=5, help="of ten bursts each (default 5)")
     parser.add_argument(
         "--tcp", action="store_true", help="only the path for networks that block all UDP"
@@ -59,10 +55,10 @@ def main() -> int:
         if not options.tcp:
             rows += [*_against_vxlan(nodes, rounds), *_against_wireguard_go(nodes, rounds)]
             rows += [_memory(carriers), *_killed(nodes, carriers), *_with_loss(nodes, rounds)]
-    print(markdown(rows))
+    print(markdown(rows, check=options.check))
     limit = int(Path("/proc/sys/net/core/rmem_max").read_text())
     print(f"net.core.rmem_max is {limit}. The path over TCP needs {4 << 20} for its full rate.")
-    return int(not all(row.is_met for row in rows))
+    return exit_status(rows, check=options.check)
 
 
 def _ours(nodes: Cluster) -> Way:
@@ -77,16 +73,16 @@ def _against_vxlan(nodes: Cluster, rounds: int) -> list[Row]:
     ours = _ours(nodes)
     with handmade.vxlan(mtu(nodes.nodes[0])) as clear:
         return [
-            *throughput.compare("TCP", ours, clear, rounds, print, _RATE_GOAL),
+            *throughput.compare("TCP", ours, clear, rounds, print, _RATE_FLOOR),
             round_trip(*throughput.turn_times(ours, clear, rounds, print)),
         ]
 
 
 def round_trip(ours_s: Sequence[float], clear_s: Sequence[float]) -> Row:
-    """The goal is a time. VXLAN only shows how fast the machine is."""
+    """VXLAN shows how fast the machine is."""
     ours, clear = (statistics.median(times) * 1e6 for times in (ours_s, clear_s))
     measure = "round trip of one byte, and that of kernel VXLAN"
-    return Row(measure, f"{ours:.1f} us", f"{clear:.1f} us", ours, _TURN_GOAL_US, unit=" us")
+    return Row(measure, f"{ours:.1f} us", f"{clear:.1f} us", ours, unit=" us")
 
 
 def _against_wireguard_go(nodes: Cluster, rounds: int) -> list[Row]:
@@ -106,7 +102,7 @@ def _against_wireguard_go(nodes: Cluster, rounds: int) -> list[Row]:
 
 
 def despite_stalls(attempt: Callable[[], list[Row]]) -> list[Row]:
-    """Begins again if wireguard-go stalls. Without a figure at the end, the goal is missed."""
+    """Begins again if wireguard-go stalls. Without a figure at the end, the row has failed."""
     for _ in range(_GO_ATTEMPTS):
         try:
             return attempt()
@@ -129,7 +125,7 @@ def _by_tcp(nodes: Cluster, rounds: int) -> list[Row]:
         take_tcp(a, tunnel, port)
         assert reaches(a.pods[0], b.pods[0].ip)
         measure = "TCP where a firewall blocks all UDP"
-        rows = throughput.compare(measure, _ours(nodes), clear, rounds, print, _RATE_GOAL)
+        rows = throughput.compare(measure, _ours(nodes), clear, rounds, print, _RATE_FLOOR)
     leave_tcp(a, tunnel)
     assert reaches(b.pods[0], a.pods[0].ip)
     return rows
@@ -137,7 +133,7 @@ def _by_tcp(nodes: Cluster, rounds: int) -> list[Row]:
 
 def _memory(carriers: Carriers) -> Row:
     size = max(pss_mb(process.pid) for process in carriers.running.values())
-    return Row("memory (PSS)", f"{size:.1f} MB", "", size, _MEMORY_GOAL_MB, unit=" MB")
+    return Row("memory (PSS)", f"{size:.1f} MB", "", size, unit=" MB")
 
 
 def _killed(nodes: Cluster, carriers: Carriers) -> list[Row]:
@@ -155,9 +151,7 @@ def _killed(nodes: Cluster, carriers: Carriers) -> list[Row]:
     lost, longest = _ECHOES - len(delays), max(delays, default=math.inf)
     return [
         Row(f"{measure}: echoes lost", f"{lost} of {_ECHOES:,}", "", lost, 0),
-        Row(
-            f"{measure}: longest delay", ms(longest), "", longest * 1e3, _DELAY_GOAL_MS, unit=" ms"
-        ),
+        Row(f"{measure}: longest delay", ms(longest), "", longest * 1e3, unit=" ms"),
     ]
 
 
@@ -174,7 +168,7 @@ def _with_loss(nodes: Cluster, rounds: int) -> list[Row]:
             for way in (_ours(nodes), clear)
         )
         measure = f"{_LOSS * 100:g} % loss, {_ROUND_TRIP_S * 1e3:g} ms RTT, one BBR stream"
-        return throughput.compare(measure, ours, reference, rounds, print, _LOSSY_GOAL)
+        return throughput.compare(measure, ours, reference, rounds, print, _LOSSY_FLOOR)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
 """What 1,000 peers cost the process for WireGuard in user space, on the real processor.
 
 This is a part of `make bench-encryption ROWS=peers`. This process begins the handshakes of all
-peers, and sleeve answers them. The figures are CPU times of all its threads. They have no goal: the
-goal for 1,000 peers is that of WireGuard in the kernel.
+peers, and sleeve answers them. The figures are CPU times of all its threads.
 """
 
 from __future__ import annotations

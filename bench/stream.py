@@ -12,7 +12,6 @@ from bench.plugin import BenchError
 from bench.throughput import Way
 from tests.waiting import wait_until
 
-_GOAL = 3
 _LONGEST_S = 600
 _START_S = 60
 # The slow start is over after so many segments.
@@ -39,7 +38,6 @@ def retransmissions(way: Way, mbit: int, switch: Callable[[], None]) -> Row:
         f"{repeated} of {sent} segments; {spurious} arrived twice",
         f"{repeated_later} of {sent_later} without a switch",
         repeated,
-        _GOAL,
     )
 
 

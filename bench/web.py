@@ -7,19 +7,20 @@ import sys
 import urllib.request
 from pathlib import Path
 
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 
-GOAL_MB = 60
 SIZES = (3, 300)
 # What a browser asks for.
 _QUESTIONS = ("", "now/0", "at/0", "flows/0/9999999999", "find/shop", "policies/80")
 
 
 def main() -> int:
-    """Prints a table. Returns 1 if the page needs more memory than it may."""
+    """Prints a table."""
+    parser = command_line("bench.web", __doc__)
+    options = parser.parse_args()
     rows = [_row(nodes) for nodes in SIZES]
-    print(markdown(rows))
-    return int(not all(row.is_met for row in rows))
+    print(markdown(rows, check=options.check))
+    return exit_status(rows, check=options.check)
 
 
 def _row(nodes: int) -> Row:
@@ -36,7 +37,7 @@ def _row(nodes: int) -> Row:
         finally:
             page.kill()
     measure = f"memory of the page with {nodes} nodes"
-    return Row(measure, f"{size:.1f} MB", "", size, GOAL_MB, unit=" MB")
+    return Row(measure, f"{size:.1f} MB", "", size, unit=" MB")
 
 
 def _resident_mb(pid: int) -> float:

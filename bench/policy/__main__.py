@@ -1,11 +1,10 @@
-"""`make bench-policy`: measures network policies, and prints one Markdown table with goals.
+"""`make bench-policy`: measures network policies, and prints one Markdown table.
 
-Exit status 1: a goal is missed; 2: nothing could be measured.
+Exit status 1: --check found a regression; 2: a measurement failed.
 """
 
 from __future__ import annotations
 
-import argparse
 import sys
 import tempfile
 import time
@@ -13,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from bench.figures import Row, markdown
+from bench.figures import Row, command_line, exit_status, markdown
 from bench.plugin import BenchError
 from bench.policy import cut, events, followed, leaks, memory, packets, whole_node
 from weave_lab import LabError
@@ -43,7 +42,7 @@ def measures_with(changes: int) -> dict[str, Callable[[Path], list[Row]]]:
 
 def main() -> int:
     """Measures all, or what is named."""
-    parser = argparse.ArgumentParser(prog="bench.policy", description=__doc__)
+    parser = command_line("bench.policy", __doc__)
     names = ", ".join(measures_with(0))
     parser.add_argument("measures", nargs="*", help=f"any of {names}; none: all of them")
     parser.add_argument("--changes", type=int, default=leaks.CHANGES, help="of `leaks`")
@@ -62,8 +61,8 @@ def main() -> int:
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
         return 2
-    sys.stdout.write(f"{markdown(rows)}\n\n{ELSEWHERE}\n")
-    return 0 if all(row.is_met for row in rows) else 1
+    sys.stdout.write(f"{markdown(rows, check=given.check)}\n\n{ELSEWHERE}\n")
+    return exit_status(rows, check=given.check)
 
 
 if __name__ == "__main__":

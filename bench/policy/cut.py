@@ -19,7 +19,6 @@ from bench.policy.volleys import Volley
 from weave_netlink.socket import NETLINK_NETFILTER
 
 CONNECTIONS = 20000
-GOAL_MS = 200
 _PODS, _POLICIES = 1000, 1000
 _FIRST_PORT = 1024
 _PORT = cluster.OPEN_PORT
@@ -80,7 +79,7 @@ def rows(folder: Path) -> list[Row]:
         cut_s, arrived = ends.node.call(lambda: asyncio.run(_cut(folder, ends)))
     what = f"{CONNECTIONS:,} connections that a change forbids"
     return [
-        Row(f"{what}: until the last is cut", ms(cut_s), "", cut_s * 1000, GOAL_MS, unit=" ms"),
+        Row(f"{what}: until the last is cut", ms(cut_s), "", cut_s * 1000, unit=" ms"),
         Row(f"{what}: packets that arrive afterwards", str(arrived), "", arrived, 0),
     ]
 

@@ -25,8 +25,6 @@ from weave_netlink.socket import NETLINK_NETFILTER
 PODS, POLICIES = 5000, 1000
 PER_S = 200
 EVENTS = 2000
-GOAL_MS = 10
-ADMIT_P50_GOAL_MS, ADMIT_P99_GOAL_MS = 2, 10
 _ADMITTED = 500
 _PATIENCE_S = 30
 # linux/netfilter/nfnetlink.h: the group of nf_tables.
@@ -102,7 +100,7 @@ async def latency(made: Service, pods: int) -> list[Row]:
     what = f"API event to the kernel, {PER_S} a second"
     return [
         _row(f"{what}, p50", percentile(found.seconds, 50)),
-        _row(f"{what}, p99", percentile(found.seconds, 99), GOAL_MS),
+        _row(f"{what}, p99", percentile(found.seconds, 99)),
         _row(f"{what}, CPU time of npc for one", used_s / EVENTS),
     ]
 
@@ -121,13 +119,13 @@ async def admission(made: Service) -> list[Row]:
             times.append(await made.admit(number))
     return [
         _row("a gRPC call that does no work, p50", percentile(empty, 50)),
-        _row("Admit p50", percentile(times, 50), ADMIT_P50_GOAL_MS),
-        _row("Admit p99", percentile(times, 99), ADMIT_P99_GOAL_MS),
+        _row("Admit p50", percentile(times, 50)),
+        _row("Admit p99", percentile(times, 99)),
     ]
 
 
-def _row(measure: str, seconds: float, goal_ms: float | None = None) -> Row:
-    return Row(measure, ms(seconds), "", seconds * 1000, goal_ms, unit=" ms")
+def _row(measure: str, seconds: float) -> Row:
+    return Row(measure, ms(seconds), "", seconds * 1000, unit=" ms")
 
 
 async def _send(made: Service, found: Commits, number: int, pods: int) -> None:

@@ -19,7 +19,6 @@ from weave_lab import LabSpec, Node
 from weave_lab.services import NPC
 
 RATE = 1000
-GOAL_PERCENT = 2
 MEASURED_S = 20
 # The first datagrams fill caches.
 _WARM_UP_S = 3
@@ -72,7 +71,6 @@ def _row(node: Node, ports: int, output: Path) -> Row:
         f"{share:.2f} %, {sum(flows)} connections in {len(flows)} lines",
         f"{alone:.2f} % without a caller",
         share,
-        GOAL_PERCENT,
         unit=" %",
     )
 

@@ -17,7 +17,6 @@ from tests.kernel.namespaces import netns
 from weave_lab import Lab, LabSpec
 
 PODS, POLICIES = (1000, 5000, 10000), 1000
-BASE_MB, POD_KB = 30, 2
 
 
 def rows(folder: Path) -> list[Row]:
@@ -28,8 +27,7 @@ def rows(folder: Path) -> list[Row]:
             with netns("bench") as space:
                 size = space.call(partial(asyncio.run, _size_mb(folder / str(pods), pods)))
             what = f"memory of npc on a node, {pods:,} pods known (PSS)"
-            goal = BASE_MB + pods * POD_KB / 1024
-            found.append(Row(what, f"{size:.1f} MB", "", size, goal, unit=" MB"))
+            found.append(Row(what, f"{size:.1f} MB", "", size, unit=" MB"))
     return found
 
 

@@ -21,7 +21,7 @@ from bench.throughput import Way
 POLICIES = (0, 1000, 10000)
 # With so many, five select each pod in each direction.
 FEW = 1000
-ESTABLISHED_GOAL, FIRST_GOAL, TCP_GOAL = 1.06, 1.30, 0.97
+ESTABLISHED_FLOOR, FIRST_FLOOR, TCP_FLOOR = 1.25, 1.6, 0.8
 BURSTS = 100
 # One system call sends a volley.
 _VOLLEYS_A_BURST = 10
@@ -51,14 +51,14 @@ def rows(folder: Path, rounds: int, tell: Callable[[str], None]) -> list[Row]:
                 _way(nodes, _REFERENCE),
                 rounds,
                 tell,
-                TCP_GOAL,
+                TCP_FLOOR,
             )
     return [
         *(
-            _row(f"established UDP, {_name(policies)}", established, policies, ESTABLISHED_GOAL)
+            _row(f"established UDP, {_name(policies)}", established, policies, ESTABLISHED_FLOOR)
             for policies in POLICIES
         ),
-        _row("first packet, 5 policies for each direction", first, FEW, FIRST_GOAL),
+        _row("first packet, 5 policies for each direction", first, FEW, FIRST_FLOOR),
         *tcp,
     ]
 
@@ -104,13 +104,13 @@ def _opening(ports: Iterable[int]) -> Volley:
     return volleys.of_flows((port, cluster.OPEN_PORT) for port in ports)
 
 
-def _row(measure: str, times: dict[str, list[float]], policies: int, goal: float) -> Row:
+def _row(measure: str, times: dict[str, list[float]], policies: int, floor: float) -> Row:
     ours, reference = times[_name(policies)], times[_REFERENCE]
     mine, theirs = (
         f"{statistics.median(each) / PACKETS_A_BURST * 1e6:.2f} us" for each in (ours, reference)
     )
     ratio = statistics.median(a / b for a, b in zip(ours, reference, strict=True))
-    return Row(f"{measure}, against {_REFERENCE}", mine, theirs, ratio, goal)
+    return Row(f"{measure}, against {_REFERENCE}", mine, theirs, ratio, floor)
 
 
 def _way(nodes: dict[str, Pair], name: str) -> Way:

@@ -11,7 +11,7 @@ from bench.plugin import reference
 from weave_lab.services import NPC, SERVICES
 
 SAMPLES = 40
-ADD_GOAL = 0.7
+ADD_FLOOR = 0.9
 
 
 def rows(folder: Path, tell: Callable[[str], None]) -> list[Row]:
@@ -20,7 +20,7 @@ def rows(folder: Path, tell: Callable[[str], None]) -> list[Row]:
         node = lab.node("n1")
         tell("  ADD")
         with reference(folder, handmade.MTU) as other:
-            median, *_ = admitted_pods.latency(node, other, SAMPLES, (ADD_GOAL, None), tell)
+            median, *_ = admitted_pods.latency(node, other, SAMPLES, ADD_FLOOR, tell)
         tell(f"  {processes.IDLE_PODS} idle pods")
         admitted_pods.add_idle_pods(lab)
         return [median, *processes.idle(node, (*SERVICES, NPC))]

@@ -54,7 +54,7 @@ def move(environment: Path, old: str, new: str) -> None:
             path.write_bytes(content.replace(old.encode(), new.encode()))
 
 
-def run(checkout: Path, script: str, *, statuses: tuple[int, ...] = (0,)) -> str:
+def run(checkout: Path, script: str) -> str:
     done = subprocess.run(
         ["bash", "-euo", "pipefail", "-c", script],
         cwd=checkout,
@@ -64,7 +64,7 @@ def run(checkout: Path, script: str, *, statuses: tuple[int, ...] = (0,)) -> str
         timeout=TIMEOUT_S,
         check=False,
     )
-    assert done.returncode in statuses, done.stdout[-3000:] + done.stderr[-3000:]
+    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
     return done.stdout
 
 
@@ -81,8 +81,7 @@ def test_tests_and_benchmarks_find_their_files_in_a_node(checkout: Path) -> None
     lab_test = "tests/contract/cni/test_versions.py -k weave-net"
 
     tested = run(checkout, f"make test WORKERS=1 ARGS='{lab_test}'")
-    # Status 1 means that a benchmark missed its goal. This can happen on a busy machine.
-    measured = run(checkout, ".venv/bin/python -m bench --attach --samples=2", statuses=(0, 1))
+    measured = run(checkout, ".venv/bin/python -m bench --attach --samples=2")
 
     assert " passed" in tested
     assert "STATUS p50" in measured

@@ -1,4 +1,4 @@
-"""The rows of `make bench-sleeve` judge the goals, and its wire loses frames."""
+"""When a benchmark fails, and how the wire of `make bench-sleeve` loses frames."""
 
 from __future__ import annotations
 
@@ -9,14 +9,19 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from bench import throughput
-from bench.figures import Row
+from bench.figures import Row, exit_status, markdown
 from bench.lossy_wire import copy_frames
-from bench.sleeve import despite_stalls, round_trip
+from bench.sleeve import despite_stalls
 
 
-@pytest.mark.parametrize(("ours_us", "clear_us", "verdict"), [(341, 90, "missed"), (140, 4, "met")])
-def test_round_trip_is_judged_by_its_time(ours_us: int, clear_us: int, verdict: str) -> None:
-    assert round_trip([ours_us / 1e6], [clear_us / 1e6]).verdict == verdict
+@pytest.mark.parametrize(("figure", "is_at_least"), [(0.5, True), (2, False)])
+def test_regression_fails_only_with_check(figure: float, is_at_least: bool) -> None:
+    worse, better = ([Row("TCP", "", "", each, 1, is_at_least)] for each in (figure, 1 / figure))
+
+    assert exit_status(worse, check=False) == exit_status(better, check=True) == 0
+    assert exit_status(worse, check=True) == 1
+    assert "missed" in markdown(worse, check=True)
+    assert "missed" not in markdown(worse, check=False)
 
 
 def stalling(name: str) -> list[Row]:
@@ -34,7 +39,7 @@ def stalling(name: str) -> list[Row]:
 def test_stall_of_wireguard_go_ends_only_its_row() -> None:
     (row,) = despite_stalls(lambda: stalling("VXLAN inside wireguard-go"))
 
-    assert (row.ours, row.verdict) == ("not measured", "missed")
+    assert (row.ours, exit_status([row], check=False)) == ("not measured", 2)
 
 
 def test_stall_of_sleeve_is_an_error() -> None:
