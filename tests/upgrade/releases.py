@@ -1,0 +1,93 @@
+"""The two ends of an upgrade: the working tree, and a former commit built below build/upgrade."""
+
+import fcntl
+import shutil
+import subprocess
+import sys
+import sysconfig
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+class ReleaseError(Exception):
+    """A commit cannot be found or built."""
+
+
+@dataclass(frozen=True)
+class Release:
+    name: str
+    tree: Path
+    python: str
+
+    @property
+    def executable(self):
+        return self.tree / "services/cni-shim/exec/build/weave-net"
+
+    @property
+    def packet_loops(self):
+        return self.tree / "services/sleeve/packets/build/sleeve.so"
+
+    @property
+    def variables(self):
+        """They lead the services to the compiled parts of this release."""
+        return {
+            "WEAVE_EXECUTABLE": str(self.executable),
+            "WEAVE_PROGRAMS": str(self.tree / "services/router/bpf/build/flow_cache.o"),
+        }
+
+
+WORKING_TREE = Release("the working tree", ROOT, sys.executable)
+
+
+def resolve(name, repository=ROOT):
+    """The full hash of a commit."""
+    git = ["git", "-C", repository, "rev-parse"]
+    is_shallow = _run(*git, "--is-shallow-repository") == "true"
+    try:
+        return _run(*git, "--verify", "--end-of-options", f"{name}^{{commit}}")
+    except ReleaseError:
+        hint = "; the clone is shallow, so run `git fetch --unshallow`" if is_shallow else ""
+        raise ReleaseError(f"FROM={name}: this repository has no such commit{hint}") from None
+
+
+def built(commit):
+    """Builds a commit, unless an earlier run has finished that."""
+    tree = ROOT / "build/upgrade" / commit
+    release = Release(commit[:8], tree, str(tree / ".venv/bin/python"))
+    _run("mkdir", "-p", tree.parent)
+    with tree.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (tree / ".built").exists():
+            shutil.rmtree(tree, ignore_errors=True)
+            _build(commit, tree)
+            (tree / ".built").touch()
+    return release
+
+
+def _build(commit, tree):
+    archive = tree / "source.tar"
+    _run("mkdir", tree)
+    _run("git", "-C", ROOT, "archive", "--output", archive, commit)
+    _run("tar", "-xf", archive, "-C", tree)
+    archive.unlink()
+    for makefile in tree.glob("services/*/*/Makefile"):
+        _run("make", "-C", makefile.parent)
+    sources = [*tree.glob("*/src"), *tree.glob("*/*/src")]
+    _run(sys.executable, "-I", "-m", "compileall", "-q", *sources)
+    _run(sys.executable, "-m", "venv", "--without-pip", tree / ".venv")
+    # The libraries are today's. Python does not read the .pth files of a directory that is named
+    # here, so this interpreter cannot import the working tree.
+    (packages,) = tree.glob(".venv/lib/*/site-packages")
+    paths = [*sources, sysconfig.get_path("purelib")]
+    (packages / "release.pth").write_text("".join(f"{path}\n" for path in paths))
+    (packages / "release.pth").chmod(0o644)
+
+
+def _run(*command):
+    # The users of the services must be able to read the files.
+    done = subprocess.run(command, capture_output=True, text=True, check=False, umask=0o022)
+    if done.returncode != 0:
+        raise ReleaseError(f"{' '.join(map(str, command))} failed: {done.stderr or done.stdout}")
+    return done.stdout.strip()
