@@ -22,6 +22,7 @@ nav:
       - operations.md
       - network-policy.md
       - api.md
+      - formats.md
       - remote-clients.md
       - examples.md
       - contributing.md

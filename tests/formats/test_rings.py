@@ -84,12 +84,13 @@ async def test_peer_that_came_back_in_format_1_can_be_removed_again():
         [first] = made.nodes
         await first.until_ready()
 
-        for number in (4, 2):
-            await first.stub.Reclaim(
-                ipam_pb2.ReclaimRequest(peer=str(numbered(number))), timeout=60
-            )
+        back, left = (ipam_pb2.ReclaimRequest(peer=str(numbered(each))) for each in (2, 4))
+        removal = first.stub.Reclaim(back, timeout=60)
+        await first.ring_when(lambda ring: left.peer in ring.values())
+        await first.stub.Reclaim(left, timeout=60)
+        await removal
 
-        assert set((await first.ring()).values()) == {str(first.name)}
+        assert await first.ring() == {"10.32.0.0/24": str(first.name)}
 
 
 def test_fence_of_format_1_counts_only_for_a_peer_that_is_not_back():

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import sqlite3
 from collections.abc import Iterator
 
 import pytest
@@ -54,6 +56,28 @@ def test_node_keeps_its_name_and_addresses_after_loss_of_state(
     assert reached == []
     assert len({pod.address for pod in (*added, *pods)}) == len(added) + len(pods)
     assert peer_name(n1) == name
+
+
+def test_pods_behind_unreadable_records_stay_connected(n1, pods):
+    here, _, far = pods
+    damaged = {"router": "attachment/%", "ipam": "allocation/%", "gossip": "own/endpoints%"}
+    with traffic.flowing([(here, far)], PING_INTERVAL_S) as stop:
+        for service, keys in damaged.items():
+            n1.stop(service)
+            path = n1.layout.state_dir / service / "state.db"
+            with contextlib.closing(sqlite3.connect(path)) as db, db:
+                db.execute("UPDATE entries SET value = x'ff' WHERE key LIKE ?", (keys,))
+            n1.start(service)
+        n1.wait_ready()
+        [flow] = stop()
+    status = n1.exec(["weave", "status"]).stdout
+    n1.exec(["sh", "-c", "rm -r /var/lib/weave/*/unreadable"])
+
+    assert flow.lost == 0
+    assert here.address in n1.exec(["weave", "ps"]).stdout
+    for service in damaged:
+        assert f"Unreadable: record kept in /var/lib/weave/{service}/unreadable/" in status
+    assert "Unreadable" not in n1.exec(["weave", "status"]).stdout
 
 
 def test_node_without_state_works_while_a_silent_peer_delays_its_claim(
