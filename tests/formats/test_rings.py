@@ -86,7 +86,7 @@ async def test_peer_that_came_back_in_format_1_can_be_removed_again():
 
         back, left = (ipam_pb2.ReclaimRequest(peer=str(numbered(each))) for each in (2, 4))
         removal = first.stub.Reclaim(back, timeout=60)
-        await first.ring_when(lambda ring: left.peer in ring.values())
+        await first.ring_when(lambda ring: back.peer not in ring.values())
         await first.stub.Reclaim(left, timeout=60)
         await removal
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -159,8 +160,8 @@ class RedisCoordination:
                 raise self._away(error) from error
             try:
                 if stamp := raw.get(FORMAT_KEY.encode()):
-                    check_format(self._place, _decode(FORMAT_KEY.encode(), stamp))
-                entries = {key.decode(): _decode(key, field) for key, field in raw.items()}
+                    check_format(self._place, _entry(FORMAT_KEY.encode(), stamp))
+                entries = _decode(raw)
             except ValueError as error:
                 raise CoordinationAwayError(
                     f"{self._place}: the hash {self._key!r} has unknown content ({error})"
@@ -184,7 +185,11 @@ def _text(value: bytes | str) -> str:
     return value.decode() if isinstance(value, bytes) else value
 
 
-def _decode(key: bytes, field: bytes) -> Entry:
+def _decode(raw: Mapping[bytes, bytes]) -> dict[str, Entry]:
+    return {key.decode(): _entry(key, field) for key, field in raw.items()}
+
+
+def _entry(key: bytes, field: bytes) -> Entry:
     revision, separator, value = field.partition(b":")
     if not separator or not revision.isdigit():
         raise ValueError(f"field {key!r}")
