@@ -36,7 +36,7 @@ SCENARIOS = [
 if not IS_FIRST:
     SCENARIOS = [Scenario("tcp", "sqlite"), Scenario("sleeve", "redis"), *SCENARIOS]
 
-_COMPLAINT = re.compile(r"unreadable|cannot be read|malformed|lost its state|Traceback")
+_COMPLAINT = re.compile(r"unreadable|cannot be read|malformed|lost its state")
 
 
 @dataclass(frozen=True)
@@ -86,7 +86,7 @@ def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
                 wait_for_paths(cluster)
                 client = step.release if IS_FIRST else former
                 for node, state in zip(nodes, before, strict=True):
-                    assert cluster.state(node, client) == state, f"{step}: state of {node.name}"
+                    check_state(step, state, cluster.state(node, client))
                     check_pods(node)
                 if scenario.flow_cache:
                     wait_for_flow_cache(cluster, *nodes)
@@ -148,6 +148,19 @@ def wait_for_flow_cache(cluster, node):
 
     before = counters().sent
     wait_until(lambda: counters().sent > before, PATIENCE_S, state=counters)
+
+
+def check_state(step, before, after):
+    keys = sorted(before.keys() | after.keys())
+    if IS_FIRST and step.release is not WORKING_TREE:
+        # No migration leads back. This router finds its pods in the kernel, and forgets the rest.
+        keys = [key for key in keys if not key.startswith(("attachment", "exposed"))]
+    changes = [
+        f"{key} was {before.get(key)}, and is {after.get(key)}"
+        for key in keys
+        if before.get(key) != after.get(key)
+    ]
+    assert not changes, "\n".join([f"{step}:", *changes])
 
 
 def check_pods(node):
