@@ -306,3 +306,19 @@ def test_mtu_and_source_of_a_tunnel_change_together_in_place(rig: Rig, node: Net
     assert diff(desired, rig.found()) == []
     (after,) = node.ip_json("link", "show", "vxlan-6784")
     assert (after["ifindex"], after["mtu"]) == (before["ifindex"], 1390)
+
+
+def test_neighbours_of_a_changed_tunnel_are_back_before_the_rules_load(
+    rig: Rig, node: Netns
+) -> None:
+    desired = rig.reconcile(inputs())
+    # As 8b88488 leaves it.
+    links = frozenset(replace(link, arp=True) for link in desired.links)
+    former = diff(replace(desired, links=links), rig.found())
+    assert node.call(lambda: rig.kernel.apply(former)) == []
+    operations = diff(desired, replace(rig.found(), ruleset=""))
+
+    early = operations[: operations.index(LoadRuleset(desired.ruleset))]
+    assert node.call(lambda: rig.kernel.apply(early)) == []
+
+    assert diff(desired, rig.found()) == []

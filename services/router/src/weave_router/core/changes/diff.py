@@ -19,6 +19,7 @@ from weave_router.core.state import (
     KernelState,
     Link,
     LinkKind,
+    Neighbour,
     RouteKind,
     Vxlan,
 )
@@ -111,7 +112,8 @@ def diff(desired: KernelState, found: KernelState) -> list[Operation]:
         desired = replace(desired, routes=frozenset(certain))
     operations = _replaced_links(desired, found)
     found = _without_links(found, {str(link.key) for link in _objects(operations)})
-    found = _without_flushed_neighbours(desired, found)
+    flushed = _flushed_neighbours(desired, found)
+    found = replace(found, neighbours=found.neighbours - flushed)
     added: dict[str, list[Operation]] = {}
     removed: dict[str, list[Operation]] = {}
     for kind in _KINDS:
@@ -119,8 +121,13 @@ def diff(desired: KernelState, found: KernelState) -> list[Operation]:
     added["links"] = [operation for operation in added["links"] if not _makes_pod_link(operation)]
     removed["sysctls"] = []
     operations += removed["intruders"]
+    restored, added["neighbours"] = _split(
+        added["neighbours"], lambda each: isinstance(each, Add) and each.what in flushed
+    )
+    # Packets are lost until these are back, so they do not wait for the rules.
+    operations += added["links"] + restored
     # A device may accept an address only after a sysctl is set.
-    operations += added["links"] + _in_switch_order(added["sysctls"]) + added["addresses"]
+    operations += _in_switch_order(added["sysctls"]) + added["addresses"]
     if desired.ruleset and desired.ruleset != found.ruleset:
         operations.append(LoadRuleset(desired.ruleset))
     additions, removals = _compare_sets(desired, found)
@@ -210,16 +217,12 @@ def _without_links(found: KernelState, names: set[str]) -> KernelState:
     )
 
 
-def _without_flushed_neighbours(desired: KernelState, found: KernelState) -> KernelState:
-    """The state without the neighbours that the kernel drops. When the ARP setting of a device
-    changes, the kernel drops all its neighbours, even permanent ones."""
+def _flushed_neighbours(desired: KernelState, found: KernelState) -> frozenset[Neighbour]:
+    """When the ARP setting of a device changes, the kernel drops all its neighbours, even
+    permanent ones."""
     wanted = {link.name: link.arp for link in desired.links}
     switched = {x.name for x in found.links if x.arp != wanted.get(x.name, x.arp)}
-    if not switched:
-        return found
-    return replace(
-        found, neighbours=frozenset(x for x in found.neighbours if x.link not in switched)
-    )
+    return frozenset(x for x in found.neighbours if x.link in switched)
 
 
 def _split(
