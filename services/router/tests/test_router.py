@@ -58,6 +58,23 @@ async def test_router_is_ready_after_the_routes_to_all_peers_exist(world: World)
         assert str(upper) in world.routes()
 
 
+async def test_restart_keeps_the_tunnel_to_an_owner_that_gossip_has_forgotten(world: World) -> None:
+    async with world.router() as router:
+        rings, before = router.node.mesh.rings, world.kernel.found(())
+    async with world.router(knows=False) as router:
+        await router.host.find_uplinks()
+        router.node.mesh.learn_peers([Peer(SELF, (UNDERLAY,))])
+        router.node.mesh.learn_rings(rings)
+        router.node.on_change()
+        await router.reconciler.settled()
+        after = world.kernel.found(())
+        assert (after.routes, after.fdb) == (before.routes, before.fdb)
+
+        router.node.mesh.learn_rings({Family.IPV4: RingView(V4, (OwnedBlock(V4, SELF),))})
+        await router.reconciler.settled()
+        assert not world.kernel.found(()).fdb
+
+
 async def test_restart_puts_no_dead_pod_into_another_sandbox(world: World) -> None:
     async with world.router() as router:
         await attach(router)

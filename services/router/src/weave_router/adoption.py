@@ -69,6 +69,8 @@ class Adoption:
         node = self._node
         peers, rings = node.mesh.peers, node.mesh.rings
         if self._routes and node.own.name and peers is not None and rings is not None:
+            node.mesh.adopt_peers(self._fdb)
+            peers = node.mesh.peers or ()
             found, self._routes = self._routes, frozenset()
             node.paths.adopt(adopt(node.own.name, found, peers, rings))
             fdb, self._fdb = self._fdb, frozenset()

@@ -9,10 +9,12 @@ from typing import TypeVar
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address
 from weave_model.ring import RingView
+from weave_router.core import naming
 from weave_router.core.paths.claims import claimants, settle
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Endpoint, Peer
+from weave_router.core.state import FdbEntry
 from weave_router.problems import Problem
 
 _T = TypeVar("_T")
@@ -56,6 +58,20 @@ class Mesh:
         owners = self._owners()
         kept = {peer.name: peer for peer in self.peers or () if peer.name in owners}
         self.peers = tuple(sorted({**kept, **known}.values(), key=lambda peer: peer.name))
+
+    def adopt_peers(self, fdb: Iterable[FdbEntry]) -> None:
+        """Adds the owners of blocks that the mesh does not know, but to which the router before had
+        a tunnel. They stay like those in `learn_peers`."""
+        universes = [ring.universe for ring in (self.rings or {}).values()]
+        missing = self._owners() - {peer.name for peer in self.peers or ()}
+        names = {naming.tunnel_mac(name): name for name in missing}
+        ends: dict[PeerName, list[Prefix]] = {}
+        for entry in fdb:
+            # An end inside WireGuard is no address of the underlay.
+            if entry.mac in names and not any(u.contains(entry.remote) for u in universes):
+                ends.setdefault(names[entry.mac], []).append(entry.remote)
+        found = (Peer(name, tuple(sorted(addresses))) for name, addresses in ends.items())
+        self.peers = tuple(sorted((*(self.peers or ()), *found), key=lambda peer: peer.name))
 
     def learn_rings(self, rings: Mapping[Family, RingView]) -> None:
         """Takes the owners of all blocks. See `learn_peers`."""
