@@ -51,14 +51,16 @@ class MixedLab:
 
     def run(self, release, nodes):
         """Replaces the agent of these nodes, and then sleeve, which has pods of its own."""
+        is_restart = nodes[0].service_process("router") is not None
         for node in nodes:
             node.stop()
             node.stop("npc")
         for node in nodes:
             for service in self.services:
                 node.launch(service.name, environment=release.variables, python=release.python)
-        if self._sleeves:
-            self._wait_ready(nodes)
+            if is_restart:
+                # Agents never start at the same moment, so the first one finds no other.
+                self._wait_ready([node])
         if self.scenario.encrypts:
             for node in nodes:
                 self._replace_sleeve(node, release)

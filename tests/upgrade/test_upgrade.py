@@ -1,5 +1,6 @@
 """A running cluster changes from the commit UPGRADE_FROM to the working tree, and back."""
 
+import math
 import os
 import re
 import time
@@ -186,10 +187,22 @@ def replace_pods(cluster, number):
     assert len(set(addresses)) == len(addresses)
 
 
-def is_interrupted(scenario, step, flow):
-    """A TCP path ends with the gossip process of either node (docs/adr/0020). Such a flow must
-    only come back."""
-    return scenario.path == "tcp" and len(flow.nodes) == 2 and not flow.nodes.isdisjoint(step.nodes)
+def tolerated_loss(scenario, step, flow):
+    """Zero, except for known limits. A flow without a bound must still come back in each step."""
+    is_back = step.release is not WORKING_TREE
+    if IS_FIRST:
+        # ARP is switched on each link, and the kernel drops its neighbours for that. Today's router
+        # restores them in the same system call. The former one loads its rules first.
+        return math.inf if is_back and len(flow.nodes) == 2 else 2
+    if len(flow.nodes) == 1 or flow.nodes.isdisjoint(step.nodes):
+        return 0
+    if scenario.path == "tcp":
+        # A TCP path ends with the gossip process of either node (docs/adr/0020).
+        return math.inf
+    if scenario.path == "sleeve" and COMMIT.startswith("ad7b1ef1"):
+        # Its sleeve ends with the packets that it has just read. Its start loses packets, too.
+        return math.inf if is_back else 2
+    return 0
 
 
 def check_traffic(cluster, flows):
@@ -199,7 +212,7 @@ def check_traffic(cluster, flows):
         for step, lost in flow.lost().items():
             text = f"{step}: {flow.name} lost {lost} of {flow.sent.count(step)}"
             print(text)
-            if not is_interrupted(cluster.scenario, step, flow):
+            if lost > tolerated_loss(cluster.scenario, step, flow):
                 losses.append(text)
     assert losses == []
     if cluster.scenario.encrypts:
