@@ -64,6 +64,9 @@ async def test_restart_keeps_the_tunnel_to_an_owner_that_gossip_has_forgotten(wo
     async with world.router(knows=False) as router:
         await router.host.find_uplinks()
         router.node.mesh.learn_peers([Peer(SELF, (UNDERLAY,))])
+        await router.reconciler.settled()
+        assert world.kernel.found(()).sets["peers4"] == before.sets["peers4"]
+
         router.node.mesh.learn_rings(rings)
         router.node.on_change()
         await router.reconciler.settled()

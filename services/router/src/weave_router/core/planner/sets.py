@@ -30,6 +30,10 @@ def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]
             # Interval sets reject overlaps. Adjacent blocks of several owners are merged.
             sets[name] = frozenset(coalesce(wanted) if ruleset.holds_prefixes(name) else wanted)
     sets["ends6"] = _tunnel_ends(inputs, found)
+    if inputs.rings is None:
+        # Only the ring tells whether a peer that the mesh has forgotten still has pods.
+        for name in ("peers4", "peers6"):
+            sets[name] |= found.sets.get(name, frozenset())
     sets["ends4"] = frozenset(
         address for _, address in inputs.probe_ends.values() if address.family is Family.IPV4
     )
