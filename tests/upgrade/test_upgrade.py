@@ -68,7 +68,11 @@ def test_former_interpreter_finds_only_former_code(former):
     assert [path for path in found if not path.is_relative_to(former.tree)] == []
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
+# Each has a lab of its own, so they can run side by side.
+@pytest.mark.parametrize(
+    "scenario",
+    [pytest.param(s, id=str(s), marks=pytest.mark.xdist_group(str(s))) for s in SCENARIOS],
+)
 def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
     groups = [("n1", "n2", "n3")] if IS_FIRST else [("n1",), ("n2",), ("n3",)]
     steps = [Step(release, nodes) for release in (WORKING_TREE, former) for nodes in groups]
@@ -192,7 +196,7 @@ def tolerated_loss(scenario, step, flow):
     is_back = step.release is not WORKING_TREE
     if IS_FIRST:
         # ARP is switched on each link, and the kernel drops its neighbours for that. Today's router
-        # restores them in the same system call. The former one loads its rules first.
+        # restores them at once. The former one loads its rules first.
         return math.inf if is_back and len(flow.nodes) == 2 else 2
     if len(flow.nodes) == 1 or flow.nodes.isdisjoint(step.nodes):
         return 0
