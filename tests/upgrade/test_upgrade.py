@@ -68,11 +68,7 @@ def test_former_interpreter_finds_only_former_code(former):
     assert [path for path in found if not path.is_relative_to(former.tree)] == []
 
 
-# Each has a lab of its own, so they can run side by side.
-@pytest.mark.parametrize(
-    "scenario",
-    [pytest.param(s, id=str(s), marks=pytest.mark.xdist_group(str(s))) for s in SCENARIOS],
-)
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
 def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
     groups = [("n1", "n2", "n3")] if IS_FIRST else [("n1",), ("n2",), ("n3",)]
     steps = [Step(release, nodes) for release in (WORKING_TREE, former) for nodes in groups]
