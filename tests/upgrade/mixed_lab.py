@@ -101,6 +101,8 @@ class MixedLab:
 
     def _replace_sleeve(self, node, release):
         if running := self._sleeves.get(node.name):
+            # The sessions outlive sleeve only if it has handed them to the new router.
+            wait_until(lambda: any(path.encrypted for path in self.status(node).paths), PATIENCE_S)
             running.terminate()
             running.wait(PATIENCE_S)
         # The router of 0.1.0 lets only its own user connect.

@@ -200,7 +200,8 @@ def tolerated_loss(scenario, step, flow):
         # A TCP path ends with the gossip process of either node (docs/adr/0020).
         return math.inf
     if scenario.path == "sleeve" and COMMIT.startswith("ad7b1ef1"):
-        # Its sleeve ends with the packets that it has just read. Its start loses packets, too.
+        # Its sleeve ends with the packets that it has just read. After a rollback it cannot read
+        # the AES-256-OCB that other nodes send until they hear from it.
         return math.inf if is_back else 2
     return 0
 
