@@ -103,7 +103,8 @@ class MixedLab:
         if running := self._sleeves.get(node.name):
             # The sessions outlive sleeve only if it has handed them to the new router.
             wait_until(lambda: any(path.encrypted for path in self.status(node).paths), PATIENCE_S)
-            running.terminate()
+            # After SIGTERM it would stay for 30 s, and then end just as abruptly.
+            running.kill()
             running.wait(PATIENCE_S)
         # The router of 0.1.0 lets only its own user connect.
         user = ["setpriv", f"--reuid={ROUTER_ID}", f"--regid={SLEEVE_ID}", "--clear-groups", "--"]
