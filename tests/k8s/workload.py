@@ -172,10 +172,3 @@ def across(pods: list[Object]) -> tuple[Object, Object]:
     first = pods[0]
     other = next(p for p in pods if p["spec"]["nodeName"] != first["spec"]["nodeName"])
     return first, other
-
-
-def tag_image(cluster: Cluster, name: str) -> None:
-    """Gives the image a second name on every node."""
-    for node in cluster.nodes:
-        existing = ("docker.io/library/" + IMAGE, f"docker.io/library/{name}")
-        node.exec("ctr", "-n", "k8s.io", "images", "tag", "--force", *existing)

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import time
-from pathlib import Path
 
 import pytest
 
 from tests.k8s import figures
-from tests.k8s.agents import CHART, agents, all_ready, kill_processes
-from tests.k8s.cluster import ROOT, Cluster, wait
+from tests.k8s.agents import agents, all_ready, kill_processes
+from tests.k8s.cluster import Cluster, wait
 from tests.k8s.workload import (
-    IMAGE,
     Counting,
     Object,
     across,
@@ -22,11 +20,9 @@ from tests.k8s.workload import (
     node_of,
     remove,
     running,
-    tag_image,
 )
 
 MODULES = ["weave_gossip", "weave_ipam", "weave_router", "weave_cni_shim", "weave_npc"]
-NEXT = "0.2.0"
 
 
 def lossless(what: str, result: Object) -> None:
@@ -97,29 +93,3 @@ def test_no_packet_is_lost_by_a_rolling_update(cluster: Cluster) -> None:
     figures.note("rolling update of three nodes", f"{seconds:.0f} s")
     assert before.isdisjoint(pod["metadata"]["uid"] for pod in agents(cluster))
     lossless("rolling update", result)
-
-
-def test_no_packet_is_lost_by_upgrade_and_rollback(cluster: Cluster, tmp_path: Path) -> None:
-    secret = cluster.get("secret", "-n", "kube-system", "weave-net-mesh")["data"]
-    name = IMAGE.partition(":")[0]
-    tag_image(cluster, f"{name}:{NEXT}")
-    versions = ["--version", NEXT, "--app-version", NEXT]
-    cluster.helm("package", str(ROOT / CHART), *versions, "-d", str(tmp_path))
-    with Counting(cluster, *across(running(cluster, "web"))) as traffic:
-        cluster.helm("upgrade", "weave-net", str(tmp_path / f"weave-net-{NEXT}.tgz"))
-        wait("the upgrade is through", lambda: _images(cluster) == {f"{name}:{NEXT}"}, 240)
-        upgraded = cluster.helm("list", "-o", "json")
-        cluster.helm("rollback", "weave-net", "1")
-        wait("the rollback is through", lambda: _images(cluster) == {IMAGE}, 240)
-        result = traffic.result()
-
-    assert f"weave-net-{NEXT}" in upgraded
-    assert cluster.get("secret", "-n", "kube-system", "weave-net-mesh")["data"] == secret
-    lossless("upgrade to the next chart, and back", result)
-
-
-def _images(cluster: Cluster) -> set[str]:
-    """The images of all agents, or none until all agents are ready."""
-    if not all_ready(cluster):
-        return set()
-    return {item["image"] for pod in agents(cluster) for item in pod["spec"]["containers"]}

@@ -1,0 +1,90 @@
+"""Helm upgrades from the real image and chart of the last release, while pods talk."""
+
+import pytest
+import yaml
+
+from tests.k8s import former_release
+from tests.k8s.agents import agents, log, report, wait_ready, weave
+from tests.k8s.cluster import ROOT, wait
+from tests.k8s.residue import clean_helm_uninstall
+from tests.k8s.suite.disruption import lossless
+from tests.k8s.suite.policies import SPEC, put_policy
+from tests.k8s.workload import Counting, address, deploy, failures, remove, running
+from weave_model.version import VERSION
+
+pytestmark = pytest.mark.usefixtures("clean_cluster")
+
+CHART = str(ROOT / "build" / "images" / f"weave-net-{VERSION}.tgz")
+SERVICES = ("gossip", "ipam", "router", "cni-shim", "npc")
+
+
+@pytest.fixture
+def former_version(cluster):
+    """Installs the former release, with a policy that isolates the pods of `db`."""
+    release = former_release.built()
+    for node in cluster.nodes:
+        node.exec("ctr", "-n", "k8s.io", "images", "import", str(release.archive), timeout_s=240)
+    cluster.helm("install", "weave-net", str(release.chart))
+    wait_ready(cluster)
+    put_policy(cluster, SPEC)
+    yield yaml.safe_load((release.chart / "Chart.yaml").read_text())["appVersion"]
+    cluster.kubectl("delete", "networkpolicy", "db")
+
+
+@pytest.mark.timeout(900)
+def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
+    deploy(cluster, "kept", 3)
+    deploy(cluster, "db", 1)
+    kept, isolated = running(cluster, "kept"), running(cluster, "db")
+    before = _lasting(cluster)
+    steps = {
+        "upgrade --reuse-values": (["upgrade", "weave-net", CHART, "--reuse-values"], VERSION),
+        "rollback": (["rollback", "weave-net", "1"], former_version),
+        "upgrade": (["upgrade", "weave-net", CHART], VERSION),
+    }
+
+    for step, (command, version) in steps.items():
+        # Together they pass all three nodes.
+        with Counting(cluster, *kept[:2]) as one, Counting(cluster, *kept[1:]) as other:
+            cluster.helm(*command)
+            _wait_for_version(cluster, version)
+            deploy(cluster, "new", 3)
+            for traffic in (one, other):
+                lossless(f"helm {step}, {former_release.COMMIT}", traffic.result())
+
+        new = running(cluster, "new")
+        assert _lasting(cluster) == before, step
+        assert len({address(pod) for pod in kept + isolated + new}) == 7, step
+        assert failures(cluster, new, kept + new, "fetch") == [], step
+        assert len(failures(cluster, new[:1], isolated, "fetch")) == 1, step
+        assert [text for text in _logs(cluster) if "unreadable" in text] == [], step
+        remove(cluster, "new")
+
+    assert all(VERSION in text.splitlines()[0] for text in _logs(cluster))
+    assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"
+    remove(cluster, "kept")
+    remove(cluster, "db")
+    clean_helm_uninstall(cluster)
+
+
+def _wait_for_version(cluster, version):
+    def images():
+        return {each["image"] for pod in agents(cluster) for each in pod["spec"]["containers"]}
+
+    wait(f"all agents have {version}", lambda: images() == {f"weave-net:{version}"}, 240)
+    wait_ready(cluster)
+    assert {report(cluster, node)["Version"] for node in cluster.nodes} == {version}
+
+
+def _lasting(cluster):
+    """What no upgrade may change: the pods with their addresses, the peers, and the secret."""
+    pods = running(cluster, "kept") + running(cluster, "db")
+    return (
+        {pod["metadata"]["uid"]: address(pod) for pod in pods},
+        [report(cluster, node)["Router"]["Name"] for node in cluster.nodes],
+        cluster.get("secret", "-n", "kube-system", "weave-net-mesh")["data"],
+    )
+
+
+def _logs(cluster):
+    return [log(cluster, node, service) for node in cluster.nodes for service in SERVICES]
