@@ -301,6 +301,7 @@ async def test_node_sends_unencrypted_packets_until_the_programs_are_gone(world:
         router.fast_path.refresh()
         await eventually(lambda: not router.node.endpoint().sends_clear)
         assert any(status.is_encrypted for status in path_statuses(router.node))
+        await router.reconciler.settled()
         assert_clear(world)
 
 
