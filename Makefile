@@ -12,12 +12,14 @@ PIP_INSTALL = $(BIN)/python -m pip $(PIP_TARGET) install --quiet --disable-pip-v
 PIP_COMPILE := ../$(BIN)/pip-compile --quiet --upgrade --generate-hashes --no-emit-index-url --no-emit-trusted-host \
 	--no-emit-find-links --strip-extras --allow-unsafe --no-header
 PYTEST := $(BIN)/python -m pytest
+# Stored byte code halves the time that each worker needs to collect the tests.
+TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --tier
 # COMPILED=1: the simulations with compiled cores, the same results in less than half the time. The first run compiles for a few minutes.
 compiled = $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && ../../../$(BIN)/python
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
-E2E := $(addprefix tests/k8s/suite/,install.py policies.py services.py disruption.py api_server.py nodes.py uninstall.py variants.py encryption.py)
+E2E := $(addprefix tests/k8s/suite/,install.py policies.py services.py disruption.py api_server.py nodes.py uninstall.py upgrade.py variants.py encryption.py)
 
 # Stamps bear the hash of what they stand for: a checkout or a rebase that only touches files costs nothing.
 LOCKED := .venv/.locked-$(shell sha256sum < $(LOCK) | cut -c1-16)
@@ -29,10 +31,10 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release e2e conformance-policy clean
 
 help: ## List the targets
-	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
+	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
 
 setup: $(INSTALLED) ## Install what is missing: Debian packages (as root), the locked tools, our packages
 	@$(BIN)/python -m scripts.release.build_version >/dev/null
@@ -95,8 +97,18 @@ format: setup ## Format the code and fix what can be fixed
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-test: setup build ## All tests; WORKERS=2, ARGS='-m "not lab" services/ipam'
-	$(PYTEST) -n $(WORKERS) --dist loadgroup $(ARGS)
+test: setup build ## The quick tests of all packages and, as root, one lab; ARGS=services/ipam
+	$(TIER) quick $(ARGS)
+
+test-system: build front-end ## Tests of the kernel, labs, simulations, the CNI kit and the slow tests of packages; needs root and Go
+	scripts/install-debian-packages browser
+	$(TIER) system $(ARGS)
+
+test-upgrade: build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root
+	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) tests/upgrade $(ARGS)
+
+test-nightly: build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
+	.ci/nightly $(PARTS)
 
 check: lint test ## All checks that must pass before a review
 
@@ -193,7 +205,7 @@ docs: setup $(DOCS_TOOLS)/.installed ## Build the site of the documentation in b
 	@# A page loads nothing from other sites.
 	! grep -rE '<(script|img|link|iframe)[^>]* (src|href)="?(https?:)?//' --include='*.html' build/docs/html
 
-images: setup ## Build the image (Docker or buildah) and an archive for containerd in build/images
+images: setup ## Build the image (Docker or buildah) and write its archive, chart and manifests to build/images
 	scripts/build-images
 
 structure: setup ## Measure size and dependencies of the code: BEFORE='COMMIT...' adds columns
@@ -208,13 +220,15 @@ version: setup ## Write the version of the file VERSION to all files that repeat
 release: setup ## Build all files of a release in build/release; needs root and syft
 	$(BIN)/python -m scripts.release $(ARGS)
 
-e2e: setup ## A real three-node Kubernetes on this machine; needs root, `make images`, Go or KUBE_BIN_DIR, containerd, runc, etcd
-	[ -f build/images/weave-net.tar ] || scripts/build-images
+e2e: setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR
+	scripts/install-debian-packages cluster
+	[ -f "build/images/weave-net-$$($(BIN)/python -m scripts.release.build_version).tgz" ] || scripts/build-images
+	$(BIN)/python -m tests.k8s.former_release
 	$(PYTEST) -p no:xdist -s -v --timeout 600 $(E2E) $(ARGS)
 
 conformance-policy: images ## Conformance suites for network policies on the cluster of `make e2e`; ARGS='netpol --proxy iptables'
 	$(BIN)/python -m tests.k8s.conformance $(ARGS)
 
 clean: ## Remove everything that `setup` and the tools made
-	rm -rf .venv build $(FRONT_END) $(basename $(FRONT_END)).LICENSE services/cni-shim/exec/build services/sleeve/packets/build services/gossip/copier/build .cache .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis .coverage*
+	rm -rf .venv build libs/model/src/weave_model/_build.py $(FRONT_END) $(basename $(FRONT_END)).LICENSE services/cni-shim/exec/build services/sleeve/packets/build services/gossip/copier/build .cache .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis .coverage*
 	find . -name __pycache__ -prune -exec rm -rf {} + -o -name '*.egg-info' -prune -exec rm -rf {} +

@@ -8,12 +8,14 @@ from hypothesis import settings
 
 # Shared parts of the tests show the compared values too when they fail.
 pytest.register_assert_rewrite("tests")
+pytest_plugins = ["pytester", "tests.tiers"]
+
+from tests.tiers import privileged_marker  # noqa: E402
 
 # The machine is shared with other tests: how long an example took says nothing.
 settings.register_profile("weave", deadline=None)
 settings.load_profile("weave")
 
-PRIVILEGED_MARKERS = ("kernel", "lab")
 # Fixtures with a cluster for several modules.
 SHARED_CLUSTERS = frozenset({"cluster", "plugin"})
 FIXED_SIM_SEEDS = range(5)
@@ -53,7 +55,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Fail tests marked `kernel` or `lab` where they cannot run; a skip would hide them."""
-    marker = _privileged(item)
+    marker = privileged_marker(item)
     if marker is None:
         return
     if os.geteuid() != 0:
@@ -70,21 +72,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         )
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """With `--reruns`, shows the first failure also of tests that passed later."""
-    for report in terminalreporter.getreports("rerun"):
-        terminalreporter.write_sep("=", f"first failure of {report.nodeid}")
-        terminalreporter.write_line(report.longreprtext)
-
-
-def _privileged(item: pytest.Item) -> str | None:
-    return next(filter(item.get_closest_marker, PRIVILEGED_MARKERS), None)
-
-
 def _group(item: pytest.Item) -> str | None:
     """Tests of the kernel change the same objects of this machine. Most modules with tests of the
     lab have clusters of their own, and the others share one."""
-    marker = _privileged(item)
+    marker = privileged_marker(item)
     if marker != "lab" or SHARED_CLUSTERS.intersection(getattr(item, "fixturenames", ())):
         return marker
     return f"lab {item.path.stem}"

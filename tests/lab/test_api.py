@@ -48,7 +48,7 @@ def stage() -> Iterator[Stage]:
 def grpcurl() -> Path:
     """The program. Where it cannot be built, nothing that needs Go can run."""
     if why_not := GRPCURL.why_not():
-        pytest.skip(why_not)
+        pytest.fail(why_not)
     return GRPCURL.find_all(["grpcurl"])[0]
 
 

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from tests.authority import Authority
-from weave_cli.web.server import read_files
 from weave_lab import Node
 
 pytestmark = pytest.mark.lab
@@ -115,7 +114,6 @@ def test_stranger_on_another_node_is_refused(
     assert f'refused a connection address={n2.layout.address} reason="' in n1.log("remote")
 
 
-@pytest.mark.skipif("lit-html.js" not in read_files(), reason="needs `make front-end`")
 def test_documented_commands_give_access(n1: Node, n2: Node, tmp_path: Path) -> None:
     page = (ROOT / "docs" / "remote-clients.md").read_text()
     page = page.replace("10.0.0.7", n1.layout.address)

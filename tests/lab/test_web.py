@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,7 +10,6 @@ import pytest
 
 from cli.tests.browser import started
 from tests.lab.faults.scene import Scene, Stage, add_pod, lab_with_npc
-from weave_cli.web.server import read_files
 from weave_lab import Lab, LabSpec, Node
 
 # A policy allows the first port only.
@@ -26,11 +24,7 @@ RELAYED = """document.querySelector('[aria-label="Paths of pod packets"]')
     .innerText.includes('relay n2')"""
 ALL_GOOD = "document.querySelectorAll('.node.good').length === 3"
 
-pytestmark = [
-    pytest.mark.lab,
-    pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Debian's chromium"),
-    pytest.mark.skipif("lit-html.js" not in read_files(), reason="needs `make front-end`"),
-]
+pytestmark = pytest.mark.lab
 
 
 @pytest.fixture(scope="module")

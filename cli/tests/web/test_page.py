@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +13,7 @@ import pytest_asyncio
 
 from cli.tests.browser import Browser, started
 from weave_cli.web.recorder import Recorder
-from weave_cli.web.server import Server, read_files
+from weave_cli.web.server import Server
 from weave_cli.web.testing.simulated import WORKLOADS, SimulatedCluster
 from weave_runtime.testing.waiting import eventually
 
@@ -25,10 +24,7 @@ KEY = "secret"
 pytestmark = [
     # One browser serves all tests, because its start takes seconds.
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Debian's chromium"),
-    pytest.mark.skipif(
-        "lit-html.js" not in read_files() or not AXE.exists(), reason="needs `make front-end`"
-    ),
+    pytest.mark.slow,
 ]
 
 

@@ -53,9 +53,10 @@ async def test_python_program_prints_allocations(place: Place, log: Log) -> None
     assert log.lines("connected")[0]["client"] == "bob"
 
 
+@pytest.mark.slow
 async def test_grpcurl_prints_allocations(place: Place, log: Log) -> None:
     if why_not := GRPCURL.why_not():
-        pytest.skip(why_not)
+        pytest.fail(why_not)
     folder = GRPCURL.find_all(["grpcurl"])[0].parent
 
     async with place.serving():

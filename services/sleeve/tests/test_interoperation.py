@@ -70,7 +70,7 @@ class Other:
 def program() -> Path:
     why_not = PROGRAM.why_not()
     if why_not:
-        pytest.skip(why_not)
+        pytest.fail(why_not)
     return PROGRAM.find_all(["wireguard_go"])[0]
 
 

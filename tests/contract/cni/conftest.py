@@ -20,6 +20,8 @@ from tests.contract.cni.subjects import NAMES, lab_name, subject, weave
 from weave_lab import Lab, LabSpec
 
 _MARKERS = {"weave-net": pytest.mark.lab}
+# The other plugins test the kit, not weave-net.
+_OTHERS = (pytest.mark.kernel, pytest.mark.nightly)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -33,7 +35,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         return
     chosen = metafunc.config.getoption("--cni-plugin", default=None)
     names = [chosen] if chosen else NAMES
-    params = [pytest.param(name, marks=_MARKERS.get(name, pytest.mark.kernel)) for name in names]
+    params = [pytest.param(name, marks=_MARKERS.get(name, _OTHERS)) for name in names]
     metafunc.parametrize("plugin", params, indirect=True, scope="session")
 
 
