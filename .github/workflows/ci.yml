@@ -1,4 +1,4 @@
-# Runs .ci/run on a fresh Debian 12, as root. The last line of its output is the summary of the tests.
+# Runs .ci/run on a fresh Debian 12, as root. Its output ends with a summary.
 name: ci
 on:
   push:
@@ -22,7 +22,7 @@ jobs:
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          # With all tags: the interfaces are compared with those of the last release.
+          # Lint and the upgrade tests need the commits of former releases.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # Builds Kubernetes for the end-to-end tests.

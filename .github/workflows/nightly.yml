@@ -1,4 +1,4 @@
-# Checks that take longer than each push can wait: the states of the address ring, and a cluster with the WireGuard of the kernel.
+# Runs each part of `make test-nightly` as a job of its own.
 name: nightly
 on:
   schedule:
@@ -7,27 +7,27 @@ on:
 permissions:
   contents: read
 jobs:
-  explore-ipam:
+  run:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [tests, upgrades, machines, simulations, model, conformance]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    container: debian:bookworm
+    timeout-minutes: 350
+    container:
+      image: debian:bookworm
+      # Tests make network namespaces. Images need a file system that is not an overlay.
+      options: --privileged --volume /var/lib/containers --volume /var/lib/containerd
     steps:
       # Without git, the next step gets files but no repository.
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git make
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          # The upgrade tests run the code of former releases.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make explore-ipam MINUTES=30
-      - run: scripts/install-debian-packages model
-      - run: make model MILLIONS=20
-  encrypted-cluster:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    container:
-      image: debian:bookworm
-      # The file server of the virtual machine needs it.
-      options: --privileged
-    steps:
-      - run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make test-debian-cluster
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: stable
+          cache: false
+      - run: make test-nightly PARTS=${{ matrix.part }}

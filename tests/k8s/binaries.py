@@ -2,7 +2,6 @@
 
 python -m tests.k8s.binaries helm kubectl ...     builds what is missing, prints where it is
 python -m tests.k8s.binaries --missing            prints those that are neither there nor built yet
-python -m tests.k8s.binaries --why-not            prints what hinders that; nothing: it can be
 """
 
 from __future__ import annotations
@@ -60,9 +59,6 @@ def main() -> None:
     """The command line."""
     if sys.argv[1:] == ["--missing"]:
         print(*_PROGRAMS.missing(list(PACKAGES)))
-        return
-    if sys.argv[1:] == ["--why-not"]:
-        print(_PROGRAMS.why_not())
         return
     try:
         for program in find_all(sys.argv[1:] or list(PACKAGES)):

@@ -1,0 +1,48 @@
+# shellcheck shell=bash
+# The parts that .ci/run and .ci/nightly share. Both run in the top folder of the clone.
+set -uo pipefail
+exec </dev/null
+# Where Go's own archives are unpacked.
+PATH=$PATH:/usr/local/go/bin
+logs=build/ci/${0##*/}
+rm -rf "$logs"
+mkdir -p "$logs"
+results=()
+failures=0
+
+# A phase that cannot run, or that hangs until its limit, has failed.
+phase() { # <minutes at most> <name> <command>...
+    local limit=$1 name=$2 start=$SECONDS result=ok
+    shift 2
+    echo "== $name"
+    # Not through a pipe: a process that the phase leaves behind would keep it open.
+    : >"$logs/$name.log"
+    timeout --kill-after=10 "${limit}m" "$@" >>"$logs/$name.log" 2>&1 &
+    local pid=$!
+    tail --lines=+1 --follow --sleep-interval=0.1 --pid=$pid "$logs/$name.log"
+    wait $pid || result="FAILED ($?)"
+    [ "$result" = ok ] || failures=$((failures + 1))
+    results+=("$(printf '%-24s %5d s  %s' "$name" $((SECONDS - start)) "$result")")
+    echo "== ${results[-1]}"
+    [ "$result" = ok ]
+}
+
+# Prints each phase and each test that needed a second try, and exits.
+finish() {
+    echo "== summary after $SECONDS s"
+    printf '%s\n' "${results[@]}"
+    grep --no-filename --text '^rerun: ' "$logs"/*.log || echo "no test ran twice"
+    echo "phases: $((${#results[@]} - failures)) passed, $failures failed"
+    exit $((failures > 0))
+}
+
+# A build of Kubernetes takes ten minutes, so a machine with micromamba downloads it.
+find_kubernetes() {
+    if [ -n "$(.venv/bin/python -m tests.k8s.binaries --missing)" ] && command -v micromamba >/dev/null; then
+        KUBE_BIN_DIR=$(timeout --kill-after=10 5m scripts/download-kubernetes) && export KUBE_BIN_DIR
+    fi
+    phase 10 cluster-packages scripts/install-debian-packages cluster
+    phase 25 kubernetes .venv/bin/python -m tests.k8s.binaries
+}
+
+trap 'jobs -pr | xargs --no-run-if-empty kill' EXIT
