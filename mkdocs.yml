@@ -19,10 +19,10 @@ nav:
   - Tasks:
       - Install with Helm: chart.md
       - plain-host.md
+      - upgrade.md
       - operations.md
       - network-policy.md
       - api.md
-      - formats.md
       - remote-clients.md
       - examples.md
       - contributing.md
@@ -37,6 +37,7 @@ nav:
       - reference/options.md
       - reference/metrics.md
       - reference/values.md
+      - formats.md
       - conformance.md
       - gRPC interfaces: [reference/interfaces.md, reference/interfaces/*]
       - Defects of Weave Net's mesh: mesh-defects.md
