@@ -237,6 +237,7 @@ def test_help_lists_the_commands(weave: Weave) -> None:
     assert "rmpeer" in done.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [["report"], ["flows", "--follow"], ["help"]])
 def test_a_reader_that_closes_its_end_causes_no_traceback(node: FakeNode, words: list[str]) -> None:
     """As `weave report | head -1` does."""

@@ -40,6 +40,7 @@ def test_follow_ends_with_its_reader(node: FakeNode, words: list[str], rpc: str)
             over.set()
 
 
+@pytest.mark.slow
 def test_watch_names_a_service_that_stops(
     node: FakeNode, weave: Weave, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,6 +12,7 @@ from weave_runtime.late_imports import RARE
 SERVICES = ["gossip", "ipam", "router", "npc", "cni_shim", "remote"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", SERVICES)
 def test_error_names_the_command_that_starts_the_service(service: str) -> None:
     command = ["-m", f"weave_{service}"]
@@ -24,6 +25,7 @@ def test_error_names_the_command_that_starts_the_service(service: str) -> None:
     assert result.stderr == f"python {' '.join(command)}: unknown flag --unknown\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", SERVICES)
 def test_service_loads_no_messages_in_pure_python(service: str) -> None:
     """They need 1 MB in each service, and protobuf has compiled ones."""
@@ -42,6 +44,7 @@ def test_service_loads_no_messages_in_pure_python(service: str) -> None:
     assert result.stdout == "False\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", [each for each in SERVICES if each != "remote"])
 def test_service_loads_no_rare_module_at_its_start(service: str) -> None:
     command = [sys.executable, "-X", "importtime", "-m", f"weave_{service}", "--help"]

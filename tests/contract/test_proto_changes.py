@@ -82,6 +82,7 @@ def breaks(folder: Path, changed: str) -> list[str]:
     return list(protos.breaks(folder / "old", folder / "new"))
 
 
+@pytest.mark.slow
 def test_check_accepts_additions_and_reserved_removals(tmp_path: Path) -> None:
     changed = BEFORE
     for old, new in (
@@ -97,6 +98,7 @@ def test_check_accepts_additions_and_reserved_removals(tmp_path: Path) -> None:
     assert breaks(tmp_path, changed) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("old", "new", "found"), CHANGES, ids=[found for _, _, found in CHANGES])
 def test_check_names_a_breaking_change(tmp_path: Path, old: str, new: str, found: str) -> None:
     assert breaks(tmp_path, BEFORE.replace(old, new, 1)) == [found]

@@ -19,6 +19,7 @@ def reference() -> dict[str, str]:
     return dict(reference_pages())
 
 
+@pytest.mark.slow
 def test_each_command_has_a_section(reference: dict[str, str]) -> None:
     sections = re.findall(r"^## weave (.+)$", reference["reference/command.md"], re.MULTILINE)
 
@@ -34,6 +35,7 @@ def test_option_has_flag_variable_and_default(reference: dict[str, str]) -> None
     )
 
 
+@pytest.mark.slow
 def test_metric_has_type_and_labels(reference: dict[str, str]) -> None:
     page = reference["reference/metrics.md"]
 
@@ -60,6 +62,7 @@ def test_each_rpc_and_message_has_a_section(reference: dict[str, str]) -> None:
         assert [name for name in names if not re.search(rf"^##+ {name}$", page, re.MULTILINE)] == []
 
 
+@pytest.mark.slow
 def test_comment_keeps_its_names_and_code(reference: dict[str, str]) -> None:
     page = reference["reference/interfaces/router.md"]
 

@@ -56,6 +56,7 @@ def test_sentences_are_short_and_use_the_words_of_the_field(document: Path) -> N
     ] == []
 
 
+@pytest.mark.slow
 def test_no_file_uses_an_avoided_word() -> None:
     pattern = rf"(\b|_)({'|'.join(AVOIDED)})(\b|_)"
     others = [":!CONTRIBUTING.md", f":!{Path(__file__).relative_to(ROOT)}"]

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from scripts.compatibility.__main__ import LAST_RELEASE, unpack
-
 from tests.k8s.cluster import ROOT, run
 
 COMMIT = os.environ.get("UPGRADE_FROM") or LAST_RELEASE

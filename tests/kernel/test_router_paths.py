@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from tests.kernel.namespaces import Netns
 from tests.kernel.process.running import OTHER, SELF, UNIVERSE, facts, node, root, running
 from tests.kernel.stand_ins import Facts
@@ -31,6 +33,7 @@ async def until(holds: Callable[[], bool]) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.slow
 async def test_router_publishes_a_peer_that_does_not_answer(
     node: Netns, root: Path, facts: Facts
 ) -> None:
@@ -45,6 +48,7 @@ async def test_router_publishes_a_peer_that_does_not_answer(
         assert status.paths[0].last_error == "no answer through the tunnel"
 
 
+@pytest.mark.slow
 async def test_router_serves_metrics(node: Netns, root: Path, facts: Facts) -> None:
     async with running(node, root, facts):
         request = "printf 'GET /metrics HTTP/1.1\\r\\nHost: x\\r\\n\\r\\n' >&3"
@@ -54,6 +58,7 @@ async def test_router_serves_metrics(node: Netns, root: Path, facts: Facts) -> N
     assert "weave_connections{" in page
 
 
+@pytest.mark.slow
 async def test_router_quarantines_unreadable_documents(
     node: Netns, root: Path, facts: Facts
 ) -> None:
@@ -67,6 +72,7 @@ async def test_router_quarantines_unreadable_documents(
     assert {text.split(":")[0].split()[0] for text in facts.quarantined} == {"paths", "endpoints"}
 
 
+@pytest.mark.slow
 async def test_relay_in_use_survives_a_restart(node: Netns, root: Path, facts: Facts) -> None:
     lower, upper = UNIVERSE.halves()
     third, fourth = upper.halves()

@@ -128,6 +128,7 @@ def passes(source: Node, target: Node, text: bytes) -> bool:
     return target.opener.tun.recv(1 << 16)[10:] == packet
 
 
+@pytest.mark.slow
 def test_packets_pass_between_two_nodes(nodes: tuple[Node, Node]) -> None:
     a, b = nodes
 
@@ -137,6 +138,7 @@ def test_packets_pass_between_two_nodes(nodes: tuple[Node, Node]) -> None:
     assert passes(b, a, b"back")
 
 
+@pytest.mark.slow
 def test_killed_process_gets_its_device_again(nodes: tuple[Node, Node]) -> None:
     a, b = nodes
     connect(nodes)
@@ -147,6 +149,7 @@ def test_killed_process_gets_its_device_again(nodes: tuple[Node, Node]) -> None:
     assert passes(a, b, b"there")
 
 
+@pytest.mark.slow
 def test_device_is_of_no_use_while_no_process_comes_back(
     nodes: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -161,6 +164,7 @@ def test_device_is_of_no_use_while_no_process_comes_back(
     wait_until(lambda: node.arrange() is not None)
 
 
+@pytest.mark.slow
 def test_new_router_takes_the_device_over(nodes: tuple[Node, Node]) -> None:
     a, b = nodes
     tunnel, _ = connect(nodes)
@@ -174,6 +178,7 @@ def test_new_router_takes_the_device_over(nodes: tuple[Node, Node]) -> None:
     assert passes(b, a, b"back")
 
 
+@pytest.mark.slow
 def test_update_of_router_and_process_gives_the_device_another_key(
     nodes: tuple[Node, Node],
 ) -> None:
@@ -196,6 +201,7 @@ def test_update_of_router_and_process_gives_the_device_another_key(
     assert passes(a, b, b"there")
 
 
+@pytest.mark.slow
 def test_lost_connection_starts_no_second_carrier(nodes: tuple[Node, Node]) -> None:
     a, b = nodes
     connect(nodes)
@@ -212,6 +218,7 @@ def test_lost_connection_starts_no_second_carrier(nodes: tuple[Node, Node]) -> N
     assert passes(a, b, b"there")
 
 
+@pytest.mark.slow
 def test_session_opens_when_both_nodes_have_the_same_secret(nodes: tuple[Node, Node]) -> None:
     """One node learns the new secret a little later."""
     a, b = nodes
@@ -225,6 +232,7 @@ def test_session_opens_when_both_nodes_have_the_same_secret(nodes: tuple[Node, N
     assert passes(a, b, b"there")
 
 
+@pytest.mark.slow
 def test_new_router_that_does_not_know_the_secret_changes_no_peer(
     nodes: tuple[Node, Node],
 ) -> None:

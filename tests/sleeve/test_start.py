@@ -51,6 +51,7 @@ def caller(router: socket.socket) -> int:
     return int(process)
 
 
+@pytest.mark.slow
 def test_killed_process_is_started_again_until_the_container_ends(
     tmp_path: Path, router: socket.socket, script: subprocess.Popen[bytes]
 ) -> None:

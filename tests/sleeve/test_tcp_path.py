@@ -48,6 +48,7 @@ def arrives(source: Node, target: Node, text: bytes) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_wireguard_takes_tcp_and_goes_back_to_udp(
     nodes: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:

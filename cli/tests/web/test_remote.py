@@ -43,6 +43,7 @@ async def test_page_sees_the_cluster_through_a_remote_node(access: Access) -> No
     assert cluster.rings
 
 
+@pytest.mark.slow
 async def test_node_that_does_not_answer_gives_the_same_problems_again(access: Access) -> None:
     async with access.to("127.0.0.2").fast() as fast:
         source = NodeSource(access.to("127.0.0.2"), fast, Follower(fast))

@@ -202,6 +202,7 @@ async def test_no_background_task_outlives_the_service() -> None:
     assert (await end_of(process))[0] == 0
 
 
+@pytest.mark.slow
 async def test_absent_collector_does_not_delay_the_stop() -> None:
     main = """
         import logging

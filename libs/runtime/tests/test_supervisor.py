@@ -29,6 +29,7 @@ async def test_supervisor_ends_its_tasks_when_it_is_closed() -> None:
     assert not supervisor.has_failed
 
 
+@pytest.mark.slow
 async def test_task_that_ignores_a_cancellation_is_cancelled_again() -> None:
     supervisor = Supervisor()
 

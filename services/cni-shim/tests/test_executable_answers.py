@@ -32,6 +32,7 @@ async def test_s01_s02_executable_passes_on_exit_code_stdout_and_stderr(host: Ho
         assert await run(host, "ADD") == Outcome(7, b"out\0\xff", b"err")
 
 
+@pytest.mark.slow
 async def test_executable_reads_an_answer_in_pieces(host: Host) -> None:
     answer = encode_answer(Answer(0, b"o" * 100_000, b"e" * 100))
 
@@ -83,6 +84,7 @@ def malformed() -> Iterator[tuple[str, bytes]]:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", [pytest.param(data, id=name) for name, data in malformed()])
 async def test_invalid_answer_counts_as_no_daemon(host: Host, answer: bytes) -> None:
     with Daemon(host.socket, says(answer)):

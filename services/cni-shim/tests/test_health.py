@@ -48,6 +48,7 @@ async def test_follow_reports_start_change_and_stop_of_a_service(
             await heard.acquire()
 
 
+@pytest.mark.slow
 async def test_follow_reports_nothing_while_nothing_changes(
     socket_path: Path, heard: asyncio.Semaphore
 ) -> None:

@@ -113,6 +113,7 @@ async def services(folder: Path) -> AsyncIterator[None]:
         yield
 
 
+@pytest.mark.slow
 async def test_process_serves_without_other_services_and_reports_them(daemon: Daemon) -> None:
     """docs/adr/0004: no service waits for another one at its start."""
     await daemon.start()
@@ -129,6 +130,7 @@ async def test_process_serves_without_other_services_and_reports_them(daemon: Da
     assert (await daemon.stop())[0] == 0
 
 
+@pytest.mark.slow
 async def test_conflist_follows_the_services_and_survives_the_process(daemon: Daemon) -> None:
     (daemon.folder / "bin").mkdir()
     for plugin in ("portmap", "bandwidth"):

@@ -47,6 +47,7 @@ async def test_three_nodes_form_one_ring_and_give_distinct_addresses(cluster: Ma
     assert len(set(addresses)) == 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("init", [Agreed(), seeded(1)])
 async def test_other_ways_to_the_first_ring(cluster: MakeCluster, init: Agreed | Seeded) -> None:
     async with cluster(2, init=init) as made:
@@ -55,6 +56,7 @@ async def test_other_ways_to_the_first_ring(cluster: MakeCluster, init: Agreed |
     assert len(set(addresses)) == 2
 
 
+@pytest.mark.slow
 async def test_an_observer_takes_the_ring_that_others_make(cluster: MakeCluster) -> None:
     async with cluster(1) as made:
         observer = made.add(2, ipalloc_init=Observer())
@@ -88,6 +90,7 @@ async def test_dual_stack_gives_one_address_per_family(cluster: MakeCluster) -> 
     assert answers[0].addresses[1] != answers[1].addresses[1]
 
 
+@pytest.mark.slow
 async def test_nothing_is_allocated_while_another_machine_has_this_name(
     cluster: MakeCluster,
 ) -> None:
@@ -131,6 +134,7 @@ async def test_full_range_is_reported_until_an_address_is_released(cluster: Make
         assert "one-too-many" not in await node.allocations()
 
 
+@pytest.mark.slow
 async def test_full_range_is_reported_before_a_request_fails(cluster: MakeCluster) -> None:
     async with cluster(2, ipalloc_range=small("10.32.0.0/29"), quarantine=QUARANTINE) as made:
         one, other = made.nodes
@@ -224,6 +228,7 @@ async def check(node: IpamNode, *, repair: bool = False) -> list[ipam_pb2.CheckR
     return list(answer.findings)
 
 
+@pytest.mark.slow
 async def test_cancelled_and_released_calls_leave_nothing(
     cluster: MakeCluster,
 ) -> None:

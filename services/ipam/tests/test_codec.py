@@ -43,6 +43,7 @@ from weave_model.ring import Genesis, RingDocument
 TOPICS = st.sampled_from([TOPIC_RING, TOPIC_PAXOS, TOPIC_SPACE, "other"])
 
 
+@pytest.mark.slow
 @given(own.ring_documents)
 def test_ring_document_survives_encoding(document: RingDocument) -> None:
     assert decode_document(TOPIC_RING, encode_document(document)) == document

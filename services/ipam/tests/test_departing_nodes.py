@@ -37,6 +37,7 @@ async def test_refused_claim_names_the_holder(cluster: MakeCluster) -> None:
     assert "holder" in (caught.value.details() or "")
 
 
+@pytest.mark.slow
 async def test_a_dead_peer_is_reclaimed_once(cluster: MakeCluster) -> None:
     async with cluster(3, init=seeded(1, 2, 3), ipalloc_range=small("10.32.0.0/24")) as made:
         one, other, dead = made.nodes

@@ -53,6 +53,7 @@ def test_a_fence_is_found_and_replaced_by_a_newer_one() -> None:
     assert fence_book.find(b"", gone(1)) is None
 
 
+@pytest.mark.slow
 def test_newest_of_ten_thousand_removals_are_kept() -> None:
     values: dict[str, bytes] = {}
     returns = b""

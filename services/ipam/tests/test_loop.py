@@ -255,6 +255,7 @@ async def test_entry_of_the_shell_is_written_separately(bench: Bench) -> None:
     assert bench.backend.entries["seen/4/x"] == b"payload"
 
 
+@pytest.mark.slow
 async def test_churn_uses_every_address_before_it_repeats_one(bench: Bench) -> None:
     await bench.allocate("stays")
     rested: dict[Prefix, float] = {}

@@ -50,6 +50,7 @@ async def test_a_bad_option_ends_it_with_status_2_and_one_line() -> None:
     assert "10.32.0.0/31" in said
 
 
+@pytest.mark.slow
 async def test_sigterm_ends_it_with_status_0(ipam: IpamProcess) -> None:
     await ipam.start()
     await ipam.ready()
@@ -57,6 +58,7 @@ async def test_sigterm_ends_it_with_status_0(ipam: IpamProcess) -> None:
     assert await ipam.stop() == 0
 
 
+@pytest.mark.slow
 async def test_foreign_state_ends_it_with_status_1_and_stays(tmp_path: Path) -> None:
     database = tmp_path / "state" / "state.db"
     database.parent.mkdir()
@@ -72,6 +74,7 @@ async def test_foreign_state_ends_it_with_status_1_and_stays(tmp_path: Path) -> 
     assert database.read_bytes() == b"of another program"
 
 
+@pytest.mark.slow
 async def test_full_disk_is_reported_without_loss(ipam: IpamProcess) -> None:
     # Not a file, because a file could not be written either.
     log, theirs = os.pipe()
@@ -103,6 +106,7 @@ async def test_full_disk_is_reported_without_loss(ipam: IpamProcess) -> None:
     assert "state.db" in logged[0]
 
 
+@pytest.mark.slow
 async def test_a_second_process_on_the_same_state_is_refused(ipam: IpamProcess) -> None:
     await ipam.start()
     await ipam.ready()

@@ -42,6 +42,7 @@ async def after_audit(node: IpamNode) -> list[str]:
     return sorted(await node.allocations())
 
 
+@pytest.mark.slow
 async def test_container_that_starts_again_keeps_its_address_in_the_audit(boot: Boot) -> None:
     async with cluster(1, init=seeded(1)) as made:
         (node,) = made.nodes
@@ -55,6 +56,7 @@ async def test_container_that_starts_again_keeps_its_address_in_the_audit(boot: 
         assert await after_audit(node) == ["again"]
 
 
+@pytest.mark.slow
 async def test_allocation_of_an_earlier_boot_counts_as_existing(boot: Boot) -> None:
     """So cni-shim removes the router's record of the old sandbox."""
     async with cluster(1, init=seeded(1)) as made:
@@ -97,6 +99,7 @@ async def test_pod_keeps_an_address_that_a_copy_deleted_from_redis(
         assert await node.lookup("pod") == [address]
 
 
+@pytest.mark.slow
 async def test_dead_pod_gets_no_address_after_a_loss_of_state(boot: Boot) -> None:
     """The records of the router may come from a snapshot. Another node may own the address now."""
     async with cluster(1, init=seeded(1)) as made:

@@ -68,6 +68,7 @@ async def test_a_restart_keeps_allocations_ring_and_generations(stores: Stores) 
         assert (await node.allocate("b")).generation > before.generation
 
 
+@pytest.mark.slow
 async def test_restarted_node_knows_its_allocations_without_gossip(stores: Stores) -> None:
     """It allocates no new addresses: it may have been removed, and only Coordination knows that."""
     async with cluster(2, store_url=stores.url) as made:
@@ -112,6 +113,7 @@ async def test_ring_is_known_after_a_restart_without_the_mesh(stores: Stores) ->
         assert await node.ring() == ring
 
 
+@pytest.mark.slow
 async def test_lost_state_is_rebuilt_from_the_router_first(stores: Stores) -> None:
     async with cluster(1, store_url=stores.url) as made:
         node = made.nodes[0]
@@ -134,6 +136,7 @@ async def test_lost_state_is_rebuilt_from_the_router_first(stores: Stores) -> No
     assert not set(fresh) & set(pods.values())
 
 
+@pytest.mark.slow
 async def test_addresses_from_the_router_are_allocated_after_state_loss(stores: Stores) -> None:
     async with cluster(1, store_url=stores.url) as made:
         node = made.nodes[0]
@@ -190,6 +193,7 @@ async def test_new_peer_name_keeps_addresses_of_pods_and_names_their_owner() -> 
         assert str(node.name) in status.families[0].conflicts[0]
 
 
+@pytest.mark.slow
 async def test_returned_peer_allocates_only_addresses_that_it_owns() -> None:
     async with cluster(3, init=seeded(1, 2, 3)) as made:
         claimant, _, victim = made.nodes
@@ -216,6 +220,7 @@ async def test_returned_peer_allocates_only_addresses_that_it_owns() -> None:
         await claimant.ring_when(lambda other: owner_in(other, fresh) == str(victim.name))
 
 
+@pytest.mark.slow
 async def test_peer_behind_a_partition_learns_of_its_removal_from_coordination() -> None:
     async with cluster(2, init=seeded(1, 2)) as made:
         claimant, victim = made.nodes

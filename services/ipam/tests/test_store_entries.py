@@ -38,6 +38,7 @@ def read_back(entries: dict[str, bytes | None]) -> State:
     return state_of({key: value for key, value in entries.items() if value is not None}, "db")
 
 
+@pytest.mark.slow
 @given(st.lists(RECORDS))
 def test_store_reads_back_each_record(batch: list[Record]) -> None:
     assert read_back(entries_of(batch)) == with_records(State(), batch)

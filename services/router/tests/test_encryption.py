@@ -140,6 +140,7 @@ def test_no_packet_is_lost_in_any_order_of_events() -> None:
         assert all(passes(near, far) for near, far in pairs(world)), world
 
 
+@pytest.mark.slow
 def test_packets_pass_again_after_any_order_of_events(worlds: set[World]) -> None:
     for world in map(calm, worlds):
         if {end.mode for end in world} == {Mode.ON, Mode.OFF}:

@@ -17,6 +17,7 @@ from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed
 
 
+@pytest.mark.slow
 async def test_prepare_removes_the_interface_when_the_port_cannot_open(world: World) -> None:
     async with world.router() as router:
         before = dict(world.kernel.objects)
@@ -91,6 +92,7 @@ async def test_prepare_leaves_nothing_when_the_kernel_refuses(world: World) -> N
         assert len(router.node.attachments) == 0
 
 
+@pytest.mark.slow
 async def test_activate_closes_the_port_when_the_kernel_refuses(world: World) -> None:
     async with world.router() as router:
         await router.attacher.prepare(WANTED)

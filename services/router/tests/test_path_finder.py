@@ -130,6 +130,7 @@ async def test_reach_is_empty_when_all_tunnels_answer(rig: Rig) -> None:
     assert rig.direct.sent == []
 
 
+@pytest.mark.slow
 async def test_finder_logs_when_a_path_without_a_relay_breaks_and_recovers(
     rig: Rig, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -150,6 +151,7 @@ async def test_finder_logs_when_a_path_without_a_relay_breaks_and_recovers(
     ]
 
 
+@pytest.mark.slow
 async def test_reach_keeps_a_silent_peer_while_gossip_restarts(rig: Rig) -> None:
     rig.tunnel.silent.add(address(3))
     await eventually(lambda: rig.finder.reach() == Reach({C: 0}))
@@ -163,6 +165,7 @@ async def test_reach_keeps_a_silent_peer_while_gossip_restarts(rig: Rig) -> None
     assert rig.finder.reach() == Reach()
 
 
+@pytest.mark.slow
 async def test_finder_uses_a_peer_that_relays(rig: Rig, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     rig.tunnel.silent.add(address(3))
@@ -185,6 +188,7 @@ async def test_finder_uses_direct_paths_when_peers_on_the_link_allow_them(rig: R
     assert {t.address for t, _ in rig.direct.sent} == {overlay}
 
 
+@pytest.mark.slow
 async def test_direct_path_is_established_while_the_tunnel_is_blocked(rig: Rig) -> None:
     rig.tunnel.silent.add(address(2))
     rig.tell(endpoints={B: Endpoint((Prefix.parse("10.40.0.1"),), 1450, is_direct=True)})
@@ -209,6 +213,7 @@ def ring() -> dict[Family, RingView]:
     return {Family.IPV4: RingView(V4, (OwnedBlock(lower, B), OwnedBlock(upper, C)))}
 
 
+@pytest.mark.slow
 async def test_finder_keeps_a_path_when_only_pod_packets_are_answered(
     rig: Rig, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -236,6 +241,7 @@ async def test_finder_sends_no_second_probes_to_peers_that_answer(rig: Rig) -> N
     assert rig.pod.sent == []
 
 
+@pytest.mark.slow
 async def test_strict_node_uses_no_relay_that_sends_unencrypted_packets(rig: Rig) -> None:
     """The relay could send this node's packets on in the clear."""
     rig.node.encryption.change_mode(Mode.ON)
@@ -253,6 +259,7 @@ async def test_strict_node_uses_no_relay_that_sends_unencrypted_packets(rig: Rig
     await eventually(lambda: rig.node.paths.chosen[C].kind is PathKind.VXLAN)
 
 
+@pytest.mark.slow
 async def test_node_uses_no_relay_that_forms_a_trusted_pair_with_either_end(rig: Rig) -> None:
     """One half of the way would be unencrypted."""
     relayed = Path(PathKind.RELAY, via=B)

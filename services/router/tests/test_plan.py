@@ -260,6 +260,7 @@ def test_plan_never_has_overlapping_prefixes_in_a_set(wanted: Inputs) -> None:
         assert not [pair for pair in pairwise(prefixes) if pair[0].overlaps(pair[1])]
 
 
+@pytest.mark.slow
 @given(inputs(), inputs())
 def test_diff_leads_from_any_state_to_the_plan(before: Inputs, after: Inputs) -> None:
     """Any state is reachable from any other in one round, with operations that a kernel accepts."""

@@ -26,6 +26,7 @@ PAYLOAD = 1000
 LOST_AFTER_S = 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["udp", "tcp"])
 @pytest.mark.parametrize("victim", ["sender", "receiver"])
 def test_kill_loses_no_packet(tmp_path: Path, library: Path, victim: str, protocol: str) -> None:
@@ -104,6 +105,7 @@ def test_kill_loses_no_packet_that_waits_for_a_handshake(tmp_path: Path, library
                 missing.discard(packet)
 
 
+@pytest.mark.slow
 def test_next_process_takes_only_whole_and_recent_packets() -> None:
     subprocess.run(["make", "-s", "-C", PACKETS, "build/restarts"], check=True)
 

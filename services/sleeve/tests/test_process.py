@@ -165,6 +165,7 @@ def test_nothing_is_lost_while_the_process_is_dead(ends: tuple[Sleeve, Sleeve]) 
     assert arrived == packets[1:]
 
 
+@pytest.mark.slow
 def test_process_keeps_the_descriptors_while_the_router_is_down(
     ends: tuple[Sleeve, Sleeve],
 ) -> None:

@@ -171,6 +171,7 @@ def test_units_take_only_paths_over_tcp(
     assert offer == OFFER_AES | OFFER_UNITS * expected
 
 
+@pytest.mark.slow
 def test_next_process_sends_the_unit_of_a_killed_one(ends: Ends) -> None:
     a, b, between = ends
     peer = replace(b.as_peer(), port=between.ends[0].getsockname()[1])

@@ -256,6 +256,7 @@ PARTS = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(FIELDS), JSON | PARTS))
 def test_add_options_raise_only_cni_errors(config: dict[str, Any]) -> None:
     try:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from tests.sim.cluster import Cluster
 from tests.sim.node import Node
 from weave_gossip.core.effects import Dial, Effect
@@ -81,6 +83,7 @@ def test_peer_without_a_port_is_never_dialled(four: Cluster) -> None:
     assert four.is_converged()
 
 
+@pytest.mark.slow
 def test_many_targets_without_discovery_make_a_sparse_mesh() -> None:
     cluster = Cluster(40, seed=1, seeds=40, options=MeshOptions(discovery=False))
     cluster.start()

@@ -33,6 +33,7 @@ def test_small_mesh_is_full_without_a_limit() -> None:
     assert [node.mesh.queries.status().links for node in cluster.nodes] == [11] * 12
 
 
+@pytest.mark.slow
 def test_large_mesh_has_few_links_per_peer_without_a_limit() -> None:
     cluster = formed(45, 0)
     cluster.run(30)

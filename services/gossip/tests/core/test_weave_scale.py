@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from services.gossip.tests.core.meshes import formed, say
 from tests.sim.conditions import Conditions
 from tests.sim.node import Node
@@ -88,6 +90,7 @@ def test_unstable_peer_does_not_change_documents_of_others() -> None:
     assert changed == {victim.name}
 
 
+@pytest.mark.slow
 def test_thousand_reconnects_leave_no_memory_in_use() -> None:
     """Each lost connection leaked memory, so a conflict that cut links used all of it."""
     cluster = formed(2)
@@ -128,6 +131,7 @@ def test_mesh_can_have_more_than_4096_peers() -> None:
     assert len(replica) == 5000
 
 
+@pytest.mark.slow
 def test_idle_traffic_does_not_grow_with_the_mesh() -> None:
     """Each peer sent its whole state every 30 s, so the load grew with the mesh."""
 

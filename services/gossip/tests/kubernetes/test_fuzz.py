@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -116,6 +117,7 @@ class Fed(ApiClient):
         yield await send(reader, Unread(), "GET", "/", {"Host": "a"})  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @many
 @given(first=lists, later=watches)
 def test_mirror_raises_only_known_errors_for_any_answer(first: bytes, later: bytes) -> None:

@@ -42,6 +42,7 @@ async def test_handshake_refuses_a_hello_without_a_valid_signature(
     assert [code for code, _, _ in refusals(outcomes)] == [RefusalCode.TAMPERED] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [0, 31, 33])
 async def test_handshake_refuses_a_hello_without_a_valid_key(
     make_streams: MakeStreams, make_side: MakeSide, size: int

@@ -108,6 +108,7 @@ def is_given_up(status: gossip_pb2.GetStatusResponse) -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("meets", ["the original", "a third party"])
 async def test_cloned_machine_stops_and_both_machines_name_the_other(
     machines: Callable[[int], list[Machine]], meets: str

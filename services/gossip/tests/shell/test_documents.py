@@ -72,6 +72,7 @@ async def test_publish_refuses_a_document_over_a_limit(
     assert message in details
 
 
+@pytest.mark.slow
 async def test_large_document_reaches_every_peer(nodes: Nodes) -> None:
     members = nodes(2)
     names = await start_all(members, password="secret")

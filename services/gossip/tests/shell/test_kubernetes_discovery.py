@@ -88,6 +88,7 @@ async def test_nodes_of_both_families_find_each_other_behind_a_shared_address(
         assert len(own.underlay_addresses) == 1
 
 
+@pytest.mark.slow
 async def test_agents_survive_outages_of_the_api_server(
     agents: Agents, register: Any, api: FakeApiServer
 ) -> None:

@@ -69,6 +69,7 @@ async def test_restarted_peer_keeps_its_name_with_a_new_incarnation(nodes: Nodes
     assert again.version >= 1
 
 
+@pytest.mark.slow
 async def test_restarted_peer_knows_documents_of_others_at_once(nodes: Nodes) -> None:
     """Watchers must not take a restart for the removal of all other peers' documents."""
     members = nodes(2)
@@ -168,6 +169,7 @@ async def test_health_readiness_and_metrics_are_served(
     assert 'weave_gossip_peers{reachable="yes"} 2.0' in metrics
 
 
+@pytest.mark.slow
 async def test_peers_find_each_other_over_ipv6(nodes: Nodes) -> None:
     """The third peer knows only the second one. It gets the address of the first from the mesh."""
     members = nodes(3)

@@ -8,6 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from services.gossip.tests.shell.cluster import Node, is_linked
 from weave.gossip.v1 import gossip_pb2
 
@@ -20,6 +22,7 @@ def open_descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
+@pytest.mark.slow
 async def test_reconnects_leave_no_tasks_and_no_file_descriptors(
     nodes: Callable[[int], list[Node]], wires: Any
 ) -> None:

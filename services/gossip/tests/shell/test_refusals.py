@@ -17,6 +17,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ours", "theirs", "here", "there"),
     [
@@ -39,6 +40,7 @@ async def test_wrong_secret_is_shown_on_both_sides_and_does_not_disturb_others(
     assert (await members[0].status()).encrypted is True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("secret", ["", "a"])
 async def test_replayed_handshake_is_refused_with_the_reason_on_both_sides(
     nodes: Nodes, wires: Any, secret: str
@@ -131,6 +133,7 @@ async def test_malformed_bytes_close_only_their_connection(nodes: Nodes) -> None
     assert status.terminated_connections <= 1
 
 
+@pytest.mark.slow
 async def test_log_contains_no_secret(nodes: Nodes, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG)
     members = nodes(2)
@@ -142,6 +145,7 @@ async def test_log_contains_no_secret(nodes: Nodes, caplog: pytest.LogCaptureFix
     assert "hush" not in str(status)
 
 
+@pytest.mark.slow
 async def test_secret_can_be_changed_one_peer_at_a_time(nodes: Nodes) -> None:
     """Peers accept the old and the new secret at once, so only a restarting peer is offline."""
     members = nodes(3)

@@ -17,6 +17,7 @@ ONLY = NONE | {"password": NEW}
 BOTH = ONLY | {"password_previous": OLD}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "steps",
     [

@@ -27,6 +27,7 @@ async def secrets_of(node: Node) -> list[tuple[str, bytes]]:
     return [(each.id, each.value) for each in events[1].secrets.secrets]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

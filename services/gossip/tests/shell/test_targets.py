@@ -58,6 +58,7 @@ async def test_resume_dials_the_peers_of_the_last_start(nodes: Nodes) -> None:
     assert list((await one.status()).targets) == [other.address]
 
 
+@pytest.mark.slow
 async def test_changed_targets_are_stored_and_resumed(nodes: Nodes) -> None:
     members = nodes(3)
     for node in members:

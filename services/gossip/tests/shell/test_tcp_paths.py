@@ -57,6 +57,7 @@ async def heard(wireguard: socket.socket) -> tuple[bytes, Any]:
         return await asyncio.get_running_loop().sock_recvfrom(wireguard, LARGEST)
 
 
+@pytest.mark.slow
 async def test_datagrams_pass_between_two_nodes(nodes: Nodes, wireguard: socket.socket) -> None:
     members = nodes(2)
     await start_all(members, password=SECRET)
@@ -74,6 +75,7 @@ async def test_datagrams_pass_between_two_nodes(nodes: Nodes, wireguard: socket.
     assert await open_path(members, port) == path
 
 
+@pytest.mark.slow
 async def test_path_ends_when_the_caller_has_found_udp_open(
     nodes: Nodes, wireguard: socket.socket
 ) -> None:
@@ -90,6 +92,7 @@ async def test_path_ends_when_the_caller_has_found_udp_open(
         await node.gossip.FindTcpPath(request, timeout=PATIENCE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_name", "reason"), [(True, "this peer must use TLS"), (False, "is not known")]
 )
@@ -113,6 +116,7 @@ async def test_host_of_a_peer_cannot_pretend_an_earlier_release(
     assert reason in refusal.reason
 
 
+@pytest.mark.slow
 async def test_failed_tls_gives_a_reason_and_no_path(
     make_side: MakeSide, wireguard: socket.socket
 ) -> None:
@@ -144,6 +148,7 @@ async def test_no_path_without_a_secret(nodes: Nodes, wireguard: socket.socket) 
         await open_path(members, wireguard.getsockname()[1])
 
 
+@pytest.mark.slow
 async def test_path_leads_only_to_wireguard(nodes: Nodes) -> None:
     members = nodes(2)
     await start_all(members, password=SECRET)

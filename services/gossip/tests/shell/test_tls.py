@@ -182,6 +182,7 @@ async def test_tls_stream_ends_after_its_last_byte(make_streams: MakeStreams) ->
         await listener.read_exactly(1)
 
 
+@pytest.mark.slow
 async def test_credentials_process_gets_the_secret_not_as_an_argument() -> None:
     one, other = await request_credentials(["secret", "other"], "", "one")
 

@@ -135,6 +135,7 @@ def test_records_stay_whole_on_a_slow_network(listener: Listener) -> None:
     assert found.startswith(as_stream([bytes(60_000)] * count + [PONG]))
 
 
+@pytest.mark.slow
 def test_key_changes_after_many_records(listener: Listener) -> None:
     context, types = dialler(), set()
     # Only this private hook of `ssl` shows a change of keys, and it has no type.

@@ -18,6 +18,7 @@ FLOWS = 10
 CLUSTERS_PER_WORLD = 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", range(BATCHES))
 def test_decide_agrees_with_the_oracle(batch: int) -> None:
     rng, world, cluster = Random(batch), World(), Cluster()

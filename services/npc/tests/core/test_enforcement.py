@@ -30,6 +30,7 @@ NODE = NODES[0]
 CLOSED = {"metadata": {"namespace": "shop", "name": "closed"}, "spec": {"podSelector": {}}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", range(BATCHES))
 def test_table_after_random_changes_judges_as_the_oracle(batch: int) -> None:
     rng = Random(1000 + batch)
