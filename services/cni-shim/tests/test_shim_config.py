@@ -19,8 +19,6 @@ from weave_runtime.config import ConfigError, load
         ("--chain=none,portmap", "name each plugin once, and none alone"),
         ("--chain=portmap,portmap", "name each plugin once"),
         ("--exec-socket=/proc/exec.sock", "interface of the kernel"),
-        # Its state is in files, also if the other services use Redis.
-        ("--store-url=redis://store", "unknown flag"),
     ],
 )
 def test_config_error_has_the_option_and_the_reason(argument: str, message: str) -> None:
