@@ -115,7 +115,7 @@ check: lint test ## All checks that must pass before a review
 demo: setup build ## Bring up a cluster on this machine and send packets through it
 	$(BIN)/python -m weave_lab demo
 
-bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=...
+bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors
 	$(BIN)/python -m bench $(ARGS)
 
 bench-ipam: setup ## Durable allocations per second; ARGS=--redis measures that store too
@@ -137,12 +137,12 @@ sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/mesh.md:
 bench-pods: setup build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
 	$(BIN)/python -m bench.pod_sources $(ARGS)
 
-bench-policy: setup build ## Measure the cost of network policies and compare it with the goals: 10 minutes, as root; ARGS='events packets' measures only these
+bench-policy: setup build ## Measure the cost of network policies: 10 minutes, as root; ARGS='events packets' measures only these
 	$(BIN)/python -m bench.policy $(ARGS)
 
-bench-encryption: build ## Measure all goals of encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
+bench-encryption: build ## Measure encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
 	scripts/install-debian-packages machine
-	@# A missed goal does not stop the other rows.
+	@# A failed measurement does not stop the other rows.
 	status=0; for rows in $(or $(ROWS),switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers); do \
 		case $$rows in \
 		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows ;; \

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from scripts.compatibility.__main__ import main, unpack
+from scripts.compatibility.__main__ import main
+from scripts.former_releases import unpack
 
 RELEASE = "7e9261b2"
 LAB = "lab/src/weave_lab"

@@ -10,8 +10,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.compatibility.__main__ import LAST_RELEASE, unpack
-from tests.k8s.cluster import ROOT, run
+from scripts.former_releases import LAST_RELEASE, resolve, unpack
+from tests.k8s.cluster import ROOT
 
 COMMIT = os.environ.get("UPGRADE_FROM") or LAST_RELEASE
 
@@ -23,9 +23,7 @@ class FormerRelease:
 
 
 def built():
-    # A name such as `main` may mean another commit tomorrow.
-    commit = run("git", "-C", str(ROOT), "rev-parse", COMMIT, check=False).strip()
-    tree = ROOT / "build" / "former-images" / commit
+    tree = ROOT / "build" / "former-images" / resolve(COMMIT)
     if not (tree / ".built").exists():
         shutil.rmtree(tree, ignore_errors=True)
         tree.mkdir(parents=True)

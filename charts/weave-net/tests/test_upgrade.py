@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.compatibility.__main__ import unpack
+from scripts.former_releases import unpack
 from tests.k8s.rendering import Object, Refused, one, render
 from weave_kubernetes.testing.api_server import TOKEN, FakeApiServer
 from weave_kubernetes.testing.fixtures import server
