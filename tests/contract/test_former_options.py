@@ -65,6 +65,14 @@ def test_shared_environment_gives_each_port_to_its_owner(service):
     assert [level for level, _ in config.notes] == [logging.INFO]
 
 
+def test_overridden_state_dir_leaves_the_port_to_the_router(tmp_path):
+    shared = {"WEAVE_STATE_DIR": "/data", "WEAVE_HTTP_ADDR": "127.0.0.1:6784"}
+
+    config = load(config_of("ipam"), [f"--state-dir={tmp_path}"], shared)
+
+    assert config.http_addr == "127.0.0.1:6787"
+
+
 def test_address_with_the_port_of_a_service_belongs_to_it():
     assert load(config_of("ipam"), [], {"WEAVE_HTTP_ADDR": ":6787"}).http_addr == ":6787"
 

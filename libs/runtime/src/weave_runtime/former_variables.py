@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-# Two services cannot have the same value, so an environment with one of these is not shared.
-_OF_ONE_SERVICE = ("WEAVE_STATE_DIR", "WEAVE_SOCKET_PATH")
+# No two services can have one value, so an environment where one of these applies is not shared.
+_OF_ONE_SERVICE = {"WEAVE_STATE_DIR": "state_dir", "WEAVE_SOCKET_PATH": "socket_path"}
 _OWNERS = {"WEAVE_HTTP_ADDR": "the router", "WEAVE_METRICS_ADDR": "gossip and ipam"}
 
 
@@ -27,7 +27,8 @@ def obstacle(
     variable: str, option: str, environ: Mapping[str, str], unset: Mapping[str, Any]
 ) -> Obstacle | None:
     """None: the variable sets the option. `unset`: the options without a value, with defaults."""
-    is_shared = variable in _OWNERS and not any(environ.get(name) for name in _OF_ONE_SERVICE)
+    is_own = any(environ.get(name) and sets in unset for name, sets in _OF_ONE_SERVICE.items())
+    is_shared = variable in _OWNERS and not is_own
     # No other service can have the default port of this one.
     if is_shared and _port(environ[variable]) != _port(unset.get(option, "")):
         return Obstacle(f"it belongs to {_OWNERS[variable]}", logging.INFO)
