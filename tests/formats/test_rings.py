@@ -125,7 +125,7 @@ def test_open_grant_and_debts_of_format_1():
 @pytest.mark.slow
 async def test_pod_keeps_its_address_and_the_status_names_unreadable_records():
     history = NEWEST["history"]
-    async with continued(history, (1,), damage=["allocation/weave/kept/eth0"]) as made:
+    async with continued(history, (1,), damage=["ended-order"]) as made:
         [node] = made.nodes
         await node.until_ready()
         made.coordinated.table.put("ipam/returns", (99, b"\xff"))

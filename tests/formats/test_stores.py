@@ -11,6 +11,7 @@ from weave_gossip import state as gossip
 from weave_gossip.machine import Machine
 from weave_ipam.codec import store as ipam
 from weave_ipam.core import records
+from weave_model.errors import DomainError
 from weave_npc import admitted as npc
 from weave_router import records as router
 from weave_runtime.store import Format, StoreError, open_store, unreadable
@@ -180,7 +181,6 @@ async def test_gossip_writes_the_newest_sample():
     [
         (router, "node"),
         (router, "attachment/weave/c1/eth0"),
-        (ipam, "allocation/weave/c1/eth0"),
         (ipam, "seen/4/02:00:00:00:00:02"),
         (gossip, "own/ring\x004"),
         (gossip, "key"),
@@ -196,6 +196,17 @@ async def test_unreadable_record_is_kept_and_logged(module, key, opened, tmp_pat
     assert await store.load() == {}
     assert contents(unreadable.files(tmp_path)) == {b"\xff", b"\xfe"}
     assert [each.key for each in caplog.records if each.levelname == "WARNING"] == [key, key]
+
+
+async def test_ipam_keeps_an_unreadable_allocation_and_refuses_to_start(opened):
+    """Its address may be in use, also without an attachment of the router."""
+    key = "allocation/weave/c1/eth0"
+
+    entries = await (await opened(ipam, {key: "ff"})).load()
+
+    assert entries == {key: b"\xff"}
+    with pytest.raises(DomainError, match=key):
+        ipam.state_of(entries, "state.db")
 
 
 def contents(files):

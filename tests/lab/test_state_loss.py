@@ -60,7 +60,7 @@ def test_node_keeps_its_name_and_addresses_after_loss_of_state(
 
 def test_pods_behind_unreadable_records_stay_connected(n1, pods):
     here, _, far = pods
-    damaged = {"router": "attachment/%", "ipam": "allocation/%", "gossip": "own/endpoints%"}
+    damaged = {"router": "attachment/%", "ipam": "seen/%", "gossip": "own/endpoints%"}
     with traffic.flowing([(here, far)], PING_INTERVAL_S) as stop:
         for service, keys in damaged.items():
             n1.stop(service)

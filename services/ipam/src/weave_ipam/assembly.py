@@ -41,7 +41,7 @@ from weave_runtime.boot import current_boot_id
 from weave_runtime.client import connect
 from weave_runtime.latency import Latency
 from weave_runtime.process import Supervisor
-from weave_runtime.store import Store, open_store, unreadable
+from weave_runtime.store import Store, open_store
 from weave_runtime.waits import is_set_within
 from weave_runtime.watch import Table
 
@@ -174,7 +174,7 @@ class Node:
             quarantine_s=self._config.quarantine.total_seconds(),
             has_rebooted=boot.generation >= state.generation,
             boot_generation=boot.generation,
-            may_lack_allocations=is_shared or bool(unreadable.files(folder)),
+            may_lack_allocations=is_shared,
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())

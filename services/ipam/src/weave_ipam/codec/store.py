@@ -89,9 +89,9 @@ def allocation_key(key: AttachmentKey) -> str:
 
 def _check(key: str, value: bytes) -> None:
     """Reads the entries without which ipam can start. Without one of the others, it could allocate
-    the addresses of another peer. So `state_of` refuses those."""
+    an address that is in use. So `state_of` refuses those."""
     match key.split("/"):
-        case ["allocation" | "quarantine" | "ended-order", *_]:
+        case ["quarantine" | "ended-order", *_]:
             _Draft().read(key, value)
         case ["seen", *_, writer]:
             PeerName.parse(writer)
