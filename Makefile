@@ -105,7 +105,7 @@ test-system: build front-end ## Tests of the kernel, labs, simulations, the CNI 
 	$(TIER) system $(ARGS)
 
 test-upgrade: build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root
-	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) tests/upgrade $(ARGS)
+	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) -n $(WORKERS) --dist loadgroup -rfEP tests/upgrade $(ARGS)
 
 test-nightly: build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
@@ -145,12 +145,12 @@ bench-encryption: build ## Measure encryption, partly on Debian's kernel in a vi
 	@# A failed measurement does not stop the other rows.
 	status=0; for rows in $(or $(ROWS),switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers); do \
 		case $$rows in \
-		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows ;; \
+		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows $(filter --check,$(ARGS)) ;; \
 		ports) $(BIN)/python -m bench.blocked_ports $(ARGS) ;; \
 		sleeve) $(BIN)/python -m bench.sleeve $(ARGS) ;; \
 		tcp) $(BIN)/python -m bench.sleeve --tcp $(ARGS) ;; \
 		peers) $(BIN)/python -m bench.many_peers $(if $(BACKPORTS),-b) ;; \
-		kernel-switch) scripts/run-on-debian-kernel -i $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows ;; \
+		kernel-switch) scripts/run-on-debian-kernel -i $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows $(filter --check,$(ARGS)) ;; \
 		*) scripts/run-on-debian-kernel $(if $(BACKPORTS),-b) $(BIN)/python -m bench.encryption $$rows $(ARGS) ;; \
 		esac || status=1; \
 	done; exit $$status

@@ -8,11 +8,7 @@ import sysconfig
 from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-
-
-class ReleaseError(Exception):
-    """A commit cannot be found or built."""
+from scripts.former_releases import ROOT, ReleaseError, unpack
 
 
 @dataclass(frozen=True)
@@ -41,17 +37,6 @@ class Release:
 WORKING_TREE = Release("the working tree", ROOT, sys.executable)
 
 
-def resolve(name, repository=ROOT):
-    """The full hash of a commit."""
-    git = ["git", "-C", repository, "rev-parse"]
-    is_shallow = _run(*git, "--is-shallow-repository") == "true"
-    try:
-        return _run(*git, "--verify", "--end-of-options", f"{name}^{{commit}}")
-    except ReleaseError:
-        hint = "; the clone is shallow, so run `git fetch --unshallow`" if is_shallow else ""
-        raise ReleaseError(f"FROM={name}: this repository has no such commit{hint}") from None
-
-
 def built(commit):
     """Builds a commit, unless an earlier run has finished that."""
     tree = ROOT / "build/upgrade" / commit
@@ -67,11 +52,8 @@ def built(commit):
 
 
 def _build(commit, tree):
-    archive = tree / "source.tar"
     _run("mkdir", tree)
-    _run("git", "-C", ROOT, "archive", "--output", archive, commit)
-    _run("tar", "-xf", archive, "-C", tree)
-    archive.unlink()
+    unpack(commit, tree)
     for makefile in tree.glob("services/*/*/Makefile"):
         _run("make", "-C", makefile.parent)
     sources = [*tree.glob("*/src"), *tree.glob("*/*/src")]

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.upgrade.releases import ReleaseError, resolve
+from scripts.former_releases import ReleaseError, resolve
 from weave_lab.command import check
 
 
 def test_unknown_commit_is_named():
-    with pytest.raises(ReleaseError, match="FROM=no-such-release: this repository has no such"):
+    with pytest.raises(ReleaseError, match="has no commit no-such-release"):
         resolve("no-such-release")
 
 

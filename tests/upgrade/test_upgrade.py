@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from scripts.former_releases import LAST_RELEASE, ReleaseError, resolve
 from tests.debian_kernel.underlay import count, kinds
 from tests.lab.encrypted_lab import wire
 from tests.upgrade import releases
@@ -22,8 +23,8 @@ from weave_lab.command import check
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 
 try:
-    COMMIT = releases.resolve(os.environ.get("UPGRADE_FROM") or "7e9261b2")
-except releases.ReleaseError as error:
+    COMMIT = resolve(os.environ.get("UPGRADE_FROM") or LAST_RELEASE)
+except ReleaseError as error:
     raise pytest.Collector.CollectError(str(error)) from None
 
 # This release has no policies, encryption or flow cache. Its mesh links are unsigned, and its gRPC
@@ -37,7 +38,11 @@ SCENARIOS = [
 if not IS_FIRST:
     SCENARIOS = [Scenario("tcp", "sqlite"), Scenario("sleeve", "redis"), *SCENARIOS]
 
-_COMPLAINT = re.compile(r"unreadable|cannot be read|malformed|lost its state")
+_COMPLAINT = re.compile(
+    r"unreadable|cannot (be )?read|malformed|lost its state|ignored an? (invalid|damaged|message)"
+    # Later releases have today's format, so a migration would have misjudged a record.
+    + ("" if IS_FIRST else r"|migrated \d+ records")
+)
 
 
 @dataclass(frozen=True)
@@ -46,7 +51,7 @@ class Step:
     nodes: tuple[str, ...]
 
     def __str__(self):
-        return f"{', '.join(self.nodes)} to {self.release.name}"
+        return f"{', '.join(self.nodes) or 'after a change'} to {self.release.name}"
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +73,7 @@ def test_former_interpreter_finds_only_former_code(former):
     assert [path for path in found if not path.is_relative_to(former.tree)] == []
 
 
+@pytest.mark.own_lab
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
 def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
     groups = [("n1", "n2", "n3")] if IS_FIRST else [("n1",), ("n2",), ("n3",)]
@@ -91,6 +97,9 @@ def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
                     check_pods(node)
                 if scenario.flow_cache:
                     wait_for_flow_cache(cluster, *nodes)
+                if not IS_FIRST:
+                    # No loss is tolerated from here on.
+                    traffic.begin(Step(step.release, ()))
                 replace_pods(cluster, number)
                 assert list(filter(_COMPLAINT.search, cluster.logs())) == [], str(step)
             traffic.finish()
