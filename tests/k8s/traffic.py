@@ -4,6 +4,7 @@ traffic.py serve
 traffic.py ping ADDRESS...      prints those that do not answer an echo request
 traffic.py fetch ADDRESS...     prints those that do not answer over HTTP
 traffic.py download ADDRESS...  prints those whose large page does not arrive unchanged
+traffic.py connect ADDRESS      prints it if no connection opens within a second
 traffic.py count ADDRESS        an echo request a millisecond until standard input ends; prints JSON
 traffic.py open ADDRESS         a new connection a millisecond; prints when the first one opened
 """
@@ -23,6 +24,7 @@ import sys
 import threading
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 PORT = 8080
 _PERIOD_S = 0.001
@@ -88,14 +90,25 @@ def ping(addresses: list[str]) -> None:
 
 
 def fetch(addresses: list[str], page: str = "", expected: bytes = b"") -> None:
-    for address in addresses:
+    def failure(address):
         host = f"[{address}]" if ":" in address else address
         try:
             with urllib.request.urlopen(f"http://{host}:{PORT}/{page}", timeout=5) as answer:
-                if not answer.read().startswith(expected):
-                    print(address, "sent other bytes")
+                return "" if answer.read().startswith(expected) else f"{address} sent other bytes"
         except OSError as error:
-            print(address, error)
+            return f"{address} {error}"
+
+    # Each denied connection waits for its time limit.
+    with ThreadPoolExecutor(3) as pool:
+        for line in filter(None, pool.map(failure, addresses)):
+            print(line)
+
+
+def connect(address):
+    try:
+        socket.create_connection((address, PORT), timeout=1).close()
+    except OSError as error:
+        print(address, error)
 
 
 def count(address: str) -> None:
@@ -174,6 +187,8 @@ if __name__ == "__main__":
             fetch(addresses)
         case ["download", *addresses]:
             fetch(addresses, "large", _large())
+        case ["connect", address]:
+            connect(address)
         case ["count", address]:
             count(address)
         case ["open", address]:

@@ -17,7 +17,7 @@ import pytest
 from tests.k8s import figures
 from tests.k8s.agents import agents, wait_ready, weave
 from tests.k8s.binaries import find
-from tests.k8s.cluster import ROOT, Cluster, ClusterError, wait
+from tests.k8s.cluster import ROOT, Cluster, ClusterError, run, wait
 from tests.k8s.traffic import PORT
 from tests.k8s.workload import (
     Object,
@@ -112,7 +112,8 @@ def test_policy_holds_while_all_agents_are_replaced(
 def test_changed_label_changes_the_verdict_soon(cluster: Cluster, isolated: list[Object]) -> None:
     client, target = running(cluster, "other")[2], isolated[0]
     path = f"/api/v1/namespaces/default/pods/{client['metadata']['name']}"
-    command = [*beside(cluster, client), "open", address(target)]
+    inside = beside(cluster, client)
+    command = [*inside, "open", address(target)]
     seconds = []
     for _ in range(LABEL_CHANGES):
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as opening:
@@ -122,7 +123,7 @@ def test_changed_label_changes_the_verdict_soon(cluster: Cluster, isolated: list
             cluster.patch(path, {"metadata": {"labels": {"role": "client"}}})
             seconds.append(float(opening.stdout.readline()) - begun)
         cluster.patch(path, {"metadata": {"labels": {"role": None}}})
-        wait("it is closed again", lambda: failures(cluster, [client], [target], "fetch"))
+        wait("it is closed again", lambda: run(*inside, "connect", address(target)))
 
     assert min(seconds) > 0
     shown = f"{median(seconds) * 1000:.0f} ms, at most {max(seconds) * 1000:.0f} ms"
