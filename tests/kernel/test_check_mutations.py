@@ -35,7 +35,7 @@ pytestmark = pytest.mark.kernel
 _MORE = {"host end gone": "ip link del {link}"}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(300)
 async def test_check_finds_every_single_mutation(
     node: Netns, pod: Netns, root: Path, facts: Facts

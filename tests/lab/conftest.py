@@ -11,14 +11,15 @@ from weave_lab.host import Trait
 
 # Some of these tests remove sandboxes by name.
 UNKIND = ",".join(trait for trait in Trait if trait is not Trait.NAMELESS_SANDBOXES)
-# The tests that depend most on the host also run on such a host. This takes two more minutes.
+# The tests that depend most on the host also run on such a host, at night.
 ALSO_UNKIND = ("test_attach", "test_command", "test_pods", "test_sandboxes", "test_state_loss")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "cluster" in metafunc.fixturenames:
         runs_twice = metafunc.module.__name__.endswith(ALSO_UNKIND)
-        hosts = {"kind": "", "unkind": UNKIND} if runs_twice else {"kind": ""}
+        unkind = pytest.param(UNKIND, marks=pytest.mark.nightly)
+        hosts = {"kind": "", "unkind": unkind} if runs_twice else {"kind": ""}
         metafunc.parametrize("cluster", hosts.values(), ids=hosts, indirect=True, scope="session")
 
 

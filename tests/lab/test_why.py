@@ -53,6 +53,14 @@ VARIATIONS = healthy.VARIATIONS
 CONCLUSION = "The connection fails: "
 
 
+def sampled(cases):
+    """Every third case runs for each push, and the others at night."""
+    return [
+        pytest.param(case, id=case.name, marks=[pytest.mark.nightly] if number % 3 else [])
+        for number, case in enumerate(cases)
+    ]
+
+
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
     spec = LabSpec(
@@ -72,7 +80,7 @@ def stage(lab: Lab) -> Stage:
     return Stage(lab)
 
 
-@pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
+@pytest.mark.parametrize("fault", sampled(FAULTS))
 def test_why_names_the_cause(lab: Lab, stage: Stage, fault: Fault) -> None:
     with stage.scene(fault.node) as made:
         wait_until(made.connects)
@@ -86,7 +94,7 @@ def test_why_names_the_cause(lab: Lab, stage: Stage, fault: Fault) -> None:
     assert status == 1
 
 
-@pytest.mark.parametrize("variation", VARIATIONS, ids=lambda variation: variation.name)
+@pytest.mark.parametrize("variation", sampled(VARIATIONS))
 def test_why_blames_nothing_while_the_connection_works(
     lab: Lab, stage: Stage, variation: Variation
 ) -> None:
