@@ -97,6 +97,10 @@ format: setup ## Format the code and fix what can be fixed
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
+# Many tests wait for a process or a cluster, so further workers use the idle time of two cores.
+test: WORKERS = 3
+test-system: WORKERS = 4
+
 test: setup build ## The quick tests of all packages and, as root, one lab; ARGS=services/ipam
 	$(TIER) quick $(ARGS)
 

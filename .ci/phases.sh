@@ -7,8 +7,6 @@ PATH=$PATH:/usr/local/go/bin
 logs=build/ci/${0##*/}
 rm -rf "$logs"
 mkdir -p "$logs"
-results=()
-failures=0
 
 # A phase that cannot run, or that hangs until its limit, has failed.
 phase() { # <minutes at most> <name> <command>...
@@ -21,18 +19,20 @@ phase() { # <minutes at most> <name> <command>...
     local pid=$!
     tail --lines=+1 --follow --sleep-interval=0.1 --pid=$pid "$logs/$name.log"
     wait $pid || result="FAILED ($?)"
-    [ "$result" = ok ] || failures=$((failures + 1))
-    results+=("$(printf '%-24s %5d s  %s' "$name" $((SECONDS - start)) "$result")")
-    echo "== ${results[-1]}"
+    printf '== %-24s %5d s  %s\n' "$name" $((SECONDS - start)) "$result" | tee --append "$logs/results"
     [ "$result" = ok ]
 }
 
 # Prints each phase and each test that needed a second try, and exits.
 finish() {
     echo "== summary after $SECONDS s"
-    printf '%s\n' "${results[@]}"
+    cat "$logs/results"
     grep --no-filename --text '^rerun: ' "$logs"/*.log || echo "no test ran twice"
-    echo "phases: $((${#results[@]} - failures)) passed, $failures failed"
+    # Each phase that began has a log, also one in the background that never wrote its result.
+    local begun=("$logs"/*.log) passed
+    passed=$(grep --count ' ok$' "$logs/results")
+    local failures=$((${#begun[@]} - passed))
+    echo "phases: $passed passed, $failures failed"
     exit $((failures > 0))
 }
 
