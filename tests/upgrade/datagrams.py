@@ -87,11 +87,12 @@ class Traffic:
         """Ends the current step when each allowed flow has delivered a new datagram."""
         self._wait_for_arrivals()
         self.step = step
+        # The last datagrams of the former step must arrive before this one changes a node.
+        self._wait_for_arrivals()
 
     def finish(self):
         """Ends the last step, and waits for its datagrams."""
         self.begin(None)
-        self._wait_for_arrivals()
 
     def _wait_for_arrivals(self):
         marks = {flow: len(flow.sent) for flow in self.flows if flow.kind is not Kind.DENIED}
