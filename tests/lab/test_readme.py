@@ -80,7 +80,7 @@ def test_commands_of_the_readme_work(checkout: Path) -> None:
 def test_tests_and_benchmarks_find_their_files_in_a_node(checkout: Path) -> None:
     lab_test = "tests/contract/cni/test_versions.py -k weave-net"
 
-    tested = run(checkout, f"make test WORKERS=1 ARGS='{lab_test}'")
+    tested = run(checkout, f"make test WORKERS=1 ARGS='--tier system {lab_test}'")
     measured = run(checkout, ".venv/bin/python -m bench --attach --samples=2")
 
     assert " passed" in tested
