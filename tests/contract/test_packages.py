@@ -15,8 +15,11 @@ from setuptools import find_packages
 from scripts.release.versions import project_version
 
 ROOT = Path(__file__).resolve().parents[2]
+# Not deeper: build/ has the sources of former releases.
 PYPROJECTS = [
-    path for path in sorted(ROOT.glob("**/pyproject.toml")) if (path.parent / "src").is_dir()
+    path
+    for path in sorted([*ROOT.glob("*/pyproject.toml"), *ROOT.glob("*/*/pyproject.toml")])
+    if (path.parent / "src").is_dir()
 ]
 PACKAGES = [str(path.parent.relative_to(ROOT)) for path in PYPROJECTS]
 
