@@ -10,7 +10,7 @@ from hypothesis import settings
 pytest.register_assert_rewrite("tests")
 pytest_plugins = ["pytester", "tests.tiers"]
 
-from tests.tiers import privileged_marker  # noqa: E402
+from tests.tiers import privileged_marker  # noqa: E402 - after the rewrite is registered
 
 # The machine is shared with other tests: how long an example took says nothing.
 settings.register_profile("weave", deadline=None)
