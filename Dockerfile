@@ -22,8 +22,9 @@ RUN python3 -m venv --without-pip /own \
 FROM ${BASE}
 # setpriv is in Debian's base. The router loads libnftables, and libbpf for its fast path. Python brings libcrypto,
 # which the packet loops of sleeve need. They also need libgcrypt, and on amd64 intel-ipsec-mb (13 MB).
+# The CA certificates are for Redis and OTLP over TLS.
 RUN apt-get update -q \
- && apt-get install -q -y --no-install-recommends python3 libnftables1 libbpf1 libgcrypt20 \
+ && apt-get install -q -y --no-install-recommends python3 ca-certificates libnftables1 libbpf1 libgcrypt20 \
       $([ "$(dpkg --print-architecture)" != amd64 ] || echo libipsec-mb1) \
  && apt-get clean \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
@@ -41,6 +42,7 @@ RUN /usr/libexec/weave/make-users \
  && chown 0:56781 /usr/libexec/weave/setpriv-npc && chmod 0750 /usr/libexec/weave/setpriv-npc \
  && python3 -c 'import os, struct; os.setxattr("/usr/libexec/weave/setpriv-npc", "security.capability", \
       struct.pack("<5I", 0x02000001, 1 << 12, 0, 0, 0))'
+COPY build/plugins /usr/libexec/weave/plugins
 COPY --from=build /exec/build/weave-net /usr/libexec/weave/weave-net
 COPY --from=build /bpf/build/flow_cache.o /usr/libexec/weave/flow_cache.o
 COPY --from=build /packets/build/sleeve.so /usr/libexec/weave/sleeve.so
