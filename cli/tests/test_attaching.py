@@ -265,3 +265,37 @@ def test_find_running_accepts_the_name_of_a_container(
 
     assert (found.container_id, found.netns) == (CONTAINER, str(host / "NAMED/blue"))
     assert sandboxes.find("nothing").container_id == "netns-nothing"
+
+
+def requested_id(node, weave, *words):
+    assert weave(*words).status == 0
+    return node.requests[-1][2].key.container_id
+
+
+def test_different_names_get_different_ids(host, node, weave):
+    # A name that is gone must not be taken for the beginning of a container id.
+    names = ["büro 1", "bäro 1", "b-ro-1", "前端", "后端"]
+    for name in names:
+        (host / "NAMED" / name).touch()
+    (host / "other-ns").touch()
+    words = [*names, str(host / "other/ns"), str(host / "other-ns")]
+
+    given = [requested_id(node, weave, "attach", word) for word in words]
+    for name in names:
+        (host / "NAMED" / name).unlink()
+
+    assert len(set(given)) == len(words)
+    assert [requested_id(node, weave, "detach", word) for word in words] == given
+
+
+def test_id_of_an_earlier_release_stays_with_its_namespace(host, node, weave):
+    old = router_pb2.Attachment(
+        key=key("netns-with-space", "ethwe"), netns_path=str(host / "NAMED/with space")
+    )
+    items = [router_pb2.ListAttachmentsResponse.Item(attachment=old)]
+    node.answers["router", "ListAttachments"] = router_pb2.ListAttachmentsResponse(items=items)
+    (host / "NAMED/with-space").touch()
+
+    for verb in ("attach", "detach"):
+        assert requested_id(node, weave, verb, "with space") == "netns-with-space"
+        assert requested_id(node, weave, verb, "with-space") != "netns-with-space"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from weave.cni.v1 import cni_pb2
 from weave.ipam.v1 import ipam_pb2
@@ -27,7 +28,7 @@ def attach(node: Node, words: Sequence[str], interface: str) -> str:
     Returns the addresses of the interface. A second call returns the same ones.
     """
     *wanted, target = words
-    sandbox = sandboxes.find_running(target)
+    sandbox = _identified(node, sandboxes.find_running(target))
     request = cni_pb2.AttachRequest(
         key=_key(sandbox, interface),
         netns_path=sandbox.netns,
@@ -45,12 +46,33 @@ def attach(node: Node, words: Sequence[str], interface: str) -> str:
 
 def detach(node: Node, target: str, interface: str) -> str:
     """Detaches a namespace, even one that is gone. Returns the addresses that it had."""
-    sandbox = sandboxes.find(target)
+    sandbox = _identified(node, sandboxes.find(target))
     request = cni_pb2.DetachRequest(key=_key(sandbox, interface), netns_path=sandbox.netns)
     with errors_of("cni-shim"):
         answer = node.cni.Detach(request, timeout=ATTACH_TIMEOUT_S)
     _let_go_unless_used(node, sandbox)
     return " ".join(answer.addresses)
+
+
+def _identified(node: Node, sandbox: sandboxes.Sandbox) -> sandboxes.Sandbox:
+    """The sandbox with an id that no other namespace has. An attached one keeps its id.
+
+    The readable id has `-` for each character that CNI forbids. So a new attachment only gets it if
+    no character was replaced, and no other namespace has it from an earlier release.
+    """
+    readable = sandbox.container_id
+    name = readable.removeprefix("netns-")
+    is_exact = sandbox.path == str(sandboxes.NAMED / name)
+    if not sandbox.path or (is_exact and "-" not in name) or sandboxes.is_named_here(sandbox):
+        return sandbox
+    request = router_pb2.ListAttachmentsRequest(network=NETWORK)
+    with errors_of("router"):
+        items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
+    attached = {(i.attachment.key.container_id, i.attachment.netns_path) for i in items}
+    is_free = all(each not in (readable, sandbox.unique_id) for each, _ in attached)
+    if (readable, sandbox.path) in attached or (is_exact and is_free):
+        return sandbox
+    return replace(sandbox, container_id=sandbox.unique_id)
 
 
 def _let_go_unless_used(node: Node, sandbox: sandboxes.Sandbox) -> None:

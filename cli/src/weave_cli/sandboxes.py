@@ -11,11 +11,12 @@ keeps the namespace alive. It is removed with the last attachment.
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import re
 import shutil
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from weave_cli.failure import Failure
@@ -50,6 +51,14 @@ class Sandbox:
     netns: str
     process: str = ""
     name: str = ""
+    # For a namespace that its path identifies: that path, even if it is gone.
+    path: str = field(default="", compare=False)
+
+    @property
+    def unique_id(self) -> str:
+        """An id that no other path has. `container_id` can be the same for several."""
+        digest = hashlib.sha256(os.fsencode(self.path)).hexdigest()
+        return f"path-{digest[:32]}"
 
 
 def find(word: str) -> Sandbox:
@@ -110,25 +119,28 @@ def is_named_here(sandbox: Sandbox) -> bool:
 def _at(path: Path) -> Sandbox:
     if path.parent == NAMED:
         return _named(path.name)
-    return Sandbox(_identity("netns", str(path).strip("/")), _existing(path))
+    return Sandbox(_identity("netns", str(path).strip("/")), _existing(path), path=str(path))
 
 
 def _named(name: str) -> Sandbox:
-    return Sandbox(_identity("netns", name), _existing(NAMED / name))
+    return Sandbox(_identity("netns", name), _existing(NAMED / name), path=str(NAMED / name))
 
 
 def _process(pid: str) -> Sandbox:
     path, given = _path_of(pid), f"{_OF_PROCESS}{pid}"
     found = _at(path) if path else _named(given)
-    return Sandbox(found.container_id, found.netns, pid if _runs(pid) else "", given)
+    return replace(found, process=pid if _runs(pid) else "", name=given)
 
 
 def _container(beginning: str) -> Sandbox | None:
-    safe = _FORBIDDEN.sub("?", beginning)
-    running = {path.parent.name: path for path in sorted(CONTAINERS.glob(f"*/{safe}*/init.pid"))}
+    if _FORBIDDEN.search(beginning):
+        return None
+    running = {
+        path.parent.name: path for path in sorted(CONTAINERS.glob(f"*/{beginning}*/init.pid"))
+    }
     # The namespace of a container that has ended may still have its name from here.
     ended = {
-        path.name.removeprefix(_OF_CONTAINER) for path in NAMED.glob(f"{_OF_CONTAINER}{safe}*")
+        path.name.removeprefix(_OF_CONTAINER) for path in NAMED.glob(f"{_OF_CONTAINER}{beginning}*")
     }
     found = sorted(running.keys() | ended)
     if len(found) > 1:
@@ -190,7 +202,7 @@ def _namespace(pid: str) -> Path:
 
 def _name(sandbox: Sandbox) -> Sandbox:
     _ip_netns("attach", sandbox.name, sandbox.process)
-    return Sandbox(sandbox.container_id, str(NAMED / sandbox.name), sandbox.process, sandbox.name)
+    return replace(sandbox, netns=str(NAMED / sandbox.name))
 
 
 def _ip_netns(*argv: str) -> None:
