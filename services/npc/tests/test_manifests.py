@@ -119,3 +119,16 @@ def test_read_names_document_and_field_of_a_mistake(raw: Any, message: str) -> N
 def test_read_refuses_a_policy_that_is_there_twice() -> None:
     with pytest.raises(Invalid, match="NetworkPolicy shop/db is in document 1 already"):
         read(NETWORK, NETWORK)
+
+
+def test_pods_of_a_cluster_policy_need_no_namespace_selector():
+    raw = {
+        "apiVersion": "policy.networking.k8s.io/v1alpha2",
+        "kind": "ClusterNetworkPolicy",
+        "metadata": {"name": "all"},
+        "spec": {"tier": "Admin", "priority": 1, "subject": {"pods": {"podSelector": {}}}},
+    }
+
+    [parsed] = read_manifests([Document("document 1", json.dumps(raw).encode())], "shop").policies
+
+    assert not parsed.problems

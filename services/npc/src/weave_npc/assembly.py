@@ -26,6 +26,7 @@ from weave_npc.pod_exchange import PodExchange
 from weave_npc.problem_events import tell_problems
 from weave_npc.staged_reports import tell_staged
 from weave_npc.table_thread import TableInKernel
+from weave_npc.unenforced import report_unenforced
 from weave_npc.unknown_pods import UnknownPods
 from weave_npc.writer import Writer
 from weave_runtime import memory, removal
@@ -62,7 +63,7 @@ class PolicyNode:
         self._run_dir = config.run_dir
         self.api = api
         self.name = config.kube_node
-        self.enforcement = Enforcement()
+        self.enforcement = Enforcement(strict_node_egress=config.strict_node_egress)
         self.admission = Admission(self.enforcement, store, config.kube_node, current_boot_id())
         interval_s = config.verify_interval.total_seconds()
         self.cutter = Cutter(self.enforcement, kernel.connections)
@@ -82,6 +83,8 @@ class PolicyNode:
     async def run(self) -> None:
         """Enforces until it is cancelled. Until all objects are known the table stays as found."""
         async with asyncio.TaskGroup() as tasks:
+            self.cluster.nodes.load()
+            tasks.create_task(self.cluster.nodes.follow())
             tasks.create_task(self.cluster.follow())
             await self.cluster.synced()
             await self.admission.load()
@@ -96,6 +99,7 @@ class PolicyNode:
             tasks.create_task(events.run())
             policies, world = self.cluster.policies, self.enforcement.world
             tasks.create_task(tell_problems(policies, world, events, self.name))
+            tasks.create_task(report_unenforced(self.api, policies))
             tasks.create_task(tell_staged(policies, self.drops, events, self.name))
 
     async def close(self) -> None:
@@ -116,7 +120,7 @@ class PolicyNode:
     ) -> None:
         """Returns when the policies of a pod are in the kernel. Raises NotReady, and Aborted if
         the interface is retired in the meantime."""
-        if not workload.name:
+        if not (workload.namespace and workload.name):
             # No pod of the cluster, so no policy can select it.
             return
         self.require_policies()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Hashable
-from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
 from weave_kubernetes.api import ApiClient, WatchEvent, with_query
@@ -14,8 +13,8 @@ from weave_npc import objects
 from weave_npc.admission import Admission
 from weave_npc.config import Config, PodSource
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Node, Pod, PodKey
-from weave_npc.kernel.host_addresses import host_addresses
+from weave_npc.core.facts import Pod, PodKey
+from weave_npc.node_addresses import NodeAddresses
 from weave_npc.objects import FoundPolicy
 from weave_npc.policies import Policies
 
@@ -100,6 +99,7 @@ class Cluster:
         config: Config,
     ) -> None:
         self.policies = Policies(enforcement, config.staging)
+        self.nodes = NodeAddresses(config, enforcement, on_event)
         self._api = api
         self._enforcement = enforcement
         self._on_event = on_event
@@ -119,7 +119,7 @@ class Cluster:
                 objects.namespaces(),
             ),
             NODES: (
-                Kind(lambda each: each.name, self._put_node, enforced.remove_node),
+                Kind(lambda each: each.name, self.nodes.put, enforced.remove_node),
                 objects.nodes(),
             ),
             NETWORK_POLICIES: (self._policy_kind(), objects.network_policies()),
@@ -186,12 +186,6 @@ class Cluster:
     def _remove_pod(self, key: PodKey) -> None:
         self._own_pods.pop(key, None)
         self._admission.remove_pod(key)
-
-    def _put_node(self, node: Node) -> None:
-        if node.name == self._own_node:
-            # Its status has only some of its addresses, but pods reach it at all of them.
-            node = replace(node, other_addresses=tuple(host_addresses()))
-        self._enforcement.put_node(node)
 
     def _policy_kind(self) -> Kind[FoundPolicy]:
         return Kind(lambda found: found.about.ref, self.policies.put, self.policies.remove)

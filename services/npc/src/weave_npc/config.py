@@ -69,6 +69,9 @@ class Config(StoreOptions):
         help=f"which policies the annotation {ANNOTATION} turns into reports: none (false), "
         "all but ClusterNetworkPolicies of the Admin tier (true), or all policies (admin)",
     )
+    strict_node_egress: bool = option(
+        False, help="NetworkPolicies also judge the connections of a pod to its own node"
+    )
     verify_interval: timedelta = option(
         timedelta(seconds=60),
         parse=parse_interval,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_model.errors import Absent, Invalid
 from weave_model.prefix import Family, Prefix, parse_address
@@ -44,12 +44,20 @@ def read_flow(world: World, source: str, destination: str, protocol: str, port: 
 
 def answers(world: World, flow: Flow) -> list[Answer]:
     """The answer of each end."""
+    flow = replace(flow, source=_sent_from(world, flow.source))
     found = []
     for judgement in decide(world, flow).judgements:
         near = explain.nearest(world, flow, judgement)
         text = explain.judgement_text(judgement)
         found.append(Answer(judgement.direction, judgement.allowed, text, str(near or "")))
     return found
+
+
+def _sent_from(world: World, address: Prefix) -> Prefix:
+    """The source that pods see. The router masquerades each address of a node."""
+    nodes = (node for node in world.nodes.values() if node.has(address))
+    overlay = (each for node in nodes for each in node.overlay if each.family is address.family)
+    return next(overlay, address)
 
 
 def _addresses(world: World, text: str) -> dict[Family, Prefix]:
@@ -67,6 +75,8 @@ def _addresses(world: World, text: str) -> dict[Family, Prefix]:
     try:
         address = Prefix.host(*parse_address(text))
     except ValueError:
+        if node := world.nodes.get(text):
+            return {each.family: each for each in reversed((*node.addresses, *node.overlay))}
         raise Invalid(f"{text!r} is neither namespace/pod nor an address nor {OUTSIDE!r}") from None
     return {address.family: address}
 

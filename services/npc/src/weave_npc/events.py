@@ -41,6 +41,8 @@ class Notice:
     message: str
     occasion: str
     is_warning: bool = True
+    # Empty: the version that npc enforces.
+    api_version: str = ""
 
 
 class EventWriter:
@@ -86,7 +88,8 @@ class EventWriter:
         moment = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
         same = f"{ref} {uid} {generation} {notice.reason} {notice.occasion}"
         suffix = blake2b(same.encode(), digest_size=8).hexdigest()
-        about = {"apiVersion": _API_VERSIONS[ref.kind], "kind": ref.kind, "name": ref.name}
+        version = notice.api_version or _API_VERSIONS[ref.kind]
+        about = {"apiVersion": version, "kind": ref.kind, "name": ref.name}
         about |= {"uid": uid} | ({"namespace": namespace} if ref.namespace else {})
         return {
             "apiVersion": "v1",

@@ -86,6 +86,8 @@ def _check_kind(place: str, kind: object) -> None:
     it would have no effect."""
     if not isinstance(kind, str) or not kind:
         raise Invalid(f"{place}: kind: the object has none")
+    if kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"):
+        raise Invalid(f"{place}: kind: {kind} is not enforced; write it as a {cluster_policy.KIND}")
     if similar := difflib.get_close_matches(kind, _API_VERSIONS, n=1):
         raise Invalid(f"{place}: kind: {kind!r} is not known here; is {similar[0]} meant?")
 

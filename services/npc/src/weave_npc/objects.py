@@ -204,9 +204,14 @@ def nodes() -> ObjectCodec[Any, Node]:
     def convert(raw: _Node) -> Node:
         listed = (each for each in raw.status.addresses or () if each.type not in _NO_ADDRESS)
         addresses = tuple(hosts(each.address for each in listed))
-        return Node(raw.metadata.name, raw.metadata.labels or {}, addresses)
+        return Node(raw.metadata.name, raw.metadata.labels or {}, addresses, uid=raw.metadata.uid)
 
     return ObjectCodec(_Node, convert)
+
+
+def any_objects() -> ObjectCodec[Any, Metadata]:
+    """Reads the metadata of objects of any kind."""
+    return ObjectCodec(_Versioned, lambda raw: raw.metadata)
 
 
 def network_policies() -> ObjectCodec[Any, FoundPolicy]:

@@ -35,7 +35,7 @@ class PodExchange:
         # None: this node reads all pods from the API server.
         self.remote_pods: RemotePods | None = None
         if config.pod_source is PodSource.MESH:
-            # The other source needs neither these modules nor ipam.
+            # The other source does not need the pods of the mesh.
             from weave.ipam.v1.ipam_pb2_grpc import IpamStub
             from weave_npc.remote_pods import RemotePods
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -19,6 +20,8 @@ class Problem(NamedTuple):
 
     about: PolicyObject
     texts: tuple[str, ...]
+    # Only for an object whose kind or version npc does not enforce at all.
+    api_version: str = ""
 
 
 class Policies:
@@ -45,6 +48,17 @@ class Policies:
         if policy.is_staged:
             self.staged[ref] = found.about
         self._enforcement.put_policy(policy)
+
+    def put_unenforced(self, found: Iterable[Problem]) -> None:
+        """Takes all objects of kinds and versions that npc does not enforce."""
+        refs = [ref for ref, problem in self.problems.items() if problem.api_version]
+        before = {ref: self.problems.pop(ref) for ref in refs}
+        for problem in found:
+            ref = problem.about.ref
+            self.problems[ref] = problem
+            if before.get(ref) != problem:
+                log.warning("%s: %s", ref, "; ".join(problem.texts))
+                self.problems_changed.set()
 
     def remove(self, ref: PolicyRef) -> None:
         """Forgets a deleted policy."""

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from weave_model.errors import Absent
 from weave_npc.core.changes.change import Outcome, compare
@@ -61,7 +62,8 @@ async def preview(
             live[each.flow] += each.count
 
     def work() -> tuple[Outcome, list[Running]]:
-        worlds = World.of(*facts, before), World.of(*facts, policies.values())
+        made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
+        worlds = made(before), made(policies.values())
         return compare(worlds, _STEPS), _running(worlds, live)
 
     # New pods must not wait for it.

@@ -20,7 +20,11 @@ async def tell_problems(policies: Policies, world: World, events: EventWriter, n
         for ref, problem in policies.problems.items():
             if told.get(ref) != problem and is_teller(node, nodes, str(ref)):
                 text = "; ".join(problem.texts)
-                events.tell(Notice(problem.about, REASON, text, occasion=text))
+                events.tell(
+                    Notice(
+                        problem.about, REASON, text, occasion=text, api_version=problem.api_version
+                    )
+                )
         told = dict(policies.problems)
         await policies.problems_changed.wait()
         policies.problems_changed.clear()

@@ -99,8 +99,8 @@ class NetworkPolicy(msgspec.Struct):
 
 
 class _Pods(_Object):
-    namespace_selector: _Selector
     pod_selector: _Selector
+    namespace_selector: _Selector | None = None
 
 
 class _PodsPeer(_Object):

@@ -127,7 +127,7 @@ def test_exception_of_a_block_is_taken_out_of_that_block_only() -> None:
     policy, _ = network_policy(ingress=[{"from": blocks}])
 
     assert policy.ingress is not None
-    assert policy.ingress[0].peers == (
+    assert tuple(Networks(peer.blocks) for peer in policy.ingress[0].peers) == (
         Networks((Prefix.parse("10.0.0.2/31"),)),
         Networks((Prefix.parse("10.0.0.0/32"),)),
     )

@@ -72,13 +72,16 @@ class Node:
     """A node. `addresses` are those of its status, which policies can name.
 
     `other_addresses` belong to the same host, as its address in the overlay does.
+    Its packets to pods come from `overlay`, which has at most one address of each family.
     """
 
     name: str
     labels: Labels = field(default_factory=dict)
     addresses: tuple[Prefix, ...] = ()
     other_addresses: tuple[Prefix, ...] = ()
+    overlay: tuple[Prefix, ...] = ()
+    uid: str = ""
 
     def has(self, address: Prefix) -> bool:
         """Whether the host itself has this address."""
-        return address in self.addresses or address in self.other_addresses
+        return address in (*self.addresses, *self.overlay) or address in self.other_addresses

@@ -5,7 +5,7 @@
 | forward     | from a pod                                                                         |
 | output      | from a program of the host that forwards for pods, such as IPVS or a proxy         |
 | postrouting | to a pod; addresses are not masqueraded yet                                        |
-| input       | from a pod to its own node, because a ClusterNetworkPolicy may forbid them         |
+| input       | from a pod to its own node, for ClusterNetworkPolicies and strict egress           |
 
 The first two also end TCP connections that the kernel has lost track of. The node itself always
 reaches its pods. Established connections pass first, unless they are marked as cut, because each
@@ -64,6 +64,8 @@ def chains() -> Mapping[str, BaseChain]:
     lost = expressions.condition_expressions(MidStream()) + decide(Code.GOTO, LOST)
     known = expressions.is_established() + _ACCEPT
     sources, targets = tuple(_led(End.SOURCE, FROM)), tuple(_led(End.DESTINATION, TO))
+    # A pod must find its gateway, whatever it may send to its node.
+    to_node = expressions.is_neighbour_discovery() + _ACCEPT, *_led(End.SOURCE, TO_NODE)
     found = {
         # Without a rule that sets labels the kernel keeps none.
         "labels": BaseChain((expressions.set_cut_label(),)),
@@ -72,7 +74,7 @@ def chains() -> Mapping[str, BaseChain]:
         "forward": BaseChain((cut, known, lost, *sources), (_FORWARD, _SOURCE)),
         "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
         "to-pods": BaseChain((known, *targets), (_POSTROUTING, _DESTINATION)),
-        "to-this-node": BaseChain((cut, known, *_led(End.SOURCE, TO_NODE)), (_INPUT, _SOURCE)),
+        "to-this-node": BaseChain((cut, known, *to_node), (_INPUT, _SOURCE)),
     }
     return found | {DROPPED[direction]: _dropped(direction) for direction in Direction}
 

@@ -107,6 +107,12 @@ def is_established() -> bytes:
     return _tracking(_CT_STATE) + _has_bits(mask)
 
 
+def is_neighbour_discovery() -> bytes:
+    """The packet is a neighbour solicitation or advertisement (RFC 4861)."""
+    kind = _is_family(Family.IPV6) + is_protocol(58) + _payload(_TRANSPORT, 0, 1)
+    return kind + _compare(_AT_LEAST, bytes([135])) + _compare(_AT_MOST, bytes([136]))
+
+
 def is_cut() -> bytes:
     """The connection has the label of forbidden ones."""
     return _tracking(_CT_LABELS) + _has_bits(label_bits())

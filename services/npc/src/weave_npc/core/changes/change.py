@@ -132,7 +132,7 @@ class _Comparison:
         if y.bit_count() == 1:
             x &= ~self._ends.near(next(self._ends.of(y)))
         if x.bit_count() == 1:
-            y &= ~self._ends.near(next(self._ends.of(x)))
+            y &= ~self._ends.near(next(self._ends.of(x)), is_source=True)
         return x, y
 
 

@@ -31,6 +31,13 @@ class End(NamedTuple):
     node: str = ""
     # For addresses outside: the whole blocks, without the addresses of pods and nodes.
     blocks: tuple[Prefix, ...] = ()
+    # For a node: the sources of its packets to pods.
+    overlay: tuple[Prefix, ...] = ()
+
+    def address(self, family: Family, *, is_source: bool) -> Prefix:
+        """The address that packets have at this end."""
+        sources = (each for each in self.overlay if is_source and each.family is family)
+        return next(sources, self.addresses[family])
 
 
 class Ends:
@@ -52,12 +59,14 @@ class Ends:
         for node in worlds[0].nodes.values():
             if node.addresses:
                 self._on_node[node.name] |= 1 << len(self.listed)
-                self.listed.append(End(node.name, _by_family(node.addresses), node=node.name))
+                addresses = _by_family((*node.addresses, *node.overlay))
+                self.listed.append(End(node.name, addresses, node=node.name, overlay=node.overlay))
 
     def tell_apart_outside(self, networks: Collection[Networks]) -> None:
         """Adds the addresses that no pod or node has. There is one end for all that
         are in the same networks."""
         taken = {address for each in self.listed for address in each.addresses.values()}
+        taken.update(address for each in self.listed for address in each.overlay)
         self.listed += _outside(networks, taken)
         self._known.clear()
 
@@ -76,11 +85,11 @@ class Ends:
             self._known[family] = _where(family in end.addresses for end in self.listed)
         return self._known[family]
 
-    def matching(self, peer: Peer, family: Family) -> int:
+    def matching(self, peer: Peer, family: Family, *, is_source: bool = False) -> int:
         """The ends that a peer of a rule means."""
-        key = peer, family
+        key = peer, family, is_source and isinstance(peer, Networks)
         if key not in self._known:
-            self._known[key] = self._matching(peer, family)
+            self._known[key] = self._matching(peer, family, is_source=is_source)
         return self._known[key]
 
     def naming(self, port: NamedPort) -> int:
@@ -90,14 +99,17 @@ class Ends:
             self._known[port] = _where(answers)
         return self._known[port]
 
-    def _matching(self, peer: Peer, family: Family) -> int:
+    def _matching(self, peer: Peer, family: Family, *, is_source: bool) -> int:
         match peer:
             case PodGroup():
                 members = {key for world in self._worlds for key in world.members(peer)}
                 return sum(self._bits[key] for key in members if key in self._bits)
             case Networks():
                 return _where(
-                    family in end.addresses and peer.contains(end.addresses[family])
+                    family in end.addresses
+                    and self._worlds[0].overlay.matches(
+                        peer, end.address(family, is_source=is_source)
+                    )
                     for end in self.listed
                 )
             case Nodes(selector):
@@ -107,8 +119,11 @@ class Ends:
                     for end in self.listed
                 )
 
-    def near(self, end: End) -> int:
-        """The end itself. For a pod also its node, and for a node also its pods."""
+    def near(self, end: End, *, is_source: bool = False) -> int:
+        """The end itself. For a pod also its node, and for a node also its pods,
+        unless policies judge this direction."""
+        if self._worlds[0].strict_node_egress and is_source is (end.pod is not None):
+            return self._bits[end.pod.key] if end.pod else 0
         if end.pod is not None:
             own_node = self._on_node[end.pod.node] & ~self.pods
             return self._bits[end.pod.key] | own_node

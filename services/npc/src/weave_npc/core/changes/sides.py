@@ -81,7 +81,9 @@ class Answers:
         """The far ends that meet a condition of the side's rules, condition by condition."""
         for rule in rules(side.policies, side.direction):
             for peer in rule.peers or ():
-                yield self._ends.matching(peer, family)
+                yield self._ends.matching(
+                    peer, family, is_source=side.direction is Direction.INGRESS
+                )
             for port in rule.ports or ():
                 # For ingress, the side's own pods define a named port.
                 if (
@@ -93,11 +95,12 @@ class Answers:
 
     def _judge(self, side: Side, part: int, family: Family, span: Span) -> Turn | None:
         """The answer for some of the other ends. None: all of them are left out."""
+        is_source = side.direction is Direction.INGRESS
         for far in self._ends.of(part):
-            if others := side.mask & self._ends.pods & ~self._ends.near(far):
+            if others := side.mask & self._ends.pods & ~self._ends.near(far, is_source=is_source):
                 near = next(self._ends.of(others)).pod
                 assert near is not None
-                address = far.addresses[family]
+                address = far.address(family, is_source=is_source)
                 return self._turn(side, near, Flow(address, address, span.protocol, span.first))
         return None
 

@@ -7,6 +7,7 @@ from typing import Self
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.membership import Membership, Move
+from weave_npc.core.cluster.overlay_addresses import OverlayAddresses
 from weave_npc.core.facts import Labels, Namespace, Node, Pod, PodKey
 from weave_npc.core.policies.policy import PodGroup, Policy, PolicyRef, pod_groups
 
@@ -15,7 +16,10 @@ class World:
     """All facts and policies. It changes with each event, and the order of
     events does not matter."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, strict_node_egress: bool = False) -> None:
+        # NetworkPolicies also judge the connections of a pod to its own node.
+        self.strict_node_egress = strict_node_egress
+        self.overlay = OverlayAddresses()
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
         self._membership = Membership()
@@ -30,12 +34,15 @@ class World:
         nodes: Mapping[str, Node],
         pods: Iterable[Pod],
         policies: Iterable[Policy],
+        *,
+        strict_node_egress: bool = False,
     ) -> Self:
         """A world with all these."""
-        world = cls()
+        world = cls(strict_node_egress=strict_node_egress)
         for name, labels in namespaces.items():
             world.put_namespace(Namespace(name, labels))
-        world.nodes.update(nodes)
+        for node in nodes.values():
+            world.put_node(node)
         for pod in pods:
             world.put_pod(pod)
         for policy in policies:
@@ -64,7 +71,12 @@ class World:
 
     def put_node(self, node: Node) -> None:
         """Adds or replaces a node."""
+        self.overlay.follow(self.nodes.get(node.name), node)
         self.nodes[node.name] = node
+
+    def remove_node(self, name: str) -> None:
+        """Removes a node; an unknown one changes nothing."""
+        self.overlay.follow(self.nodes.pop(name, None), None)
 
     def put_policy(self, policy: Policy) -> None:
         """Adds or replaces a policy."""

@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, coalesce
+from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement import rules
 from weave_npc.core.enforcement.rules import (
     ACCEPT,
@@ -86,7 +87,8 @@ class Side(NamedTuple):
 class Compiler:
     """Compiles each NetworkPolicy and each profile once, until a policy changes."""
 
-    def __init__(self) -> None:
+    def __init__(self, world: World | None = None) -> None:
+        self._world = world or World()
         self._compiled: dict[PolicyRef, dict[Side, tuple[Rule, Chain]]] = {}
         self._profiles: dict[tuple[Side, tuple[PolicyRef, ...]], tuple[str, Chains]] = {}
 
@@ -113,6 +115,9 @@ class Compiler:
         admin, isolating, baseline = (
             [policy for policy in concerned if policy.tier is tier] for tier in Tier
         )
+        admin, baseline = (
+            list(map(self._world.overlay.for_packets, tier)) for tier in (admin, baseline)
+        )
         sees_node = any(map(judges_own_node, concerned))
         if isolating:
             second = self._isolation(isolating, side, chains, sees_node=sees_node)
@@ -134,7 +139,7 @@ class Compiler:
             if chain:
                 chains[asked.verdict.chain] = chain
                 listed.append(asked)
-        if sees_node and side.direction is Direction.EGRESS:
+        if sees_node and side.direction is Direction.EGRESS and not self._world.strict_node_egress:
             listed.append(Rule((ToThisNode(),), ACCEPT))
         # The rarest comes last.
         listed += (Rule((SamePod(family),), ACCEPT) for family in side.families)
@@ -144,6 +149,7 @@ class Compiler:
         """The chain of a NetworkPolicy, and the rule that leads there."""
         compiled = self._compiled.setdefault(policy.ref, {})
         if side not in compiled:
+            policy = self._world.overlay.for_packets(policy)
             counter = counter_name(policy.ref)
             asked = _common_ports(policy, side.direction)
             chain = tuple(
@@ -167,9 +173,11 @@ def _common_ports(policy: Policy, direction: Direction) -> tuple[Condition, ...]
     return asked
 
 
-def judges_own_node(policy: Policy) -> bool:
-    """Whether a policy can forbid a pod to reach its own node. NetworkPolicies cannot."""
-    return policy.tier is not Tier.NETWORK_POLICY and any(
+def judges_own_node(policy: Policy, *, is_strict: bool = False) -> bool:
+    """Whether a policy can forbid a pod to reach its own node."""
+    if policy.tier is Tier.NETWORK_POLICY:
+        return is_strict and policy.egress is not None
+    return any(
         rule.peers is None or any(isinstance(peer, Networks | Nodes) for peer in rule.peers)
         for rule in policy.egress or ()
     )

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.cluster.membership import Move
+from weave_npc.core.cluster.overlay_addresses import known_as
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.chains import SharedChains, Turnover
 from weave_npc.core.enforcement.compiler import Compiler, Side, judges_own_node
@@ -27,11 +28,11 @@ from weave_npc.core.policies.policy import Direction, PodGroup, Policy, PolicyRe
 class Enforcement:
     """Follows events. `take_change` returns what they change in the kernel."""
 
-    def __init__(self) -> None:
-        self.world = World()
+    def __init__(self, *, strict_node_egress: bool = False) -> None:
+        self.world = World(strict_node_egress=strict_node_egress)
         self._sets = MemberSets(self.world)
         self._shared = SharedChains(self._sets)
-        self._compiler = Compiler()
+        self._compiler = Compiler(self.world)
         self._admitted: dict[PodKey, tuple[Prefix, ...]] = {}
         # Pods of this node that may start soon.
         self._expected: dict[PodKey, None] = {}
@@ -76,13 +77,15 @@ class Enforcement:
 
     def put_node(self, node: Node) -> None:
         """Adds or replaces a node."""
+        before = self.world.nodes.get(node.name)
         self.world.put_node(node)
-        self._note(self._sets.refresh_nodes())
+        self._follow_node(before, node)
 
     def remove_node(self, name: str) -> None:
         """Removes a node."""
-        self.world.nodes.pop(name, None)
-        self._note(self._sets.refresh_nodes())
+        before = self.world.nodes.get(name)
+        self.world.remove_node(name)
+        self._follow_node(before, None)
 
     def put_policy(self, policy: Policy) -> None:
         """Adds or replaces a policy."""
@@ -203,7 +206,8 @@ class Enforcement:
             )
             self._shared.use(*ingress, came)
             self._shared.use(*egress, came)
-            judges = any(map(judges_own_node, policies))
+            is_strict = self.world.strict_node_egress
+            judges = any(judges_own_node(each, is_strict=is_strict) for each in policies)
             staged = frozenset(
                 direction
                 for policy in self.world.selecting(key, staged=True)
@@ -230,6 +234,14 @@ class Enforcement:
             for pod in (move.before, move.after):
                 if pod is not None and self._is_local(pod.key):
                     self._stale[pod.key] = None
+
+    def _follow_node(self, before: Node | None, after: Node | None) -> None:
+        if before != after:
+            self._note(self._sets.refresh_nodes())
+        if known_as(before) != known_as(after):
+            # Any set of blocks may have other addresses now.
+            self._compiler = Compiler(self.world)
+            self._stale |= dict.fromkeys(self._admitted | self._expected)
 
     def _touch(self, subject: PodGroup) -> None:
         members = self.world.members(subject)

@@ -115,7 +115,8 @@ class MemberSets:
             case NodeSet(selector, family):
                 for node in self._world.nodes.values():
                     if selector.matches(node.labels):
-                        yield from (each for each in node.addresses if each.family is family)
+                        addresses = *node.addresses, *node.overlay
+                        yield from (each for each in addresses if each.family is family)
 
     def _pods(self, group: PodGroup | None) -> Iterable[Pod]:
         if group is None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from weave_model.prefix import coalesce
 from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.network_policy import parse_block
 from weave_npc.core.policies.policy import (
@@ -27,6 +26,7 @@ from weave_npc.core.policies.policy import (
     Rule,
     Tier,
     reason_of,
+    unknown_fields,
 )
 from weave_npc.core.selector import EVERYTHING, parse_selector
 
@@ -48,7 +48,7 @@ def parse_cluster_policy(raw: Mapping[str, Any]) -> Parsed:
 
 
 def _parse(ref: PolicyRef, spec: Mapping[str, Any]) -> Parsed:
-    problems: list[str] = []
+    problems = unknown_fields(spec, "tier", "priority", "subject")
     subject = _subject(spec, problems)
     ingress = _rules(spec.get("ingress"), "from", problems)
     egress = _rules(spec.get("egress"), "to", problems)
@@ -126,7 +126,7 @@ def _peer(raw: Mapping[str, Any]) -> Peer:
         case {"nodes": selector, **others} if not others:
             return Nodes(parse_selector(selector))
         case {"networks": blocks, **others} if not others:
-            return Networks(tuple(coalesce(map(parse_block, blocks))))
+            return Networks.of(list(map(parse_block, blocks)))
         case {"domainNames": _, **others} if not others:
             raise ValueError("domain names are not supported")
         case _:

@@ -10,7 +10,7 @@ import ipaddress
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import Any, TypeVar
 
-from weave_model.prefix import Family, Prefix, subtract
+from weave_model.prefix import Family, Prefix
 from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.policy import (
     MALFORMED,
@@ -27,6 +27,7 @@ from weave_npc.core.policies.policy import (
     Rule,
     Tier,
     reason_of,
+    unknown_fields,
 )
 from weave_npc.core.selector import EVERYTHING, parse_selector
 from weave_npc.core.sharing import shared
@@ -58,7 +59,7 @@ def parse_network_policy(raw: Mapping[str, Any]) -> Parsed:
 
 def _parse(ref: PolicyRef, spec: Mapping[str, Any]) -> Parsed:
     namespace = ref.namespace
-    problems: list[str] = []
+    problems = unknown_fields(spec, "podSelector", "policyTypes")
     directions = _directions(spec, problems)
     rules = {
         direction: _rules(spec.get(direction) or (), direction, namespace, problems)
@@ -149,7 +150,7 @@ def _peer(raw: Mapping[str, Any], namespace: str) -> Peer:
     if fields == {"ipBlock"}:
         block = raw["ipBlock"]
         holes = [parse_block(text) for text in block.get("except") or ()]
-        return Networks(tuple(subtract([parse_block(block["cidr"])], holes)))
+        return Networks.of([parse_block(block["cidr"])], holes)
     if fields and fields <= {"podSelector", "namespaceSelector"}:
         pods = parse_selector(raw.get("podSelector") or {})
         if "namespaceSelector" not in fields:

@@ -8,11 +8,11 @@ about, and the ports.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
-from weave_model.prefix import Prefix
+from weave_model.prefix import Prefix, subtract
 from weave_npc.core.facts import Pod, Protocol
 from weave_npc.core.selector import Selector
 
@@ -62,6 +62,15 @@ class Networks:
     """Address blocks, disjoint; exceptions are taken out already. They match pods as well."""
 
     blocks: tuple[Prefix, ...]
+    # The exceptions and the single addresses as the policy has them, for `overlay_addresses`.
+    holes: tuple[Prefix, ...] = ()
+    hosts: tuple[Prefix, ...] = ()
+
+    @classmethod
+    def of(cls, listed: Sequence[Prefix], holes: Sequence[Prefix] = ()) -> Self:
+        """The blocks that a policy lists, without its exceptions."""
+        hosts = tuple(each for each in listed if each.is_host)
+        return cls(tuple(subtract(listed, holes)), tuple(holes), hosts)
 
     def contains(self, address: Prefix) -> bool:
         """Whether one of the blocks has the address."""
@@ -179,6 +188,12 @@ MALFORMED = (AttributeError, KeyError, TypeError, ValueError)
 def reason_of(error: Exception) -> str:
     """The reason why a part cannot be read."""
     return str(error) if isinstance(error, ValueError) else "it has an unknown form"
+
+
+def unknown_fields(spec: Mapping[str, object], *known: str) -> list[str]:
+    """A problem for each field of a spec that is neither a direction nor one of `known`."""
+    unknown = sorted(spec.keys() - {*Direction, *known})
+    return [f"spec: unknown field {name!r}; it is not enforced" for name in unknown]
 
 
 class Parsed(NamedTuple):

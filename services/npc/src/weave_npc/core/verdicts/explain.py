@@ -120,6 +120,9 @@ class _Question(NamedTuple):
                 if self.candidate is None:
                     return ["it allows pods, and the other end is not a pod"]
                 return self._reasons_against_pod(namespaces, pods, self.candidate)
+            case Networks(blocks) if peer.contains(self.far):
+                allowed = ", ".join(map(str, blocks))
+                return [f"it allows {allowed}, but a node has the addresses of its Node object"]
             case Networks(blocks):
                 return [f"it allows {', '.join(map(str, blocks))}"]
             case Nodes(selector):

@@ -126,7 +126,7 @@ def judge(
     if answer := _first_match(_of_tier(policies, Tier.ADMIN), matches):
         return answer
     if isolating := _of_tier(policies, Tier.NETWORK_POLICY):
-        if from_own_node:
+        if from_own_node and not world.strict_node_egress:
             return Judgement(direction, allowed=True, reason=Reason.OWN_NODE)
         if far in pod.addresses:
             return Judgement(direction, allowed=True, reason=Reason.SAME_POD)
@@ -168,10 +168,10 @@ def matches_peer(world: World, peer: Peer, address: Prefix, candidate: Pod | Non
         case PodGroup():
             return candidate is not None and world.is_member(candidate.key, peer)
         case Networks():
-            return peer.contains(address)
+            return world.overlay.matches(peer, address)
         case Nodes(selector):
             return any(
-                address in node.addresses and selector.matches(node.labels)
+                address in (*node.addresses, *node.overlay) and selector.matches(node.labels)
                 for node in world.nodes.values()
             )
 

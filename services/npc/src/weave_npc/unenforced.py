@@ -1,0 +1,68 @@
+"""Finds the objects of the group policy.networking.k8s.io that npc does not enforce.
+
+The API is alpha, so its kinds and versions change. The discovery of the API server names them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from http import HTTPStatus
+
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_npc.core.policies.cluster_policy import API_VERSION, KIND
+from weave_npc.core.policies.policy import MALFORMED, PolicyRef
+from weave_npc.objects import PolicyObject, any_objects
+from weave_npc.policies import Policies, Problem
+
+GROUP = "/apis/policy.networking.k8s.io"
+# A cluster without the group costs one request in this time.
+LOOK_S = 30.0
+
+log = logging.getLogger(__name__)
+
+
+async def report_unenforced(api: ApiClient, policies: Policies) -> None:
+    """Looks until it is cancelled. After a failure the last answer stays."""
+    while True:
+        try:
+            policies.put_unenforced([each async for each in _problems(api)])
+        except (ApiAway, ApiRefused, *MALFORMED) as error:
+            log.warning("cannot look for policies that are not enforced: %s", error)
+        await asyncio.sleep(LOOK_S)
+
+
+async def _problems(api: ApiClient) -> AsyncIterator[Problem]:
+    for kind, (version, resource) in (await _other_kinds(api)).items():
+        text = f"{kind} of {version} is not enforced; write it as a {KIND} of {API_VERSION}"
+        try:
+            found, _ = await api.pages(f"/apis/{version}/{resource}", any_objects().page)
+        except ApiRefused as error:
+            unknown = f"npc cannot list {resource} to see whether there are any: {error}"
+            yield Problem(PolicyObject(PolicyRef(kind, "", "(all)")), (text, unknown), version)
+            continue
+        for each in found:
+            about = PolicyObject(PolicyRef(kind, each.namespace, each.name), each.uid)
+            yield Problem(about, (text,), version)
+
+
+async def _other_kinds(api: ApiClient) -> dict[str, tuple[str, str]]:
+    """A version and the resource of each kind. All versions of a kind show the same objects."""
+    try:
+        group = await api.request("GET", GROUP)
+    except ApiRefused as error:
+        if error.status == HTTPStatus.NOT_FOUND:
+            return {}
+        raise
+    served: dict[tuple[str, str], str] = {}
+    for version in (each["groupVersion"] for each in group["versions"]):
+        for resource in (await api.request("GET", f"/apis/{version}"))["resources"]:
+            # The others are subresources, such as the status.
+            if "/" not in resource["name"]:
+                served[resource["kind"], version] = resource["name"]
+    return {
+        kind: (version, name)
+        for (kind, version), name in served.items()
+        if kind != KIND or (KIND, API_VERSION) not in served
+    }
