@@ -132,6 +132,8 @@ class Case:
     lost_size: int = 0
     # Addresses without a pod, to which old connections of the source go.
     outdated: tuple[str, ...] = ()
+    # The source that the policies of the destination judge. None: it is `source`.
+    masqueraded_as: End | None = None
 
     @property
     def is_here(self) -> bool:

@@ -9,7 +9,7 @@ from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli.answers import Answers, ask
 from weave_cli.failure import Unusable
-from weave_cli.why import far, outdated, tracing, trial
+from weave_cli.why import far, masquerade, outdated, tracing, trial
 from weave_cli.why.ends import Ends, pair
 from weave_cli.why.facts import Case, End, Place, Sandbox
 from weave_cli.why.listener import receiving
@@ -68,10 +68,29 @@ def read(
         return case
     case = _with_sandboxes(node, case)
     trace = tracing.follow(node, case) if is_live else tracing.attempt(node, case)
+    case = _after_masquerade(node, ends, replace(case, trace=trace))
     if trace and trace.is_proof:
         lost_size = tracing.lost_size(node, case)
-        return replace(case, trial=Trial.ACCEPTED, trace=trace, lost_size=lost_size)
-    return replace(case, trial=_trial(case), trace=trace)
+        return replace(case, trial=Trial.ACCEPTED, lost_size=lost_size)
+    return replace(case, trial=_trial(case))
+
+
+def _after_masquerade(node: Node, ends: Ends, case: Case) -> Case:
+    """Asks the policies of the destination again if they see another source."""
+    source = masquerade.new_source(case)
+    if not source or case.policies is None:
+        return case
+    asked = source, case.destination.bare
+    seen, problem = _policies(node, case.answers, asked, case.protocol, case.port)
+    directions = [each for each in case.policies.directions if each.name != "ingress"]
+    directions += (each for each in (seen.directions if seen else ()) if each.name == "ingress")
+    allowed = all(each.allowed for each in directions)
+    return replace(
+        case,
+        policies=npc_pb2.ExplainResponse(allowed=allowed, directions=directions),
+        policy_problem=problem,
+        masqueraded_as=ends.find(Prefix.parse(source)),
+    )
 
 
 def _asked(words: Sequence[str], known: Sequence[Sequence[Prefix]]) -> list[str]:

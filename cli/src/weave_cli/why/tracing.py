@@ -9,7 +9,7 @@ from dataclasses import replace
 from weave.router.v1 import inspection_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.failure import Unusable
-from weave_cli.why import far
+from weave_cli.why import far, masquerade
 from weave_cli.why.facts import Case, Place, Trace
 from weave_client import Node, ServiceError, errors_of
 
@@ -30,7 +30,10 @@ def attempt(node: Node, case: Case) -> Trace | None:
     if not _is_possible(case):
         return None
     # The decision of a policy is known. Another blocked connection would be noise.
-    if case.policies and not all(each.allowed for each in case.policies.directions):
+    directions = case.policies.directions if case.policies else ()
+    denied = {each.name for each in directions if not each.allowed}
+    # Only a connection shows which source the policies behind a Service see.
+    if denied and not (denied == {"ingress"} and masquerade.is_possible(case)):
         return None
     request = _request(case)
     # An empty datagram does not tell a program that it is only a test.

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_cli import text
+from weave_cli.why import masquerade
 from weave_cli.why.facts import Case, Path, Place, nickname, path_to
 from weave_cli.why.steps import Result, Step, passes, stops, stops_some, unclear
 
@@ -44,7 +45,9 @@ def policies(case: Case) -> Iterator[Step]:
     if case.policy_problem:
         yield unclear("policies", case.policy_problem)
     for each in case.policies.directions if case.policies else ():
-        if each.allowed:
+        if case.masqueraded_as and each.name == "ingress":
+            yield masquerade.step(case, each.text, is_allowed=each.allowed)
+        elif each.allowed:
             yield passes("policies", each.text)
         elif _may_be_service(case):
             # Policies see the address behind a Service.
