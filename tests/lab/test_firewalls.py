@@ -101,14 +101,30 @@ def test_pods_pass_a_firewall_that_refuses_unknown_packets(
 
 
 @pytest.mark.parametrize("direction", ["iifname", "oifname"])
-def test_pods_pass_a_firewall_that_refuses_only_tunnels(
-    pods: list[Pod], wall: Callable[[str], None], direction: str
+def test_status_names_a_rule_that_refuses_tunnels_by_name(
+    lab: Lab, pods: list[Pod], wall: Callable[[str], None], direction: str
 ) -> None:
     rule = f'{direction} "vxlan*" drop'
     hook = "type filter hook forward priority 0; policy accept;"
     wall(f"nft 'table inet w {{ chain f {{ {hook} {rule}; }} ; }}'")
 
-    wait_until(lambda: all_talk(pods))
+    wait_until(lambda: "chain inet w f refuses" in lab.node("n1").exec(["weave", "status"]).stdout)
+    assert not reaches(pods[0], pods[2])
+
+
+def test_appended_rule_applies_and_status_names_the_changed_chain(
+    lab: Lab, pods: list[Pod], wall: Callable[[str], None]
+) -> None:
+    n1 = lab.node("n1")
+    wall("iptables-nft -P FORWARD DROP")
+    words = "Firewall: added a rule to chain ip filter FORWARD"
+    wait_until(lambda: words in n1.exec(["weave", "status"]).stdout)
+
+    wall(f"iptables-nft -A FORWARD -s {pods[0].address} -j DROP")
+
+    wait_until(lambda: not reaches(pods[0], pods[2]))
+    assert all_talk(pods[1:])
+    assert is_ready(n1)
 
 
 def test_pods_pass_the_firewall_during_a_restart_of_the_router(

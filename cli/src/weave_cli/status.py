@@ -118,6 +118,10 @@ def _data_path(answers: Answers) -> list[str]:
     if spare := sum(map(takes_spare_port, router.paths)):
         used = f"UDP {SPARE_PORT} on {spare} of {len(router.paths)} paths: open the usual ports"
         lines.append(text.field("SparePort", used))
+    lines += [
+        text.field("Firewall", f"added a rule to chain {chain}: pods skip its catch-all refusal")
+        for chain in router.opened_chains
+    ]
     if router.blocked_by:
         lines.append(text.field("BlockedBy", router.blocked_by))
     # The reason behind "not ready" is also a problem. It needs no second line.

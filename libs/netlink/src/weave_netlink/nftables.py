@@ -28,6 +28,7 @@ class Kind(enum.IntEnum):
     """Message types."""
 
     NEW_TABLE = 0
+    GET_TABLE = 1
     DELETE_TABLE = 2
     NEW_CHAIN = 3
     GET_CHAIN = 4

@@ -18,12 +18,20 @@ from weave_router.core import naming
 from weave_router.core.attach import host_check
 from weave_router.core.attach.attachments import Record
 from weave_router.core.attach.sandbox import Difference
-from weave_router.core.changes.diff import Change, LoadRuleset, Operation, Remove, UpdateSets, diff
+from weave_router.core.changes.diff import (
+    Add,
+    Change,
+    LoadRuleset,
+    Operation,
+    Remove,
+    UpdateSets,
+    diff,
+)
 from weave_router.core.changes.drift import Baseline
 from weave_router.core.changes.partition import partition
 from weave_router.core.planner import plan, sets, switches
 from weave_router.core.planner.inputs import Inputs
-from weave_router.core.state import KernelState, Link, Route
+from weave_router.core.state import Accept, KernelState, Link, Route
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed, Kernel
 from weave_router.locks import NamedLocks
@@ -48,6 +56,7 @@ class _Round:
     desired: KernelState
     overlay: tuple[Prefix, ...] | None
     removals: frozenset[str]
+    accepts: frozenset[Accept]
 
 
 class Reconciler:
@@ -81,6 +90,12 @@ class Reconciler:
         """The desired properties of a device, according to the last plan."""
         links = self._last.desired.links if self._last is not None else ()
         return next((link for link in links if link.name == name), None)
+
+    @property
+    def opened_chains(self) -> list[str]:
+        """The foreign chains that have a rule of ours, according to the last round."""
+        accepts = self._last.accepts if self._last is not None else ()
+        return sorted(f"{each.family} {each.table} {each.chain}" for each in accepts)
 
     async def settled(self) -> None:
         """Returns after a complete round that began after this call."""
@@ -147,7 +162,12 @@ class Reconciler:
             failed += result or ()
         removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
         self._look_again(found, removals)
-        self._last = _Round(desired, inputs.overlay, removals)
+        done = (o for o in shared if isinstance(o, Add) and not is_refused(o, failed))
+        added = {o.what for o in done if isinstance(o.what, Accept)}
+        for rule in added:
+            log.info("added an %s, before its catch-all refusal", rule)
+        accepts = (found.accepts & desired.accepts) | added
+        self._last = _Round(desired, inputs.overlay, removals, accepts)
         self._note_drift(drifted, failed)
         if not self._node.data_path.stands and is_whole and not self.refusals.hold_back(failed):
             self._node.data_path.complete()

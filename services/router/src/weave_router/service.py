@@ -218,6 +218,7 @@ class RouterService(RouterServicer):
                 )
                 for entry in router.node.data_path.drift.entries
             ],
+            opened_chains=router.reconciler.opened_chains,
             blocked_by=node.data_path.blocked_by,
             encryption=codec.write_mode(node.encryption.mode),
             sends_clear=node.sends_clear,

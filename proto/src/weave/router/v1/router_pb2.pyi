@@ -1301,6 +1301,7 @@ class GetStatusResponse(_message.Message):
     REPAIRS_FIELD_NUMBER: _builtins.int
     DRIFT_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
+    OPENED_CHAINS_FIELD_NUMBER: _builtins.int
     PROBLEMS_FIELD_NUMBER: _builtins.int
     ENCRYPTION_FIELD_NUMBER: _builtins.int
     SENDS_CLEAR_FIELD_NUMBER: _builtins.int
@@ -1340,6 +1341,12 @@ class GetStatusResponse(_message.Message):
     @_builtins.property
     def drift(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Drift]: ...
     @_builtins.property
+    def opened_chains(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Foreign chains to which the router has added a rule, so that packets of pods skip their catch-all
+        refusal: "ip filter FORWARD".
+        """
+
+    @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Problem]:
         """The current faults of the data path, the worst first."""
 
@@ -1366,6 +1373,7 @@ class GetStatusResponse(_message.Message):
         repairs: _builtins.int = ...,
         drift: _abc.Iterable[Global___GetStatusResponse.Drift] | None = ...,
         blocked_by: _builtins.str = ...,
+        opened_chains: _abc.Iterable[_builtins.str] | None = ...,
         problems: _abc.Iterable[Global___GetStatusResponse.Problem] | None = ...,
         encryption: _documents_pb2.Encryption.ValueType = ...,
         sends_clear: _builtins.bool = ...,
@@ -1378,7 +1386,7 @@ class GetStatusResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -269,6 +269,8 @@ class Blocker:
 
     where: Accept
     priority: int
+    # It has a catch-all refusal, and no process owns its table.
+    takes_rule: bool = True
 
 
 Element = Prefix | Binding
@@ -295,6 +297,10 @@ class KernelState:
     # Foreign chains, only in a found state: those that drop by policy, and all forward chains.
     blockers: frozenset[Blocker] = frozenset()
     forward_chains: frozenset[Blocker] = frozenset()
+    # Only in a found state: those of `accepts` that do not stand directly before the catch-all.
+    misplaced: frozenset[Accept] = frozenset()
+    # Only in a found state: our table marks forwarded packets.
+    is_marking: bool = False
     # Text of the nftables table without the elements of its sets. Empty: there is no table.
     ruleset: str = ""
     # Elements of its sets, by name.

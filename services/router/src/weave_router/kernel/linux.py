@@ -25,9 +25,8 @@ from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed, OldWeave
 from weave_router.kernel.event_source import Concern, EventSource
 from weave_router.kernel.firewall import old_rules
-from weave_router.kernel.firewall.bindings import BindingSets
-from weave_router.kernel.firewall.nftables import Nftables, NftablesError
-from weave_router.kernel.firewall.table import WeaveTable
+from weave_router.kernel.firewall.nftables import NftablesError
+from weave_router.kernel.firewall.parts import FirewallParts
 from weave_router.kernel.flow_cache.holder import HeldPrograms
 from weave_router.kernel.host.connections import TrackedConnections
 from weave_router.kernel.host.events import (
@@ -60,16 +59,14 @@ class LinuxKernel:
         """`sleeve_socket`: where a process can ask for the devices of a missing WireGuard module.
         Raises OSError without CAP_NET_ADMIN or libnftables."""
         self._socket = NetlinkSocket()
-        self._nft = nft = Nftables()
+        self._firewall = firewall = FirewallParts()
         self._proc_sys = proc_sys
-        self._table = WeaveTable(nft)
-        self._bindings = BindingSets()
-        self._reader = StateReader(self._socket, nft, self._table)
-        self._writer = StateWriter(self._socket, nft, self._table, proc_sys)
+        self._reader = StateReader(self._socket, firewall.foreign, firewall.table)
+        self._writer = StateWriter(self._socket, firewall.foreign, firewall.table, proc_sys)
         self._pod_links = PodLinks(proc_sys)
         self.tracking = TrackedConnections(self._own_addresses)
         # Opened when it is needed first: many kernels have none.
-        self._flow_cache = HeldPrograms(programs, self._socket, nft)
+        self._flow_cache = HeldPrograms(programs, self._socket, firewall.nft)
         self._wireguard = WireguardKinds(self._socket, sleeve_socket)
         self._lock = threading.Lock()
 
@@ -77,7 +74,7 @@ class LinuxKernel:
         """See `api.Kernel`."""
         self._socket.close()
         self._pod_links.close()
-        self._bindings.close()
+        self._firewall.close()
         self.tracking.close()
         self._flow_cache.close()
         self._wireguard.close()
@@ -101,7 +98,7 @@ class LinuxKernel:
         for operation in operations:
             if isinstance(operation, UpdateSets):
                 try:
-                    self._bindings.update(operation.removed, operation.added)
+                    self._firewall.bindings.update(operation.removed, operation.added)
                 except OSError as error:
                     failed.append(Failed(operation, str(error)))
             else:
@@ -129,14 +126,14 @@ class LinuxKernel:
     def dropped(self) -> Mapping[str, int]:
         """See `api.Kernel`."""
         try:
-            return self._table.dropped()
+            return self._firewall.table.dropped()
         except NftablesError as error:
             raise KernelRefused(f"cannot read counters: {error}") from error
 
     def hold_back(self, addresses: Collection[Prefix]) -> None:
         """See `api.Kernel`."""
         try:
-            self._table.hold_back(addresses)
+            self._firewall.table.hold_back(addresses)
         except NftablesError as error:
             raise KernelRefused(f"cannot hold back {len(addresses)} pods: {error}") from error
 
@@ -167,7 +164,7 @@ class LinuxKernel:
         """See `api.Kernel`."""
         with self._lock:
             try:
-                return old_rules.remove(self._nft)
+                return old_rules.remove(self._firewall.nft)
             except NftablesError as error:
                 raise KernelRefused(f"cannot remove rules of Weave Net: {error}") from error
 
@@ -177,7 +174,7 @@ class LinuxKernel:
         """See `api.Kernel`."""
         ours = own_ports(NETLINK_ROUTE)
         judges = RouteEvents(ours, lambda: self._reader.indexes, expected, ranges)
-        rules = NftablesEvents(own_ports(NETLINK_NETFILTER))
+        rules = NftablesEvents(own_ports(NETLINK_NETFILTER), lambda: self._firewall.foreign.watched)
         return [
             Watch(Listener(NETLINK_ROUTE, ROUTE_GROUPS), judges.judge, judges.is_in_doubt),
             Watch(Listener(NETLINK_NETFILTER, NFTABLES_GROUPS), rules.judge),
@@ -256,11 +253,11 @@ class LinuxKernel:
 
     def probe_pods(self) -> ProbePods:
         """The operations of the router's own two pods."""
-        return ProbePods(self._pod_links, self._nft, self._proc_sys)
+        return ProbePods(self._pod_links, self._firewall.nft, self._proc_sys)
 
     def connections(self) -> TracedConnections:
         """Connections whose packets the kernel traces."""
-        return TracedConnections(self._nft, self._proc_sys)
+        return TracedConnections(self._firewall.nft, self._proc_sys)
 
     def reset(self) -> list[str]:
         """See `api.Kernel`."""

@@ -46,6 +46,8 @@ class Change:
     what: KernelObject
 
     def __str__(self) -> str:
+        if self.found == self.what:
+            return f"{self.what} was in the wrong place"
         return f"{self.what} was wrong ({_difference(self.found, self.what)})"
 
 
@@ -137,6 +139,7 @@ def diff(desired: KernelState, found: KernelState) -> list[Operation]:
     # A forwarding entry may lead into WireGuard by such a route.
     operations += inside + added["neighbours"] + added["fdb"] + _in_route_order(others)
     operations += added["rules"] + added["accepts"] + removed["accepts"]
+    operations += [Change(a, a) for a in sorted(desired.accepts & found.misplaced, key=str)]
     operations += removed["rules"] + removed["routes"]
     if removals:
         operations.append(removals)

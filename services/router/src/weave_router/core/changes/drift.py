@@ -17,7 +17,7 @@ from weave_router.core.changes.diff import (
     Remove,
     UpdateSets,
 )
-from weave_router.core.state import KernelObject, KernelState
+from weave_router.core.state import Accept, KernelObject, KernelState
 
 
 class Baseline:
@@ -33,6 +33,9 @@ class Baseline:
     def is_drift(self, operation: Operation) -> bool:
         """Whether the operation undoes a change by another program."""
         match operation:
+            case Change(_, Accept()):
+                # The chain belongs to another program, which may add rules to it.
+                return False
             case Add(what) | Change(_, what):
                 return what in self._objects
             case Remove(what):

@@ -90,4 +90,8 @@ def _refusing(inputs: Inputs, found: KernelState) -> frozenset[Blocker]:
 def _can_pass(blocker: Blocker) -> bool:
     """Whether a rule of the router can help. Packets must have our mark
     when they reach the chain."""
-    return blocker.priority > ruleset.MARK_PRIORITY and blocker.where != LEGACY_CHAIN
+    return (
+        blocker.takes_rule
+        and blocker.priority > ruleset.MARK_PRIORITY
+        and blocker.where != LEGACY_CHAIN
+    )

@@ -143,11 +143,6 @@ def chain_names(body: str) -> list[str]:
     return [line.split()[1] for line in body.splitlines() if line.startswith("chain ")]
 
 
-def accept_rule() -> str:
-    """The rule for a foreign chain, without its place."""
-    return f'meta mark and {MARK:#010x} == {MARK:#010x} accept comment "{FOREIGN_COMMENT}"'
-
-
 def update(removed: Mapping[str, Iterable[Element]], added: Mapping[str, Iterable[Element]]) -> str:
     """Commands that change elements of sets. They run in one transaction, removals first, because
     intervals must not overlap.

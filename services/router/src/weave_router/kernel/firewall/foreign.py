@@ -1,90 +1,167 @@
-"""Foreign forward chains that drop unknown packets (Docker's, ufw's), and our one rule in each.
+"""Foreign forward chains that drop unknown packets (Docker's, ufw's), and our rules in them.
 
 An accept in our own table is not final, because the packet passes all chains of the hook. So if a
-foreign chain refuses our packets, we mark what we forward. One rule at the head of that chain
-accepts the mark.
+foreign chain refuses our packets, we mark what we forward. A rule for the mark stands directly
+before the chain's catch-all refusal (`core.rules.catch_all`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import struct
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
 
-from weave_router.core.rules import ruleset
+from weave_netlink import wire
+from weave_netlink.nftables import Code, Kind, big, decide, expression, nest
+from weave_netlink.transactions import TransactionSocket
+from weave_netlink.wire import Request
+from weave_router.core.rules import catch_all, ruleset
+from weave_router.core.rules.catch_all import ForeignRule, Spot
 from weave_router.core.state import LEGACY_CHAIN, Accept, Blocker
-from weave_router.kernel.firewall import legacy_tables
-from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+from weave_router.kernel.firewall import effects, legacy_tables, objects
+from weave_router.kernel.firewall.objects import Chain, Rule
 
 # Families whose forward chains get routed packets.
 _FAMILIES = {"ip", "ip6", "inet"}
+_FORWARD_HOOK = 2
+_META_MARK = 3
+_COMMENT = ruleset.FOREIGN_COMMENT.encode() + b"\0"
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """Foreign forward chains: all of them, those that drop by policy, and those with our rule."""
+    """The fields of `KernelState` about foreign forward chains."""
 
     chains: frozenset[Blocker]
     blockers: frozenset[Blocker]
     accepts: frozenset[Accept]
+    misplaced: frozenset[Accept]
+    is_marking: bool
 
 
-def found(nft: Nftables) -> Found:
-    """The current chains. Raises NftablesError.
+class ForeignChains:
+    """Reads and changes them. All calls raise OSError. Not safe for two threads at once."""
 
-    Other processes may remove a chain at the same time. Then all are read again.
-    """
-    while True:
-        listed = list(_forward_chains(nft))
-        try:
-            return _described(nft, listed)
-        except NftablesError:
-            present = set(map(_place, _forward_chains(nft)))
-            if all(_place(chain) in present for chain in listed):
-                raise
+    def __init__(self, kernel: TransactionSocket) -> None:
+        self._kernel = kernel
+        # Table and name of the chains whose rules decide the places of ours, as last read.
+        self.watched: frozenset[tuple[str, str]] = frozenset()
+
+    def found(self) -> Found:
+        """The current chains."""
+        listed, owned = objects.chains(self._kernel), objects.owned_tables(self._kernel)
+        chains: dict[Chain, Blocker] = {}
+        accepts: set[Accept] = set()
+        misplaced: set[Accept] = set()
+        watched: set[tuple[str, str]] = set()
+        for key, table in self._tables(listed).items():
+            for chain in table.hooked:
+                takes_rule = key not in owned and bool(table.spots([chain]))
+                chains[chain] = Blocker(_place(chain), chain.priority, takes_rule)
+                if takes_rule:
+                    watched |= {(chain.table, name) for name in table.read}
+            opened = table.opened() if key not in owned else []
+            accepts.update(map(_place, opened))
+            if opened and Counter(table.ours().values()) != Counter(table.spots(opened)):
+                misplaced.update(map(_place, opened))
+        self.watched = frozenset(watched)
+        blockers = frozenset(blocker for chain, blocker in chains.items() if chain.drops)
+        if legacy_tables.drop_forwarded():
+            blockers |= {Blocker(LEGACY_CHAIN, 0)}
+        is_marking = f"{ruleset.TABLE} marks" in map(str, listed)
+        return Found(
+            frozenset(chains.values()),
+            blockers,
+            frozenset(accepts),
+            frozenset(misplaced),
+            is_marking,
+        )
+
+    def arrange(self, where: Accept, *, is_wanted: bool) -> None:
+        """Adds, moves or removes our rules for a chain. It is one transaction, so no packet is
+        lost during a move."""
+        table = self._tables(objects.chains(self._kernel)).get((where.family, where.table))
+        if table is None:
+            return
+        opened = [chain for chain in table.opened() if chain.name != where.chain]
+        opened += [chain for chain in table.hooked if chain.name == where.chain and is_wanted]
+        removals = [objects.rule_removal(where.family, where.table, r) for r in table.ours()]
+        self._kernel.commit([*removals, *(_rule(where, spot) for spot in table.spots(opened))])
+
+    def _tables(self, chains: Iterable[Chain]) -> dict[tuple[str, str], _Table]:
+        tables: dict[tuple[str, str], _Table] = {}
+        for chain in chains:
+            key = chain.family, chain.table
+            is_ours = " ".join(key) == ruleset.TABLE
+            if chain.hook == _FORWARD_HOOK and chain.family in _FAMILIES and not is_ours:
+                tables.setdefault(key, _Table(self._kernel, key)).hooked.append(chain)
+        return tables
 
 
-def _described(nft: Nftables, listed: Sequence[Mapping[str, Any]]) -> Found:
-    chains = {_place(chain): Blocker(_place(chain), int(chain["prio"])) for chain in listed}
-    dropping = {_place(chain) for chain in listed if chain.get("policy") == "drop"}
-    blockers = frozenset(chains[place] for place in dropping)
-    if legacy_tables.drop_forwarded():
-        blockers |= {Blocker(LEGACY_CHAIN, 0)}
-    accepts = frozenset(place for place in chains if _handles(nft, place))
-    return Found(frozenset(chains.values()), blockers, accepts)
+class _Table:
+    """A table with forward chains. It may be large, so chains are read when they are needed."""
+
+    def __init__(self, kernel: TransactionSocket, key: tuple[str, str]) -> None:
+        self._kernel = kernel
+        self._key = key
+        self.hooked: list[Chain] = []
+        self.read: dict[str, list[Rule]] = {}
+        self._described: dict[str, list[ForeignRule]] = {}
+
+    def opened(self) -> list[Chain]:
+        """The forward chains that have a rule of ours."""
+        return [chain for chain in self.hooked if any(map(_is_ours, self._rules(chain.name)))]
+
+    def spots(self, chains: Iterable[Chain]) -> set[Spot]:
+        """Where our rules for these chains belong."""
+        return {s for c in chains for s in catch_all.spots(c.name, self._foreign, drops=c.drops)}
+
+    def ours(self) -> dict[Rule, Spot]:
+        """Our rules in all chains, and where they are."""
+        found = {}
+        following: dict[str, int] = {}
+        for rule in reversed(objects.rules(self._kernel, *self._key)):
+            if _is_ours(rule):
+                accepts = rule.verdict[0] == Code.ACCEPT
+                found[rule] = Spot(rule.chain, following.get(rule.chain, 0), accepts)
+            else:
+                following[rule.chain] = rule.handle
+        return found
+
+    def _rules(self, chain: str) -> list[Rule]:
+        if chain not in self.read:
+            self.read[chain] = objects.rules(self._kernel, *self._key, chain)
+        return self.read[chain]
+
+    def _foreign(self, chain: str) -> list[ForeignRule]:
+        if chain not in self._described:
+            others = (rule for rule in self._rules(chain) if not _is_ours(rule))
+            self._described[chain] = list(map(effects.describe, others))
+        return self._described[chain]
 
 
-def add(nft: Nftables, where: Accept) -> None:
-    """Puts our rule at the head of a chain. Raises NftablesError."""
-    nft.run(f"insert rule {_words(where)} {ruleset.accept_rule()}\n")
+def _is_ours(rule: Rule) -> bool:
+    # iptables-restore turns the comment into an expression.
+    return _COMMENT in rule.notes or _COMMENT in rule.body
 
 
-def remove(nft: Nftables, where: Accept) -> None:
-    """Removes all copies of our rule from a chain. Raises NftablesError."""
-    commands = [f"delete rule {_words(where)} handle {handle}" for handle in _handles(nft, where)]
-    if commands:
-        nft.run("\n".join(commands) + "\n")
+def _place(chain: Chain) -> Accept:
+    return Accept(chain.family, chain.table, chain.name)
 
 
-def _forward_chains(nft: Nftables) -> Iterable[Mapping[str, Any]]:
-    for item in nft.run_json("list chains"):
-        chain = item.get("chain", {})
-        is_ours = f"{chain.get('family')} {chain.get('table')}" == ruleset.TABLE
-        if chain.get("hook") == "forward" and chain["family"] in _FAMILIES and not is_ours:
-            yield chain
-
-
-def _handles(nft: Nftables, where: Accept) -> list[int]:
-    return [
-        item["rule"]["handle"]
-        for item in nft.run_json(f"list chain {_words(where)}")
-        if item.get("rule", {}).get("comment") == ruleset.FOREIGN_COMMENT
-    ]
-
-
-def _place(chain: Mapping[str, Any]) -> Accept:
-    return Accept(chain["family"], chain["table"], chain["name"])
-
-
-def _words(where: Accept) -> str:
-    return f"{where.family} {where.table} {where.chain}"
+def _rule(where: Accept, spot: Spot) -> Request:
+    """`meta mark & MARK == MARK accept`, in a form that iptables can list, too."""
+    mark, zero = (wire.attribute(1, struct.pack("=I", value)) for value in (ruleset.MARK, 0))
+    body = nest(
+        4,
+        expression("meta", big(2, _META_MARK), big(1, 1)),
+        expression("bitwise", big(1, 1), big(2, 1), big(3, 4), nest(4, mark), nest(5, zero)),
+        expression("cmp", big(1, 1), big(2, 0), nest(3, mark)),
+        decide(Code.ACCEPT if spot.accepts else Code.RETURN),
+    )
+    comment = wire.attribute(7, bytes((0, len(_COMMENT))) + _COMMENT)
+    position = wire.attribute(6, spot.before.to_bytes(8, "big")) if spot.before else b""
+    parts = wire.text(2, spot.chain), body, comment, position
+    flags = wire.NLM_F_CREATE | (0 if spot.before else wire.NLM_F_APPEND)
+    return objects.request(Kind.NEW_RULE, where.family, where.table, *parts, flags=flags)

@@ -48,11 +48,13 @@ _INDEX_OFFSET = 4
 _NFNL_SUBSYS_NFTABLES = 10
 _NFT_MSG_NEWCHAIN = 3
 _NFT_MSG_DELCHAIN = 5
+_NFT_MSG_NEWRULE = 6
 _NFT_MSG_DELRULE = 8
 _NFT_MSG_NEWGEN = 15
 # struct nfgenmsg, before the attributes. In all messages attribute 1 names the table.
 _NFGENMSG_BYTES = 4
 _TABLE_ATTRIBUTE = 1
+_RULE_CHAIN_ATTRIBUTE = 2
 _CHAIN_HOOK_ATTRIBUTE = 4
 _FAMILY_INET = 1
 _OWN_TABLE = "weave"
@@ -166,6 +168,8 @@ class NftablesEvents:
     """Evaluates events of nf_tables. A transaction is many messages, and the last one is NEWGEN."""
 
     own_ports: frozenset[int]
+    # Table and name of the foreign chains whose rules decide the places of ours.
+    watched: Callable[[], Container[tuple[str, str]]] = tuple
     _is_touched: bool = field(default=False)
 
     def judge(self, messages: Iterable[Message]) -> Concern:
@@ -176,7 +180,7 @@ class NftablesEvents:
             if message.kind >> 8 != _NFNL_SUBSYS_NFTABLES:
                 continue
             if kind != _NFT_MSG_NEWGEN:
-                self._is_touched = self._is_touched or _concerns_us(kind, message)
+                self._is_touched = self._is_touched or _concerns_us(kind, message, self.watched())
                 continue
             if self._is_touched and message.port not in self.own_ports:
                 concern |= Concern.STATE
@@ -184,7 +188,7 @@ class NftablesEvents:
         return concern
 
 
-def _concerns_us(kind: int, message: Message) -> bool:
+def _concerns_us(kind: int, message: Message, watched: Container[tuple[str, str]]) -> bool:
     attributes = wire.parse_attributes(message.payload, _NFGENMSG_BYTES)
     table = wire.read_text(attributes.get(_TABLE_ATTRIBUTE, b""))
     if table == _OWN_TABLE and message.payload[0] == _FAMILY_INET:
@@ -192,8 +196,11 @@ def _concerns_us(kind: int, message: Message) -> bool:
     # kube-proxy changes chains all day. Only chains at a hook can drop packets that we forward.
     if kind in (_NFT_MSG_NEWCHAIN, _NFT_MSG_DELCHAIN):
         return _CHAIN_HOOK_ATTRIBUTE in attributes
+    if kind not in (_NFT_MSG_NEWRULE, _NFT_MSG_DELRULE):
+        return False
+    chain = wire.read_text(attributes.get(_RULE_CHAIN_ATTRIBUTE, b""))
     # Our rule in a foreign chain has this comment.
-    return kind == _NFT_MSG_DELRULE and ruleset.FOREIGN_COMMENT.encode() in message.payload
+    return (table, chain) in watched or ruleset.FOREIGN_COMMENT.encode() in message.payload
 
 
 def _index(message: Message) -> int:

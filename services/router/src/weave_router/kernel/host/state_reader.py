@@ -27,8 +27,7 @@ from weave_router.core.state import (
 from weave_router.core.underlay import Uplink, Way
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import OldWeave
-from weave_router.kernel.firewall import foreign
-from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.kernel.firewall.foreign import ForeignChains
 from weave_router.kernel.firewall.table import WeaveTable
 from weave_router.kernel.host.host_routes import host_routes
 from weave_router.kernel.netlink import addresses, links, neighbours, netconf, routes, rules
@@ -44,9 +43,9 @@ _OLD_DEVICES = ("vethwe-bridge", "vethwe-datapath", "vethwe-pcap")
 class StateReader:
     """Reads through one socket. Not safe for two threads at once."""
 
-    def __init__(self, netlink: NetlinkSocket, nft: Nftables, table: WeaveTable) -> None:
+    def __init__(self, netlink: NetlinkSocket, foreign: ForeignChains, table: WeaveTable) -> None:
         self._socket = netlink
-        self._nft = nft
+        self._foreign = foreign
         self._table = table
         # The index of each of our devices by name, as last read.
         self.indexes: dict[str, int] = {}
@@ -63,7 +62,7 @@ class StateReader:
         forwarding = self._socket.dump(netconf.dump())
         found_rules = map(rules.decode, self._rules())
         body, sets = self._table.found()
-        foreigners = foreign.found(self._nft)
+        foreigners = self._foreign.found()
         everything = self.links()
         own = [f for f in everything if naming.is_own_device(f.name) or is_pod_link(f)]
         names = {f.index: f.name for f in own}
@@ -88,6 +87,8 @@ class StateReader:
             accepts=foreigners.accepts,
             blockers=foreigners.blockers,
             forward_chains=foreigners.chains,
+            misplaced=foreigners.misplaced,
+            is_marking=foreigners.is_marking,
             ruleset=body,
             sets=sets,
         )

@@ -16,9 +16,9 @@ from weave_router.core.changes.diff import Add, Change, LoadRuleset, Operation, 
 from weave_router.core.state import Accept, KernelObject, KernelState, Link, LinkKind, Sysctl
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed
-from weave_router.kernel.firewall import foreign
 from weave_router.kernel.firewall.elements import Elements, Refused, update_each
-from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+from weave_router.kernel.firewall.foreign import ForeignChains
+from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.kernel.firewall.table import WeaveTable
 from weave_router.kernel.host import encode
 from weave_router.kernel.netlink import links
@@ -28,10 +28,10 @@ class StateWriter:
     """Writes through one socket. Not safe for two threads at once."""
 
     def __init__(
-        self, netlink: NetlinkSocket, nft: Nftables, table: WeaveTable, proc_sys: Path
+        self, netlink: NetlinkSocket, foreign: ForeignChains, table: WeaveTable, proc_sys: Path
     ) -> None:
         self._socket = netlink
-        self._nft = nft
+        self._foreign = foreign
         self._table = table
         self._proc_sys = proc_sys
         # The index of devices by name. A missing one is looked up.
@@ -66,10 +66,9 @@ class StateWriter:
                 case UpdateSets():
                     batch.flush()
                     batch.failed.extend(update_each(operation, self._update_sets))
-                case Add(Accept() as rule) | Remove(Accept() as rule):
+                case Add(Accept() as rule) | Change(_, Accept() as rule) | Remove(Accept() as rule):
                     batch.flush()
-                    change = foreign.add if isinstance(operation, Add) else foreign.remove
-                    change(self._nft, rule)
+                    self._foreign.arrange(rule, is_wanted=not isinstance(operation, Remove))
                 case Add(Sysctl() as switch):
                     batch.flush()
                     sysctl.write(switch.path, switch.value, self._proc_sys)
