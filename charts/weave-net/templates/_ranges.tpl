@@ -89,12 +89,21 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- range $text := .Values.ipam.defaultSubnets }}
 {{- include "weave-net.usable" (list "ipam.defaultSubnets" $text) }}
 {{- $subnet := include "weave-net.range" (list "ipam.defaultSubnets" $text) | fromJson }}
-{{- $isInside := false }}
+{{- $isInside := empty $.Values.ipam.ranges }}
 {{- range $.Values.ipam.ranges }}
 {{- $range := include "weave-net.range" (list "ipam.ranges" .) | fromJson }}
 {{- if and (ge (int $subnet.length) (int $range.length)) (include "weave-net.beginAlike" (list $subnet $range $range.length)) }}{{ $isInside = true }}{{ end }}
 {{- end }}
 {{- if not $isInside }}{{ fail (printf "ipam.defaultSubnets: %s is outside of ipam.ranges (%s)." $text (join ", " $.Values.ipam.ranges)) }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Environment of gossip, ipam and the router. */}}
+{{- define "weave-net.rangeEnv" -}}
+{{- if .Values.ipam.ranges -}}
+- {name: IPALLOC_RANGE, value: {{ join "," .Values.ipam.ranges | quote }}}
+{{- else -}}
+- {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
 {{- end }}
 {{- end }}
 

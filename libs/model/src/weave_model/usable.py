@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from weave_model.prefix import Family, Prefix, format_address, parse_address
 
+# That of Weave Net.
+DEFAULT_RANGE = Prefix.parse("10.32.0.0/12")
 # Pods never get the first and the last address, so a smaller range would be useless.
 MIN_RANGE_ADDRESSES = 4
 

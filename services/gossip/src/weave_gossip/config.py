@@ -19,6 +19,7 @@ from weave_runtime.addresses import (
     parse_redis_url,
     parse_socket,
 )
+from weave_runtime.cluster_ranges import RangeOptions
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_count, parse_folder, parse_int
 from weave_runtime.options import MetricsOptions, StoreOptions
@@ -107,7 +108,7 @@ def _parse_limit(text: str) -> int:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(StoreOptions, MetricsOptions):
+class Config(StoreOptions, MetricsOptions, RangeOptions):
     """All options. `option` derives their flags and environment variables."""
 
     socket_path: Path = option(
@@ -213,6 +214,8 @@ class Config(StoreOptions, MetricsOptions):
             raise ValueError(
                 "option resume: --resume dials the peers of the last run, so give no others"
             )
+        if self.range_from_cluster and not self.kube_node:
+            raise ValueError("option range-from-cluster: set kube-node, too")
         if self.password_previous and not self.password:
             raise ValueError("option password-previous: set password, too")
         if self.password_optional and not self.password:

@@ -9,6 +9,7 @@ import os
 import socket
 import time
 from collections.abc import AsyncIterator, Iterable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,6 +20,7 @@ from weave_gossip.config import Config
 from weave_gossip.coordination.backend import Coordination
 from weave_gossip.core.facts import TCP_PATH_TLS
 from weave_gossip.driver import Driver
+from weave_gossip.errors import StartError
 from weave_gossip.greeting import Greeting
 from weave_gossip.kernel_identity import name_in_kernel
 from weave_gossip.known_hosts import KnownHosts
@@ -35,9 +37,11 @@ from weave_gossip.settings import Settings
 from weave_gossip.signing import Ed25519Signer
 from weave_gossip.start import choose_targets, log_start, machine_of_state, make_facts, make_mesh
 from weave_gossip.state import STATE_FORMAT, SeenDocuments, load_state, prepare, targets_entry
+from weave_gossip.stored_ranges import last_ranges, used_ranges
 from weave_gossip.tcp_path.paths import TcpPaths
 from weave_gossip.underlay import Underlay
 from weave_gossip.views import Views
+from weave_model.prefix import Prefix
 from weave_model.version import VERSION
 from weave_runtime import removal
 from weave_runtime.http import HttpServer
@@ -50,6 +54,7 @@ if TYPE_CHECKING:
     from prometheus_client.registry import Collector
 
     from weave_gossip.kubernetes.cluster import Cluster
+    from weave_gossip.kubernetes.ranges.keeper import RangeKeeper
 
 log = logging.getLogger(__name__)
 
@@ -87,6 +92,14 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             cluster.nodes() if cluster else {},
             now_s=int(time.time()),
         )
+        coordination = await _open_coordination(config, store)
+        stack.push_async_callback(coordination.close)
+        if cluster:
+            ranges = _range_keeper(config, coordination)
+            stack.callback(ranges.close)
+            config = _with_ranges(
+                config, await ranges.start(used_ranges(loaded), last_ranges(loaded))
+            )
         settings = Settings(
             name=loaded.name,
             nickname=nickname,
@@ -135,8 +148,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         stack.push_async_callback(tcp_paths.close)
         network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths)
         stack.push_async_callback(network.shut_down)
-        coordination = await _open_coordination(config, store)
-        stack.push_async_callback(coordination.close)
 
         driver.start(network)
         listener = Listener(
@@ -155,6 +166,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("coordination", coordination.follow())
         supervisor.start("seen documents", seen.run())
         if cluster:
+            supervisor.start("range record", ranges.keep_record())
+            supervisor.start("range settings", ranges.follow_settings(lambda: len(cluster.nodes())))
             cluster.begin(supervisor, driver, views)
         supervisor.start("first view", _complete(driver, views, network, wait=bool(targets)))
         deleted = cluster.deleted if cluster else _no_nodes
@@ -212,6 +225,21 @@ async def _find_cluster(config: Config, port: int, store: Store) -> Cluster | No
     from weave_gossip.kubernetes.cluster import Cluster
 
     return await Cluster.find(config, port, store)
+
+
+def _range_keeper(config: Config, coordination: Coordination) -> RangeKeeper:
+    from weave_gossip.kubernetes.ranges.keeper import RangeKeeper
+    from weave_kubernetes.api import ApiClient
+
+    address = os.environ.get("KUBERNETES_SERVICE_HOST", "")
+    return RangeKeeper(ApiClient.in_cluster(os.environ), coordination, config, address)
+
+
+def _with_ranges(config: Config, ranges: tuple[Prefix, ...]) -> Config:
+    try:
+        return replace(config, ipalloc_range=ranges) if config.range_from_cluster else config
+    except ValueError as error:
+        raise StartError(str(error)) from error
 
 
 async def _no_nodes(_names: Iterable[str], _views: Views) -> list[str]:

@@ -10,6 +10,7 @@ import logging
 import random
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 
 from weave_ipam import identity
 from weave_ipam.audit import Finding
@@ -26,7 +27,7 @@ from weave_ipam.core.results import Status
 from weave_ipam.departures import Departures
 from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner
-from weave_ipam.errors import NameChanged, Starting
+from weave_ipam.errors import NameChanged, RangeUnfit, Starting
 from weave_ipam.gossip_client import GossipClient, Identity
 from weave_ipam.mesh_inputs import TOPICS, MeshInputs, seen_documents
 from weave_ipam.router_client import RouterClient
@@ -34,7 +35,7 @@ from weave_ipam.unmet_peers import UnmetPeers
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import RingView
-from weave_runtime import removal
+from weave_runtime import cluster_ranges, removal
 from weave_runtime.addresses import hide_password
 from weave_runtime.backoff import LONGEST_RETRY_S
 from weave_runtime.boot import current_boot_id
@@ -91,6 +92,8 @@ class Node:
         if config.store_url:
             identity.remember_name(config.state_dir, name)
             entries = await self._load(f"ipam:{name}")
+        if config.asks_gossip(config.ipalloc_range):
+            await self._take_cluster_ranges()
         await self._run(name, known, entries)
 
     async def close(self) -> None:
@@ -133,6 +136,20 @@ class Node:
     def observe_allocation(self, seconds: float) -> None:
         """Counts the duration of an allocation."""
         self.latency.observe(seconds)
+
+    async def _take_cluster_ranges(self) -> None:
+        self._waits("waiting for gossip to find the address range of the cluster")
+        ranges = await cluster_ranges.pod_ranges(self._config.run_dir)
+        try:
+            self._config = replace(self._config, ipalloc_range=ranges, range_from_cluster=False)
+        except ValueError as error:
+            raise RangeUnfit(str(error)) from error
+
+        def check(found: cluster_ranges.ClusterRanges) -> None:
+            if found.pods != ranges:
+                raise RangeUnfit("gossip has another address range now: ipam must start again")
+
+        self._supervisor.start("range", cluster_ranges.follow(self._config.run_dir, check))
 
     def _waits(self, why: str) -> None:
         if why != self._missing:
@@ -178,6 +195,7 @@ class Node:
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())
+        allocator.reserve(cluster_ranges.read(self._config.run_dir).services, time.time())
         owner = Owner(allocator, self._store)
         for key, value in (*aside.items(), (identity.BOOT, boot.to_entry())):
             owner.remember(key, value)
@@ -205,6 +223,11 @@ class Node:
         )
         departures = Departures(owner, lambda: inputs.peers, unmet.departed, random.Random())
         self._supervisor.start("departures", departures.run())
+
+        def reserve(found: cluster_ranges.ClusterRanges) -> None:
+            owner.post(lambda now: allocator.reserve(found.services, now))
+
+        self._supervisor.start("Services", cluster_ranges.follow(self._config.run_dir, reserve))
 
     async def _init_mode(self, known: Identity | None, state: State) -> InitMode:
         mode = self._config.ipalloc_init

@@ -18,13 +18,13 @@ from weave_ipam.core.options import (
 from weave_model.peer import parse_unicast_name
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Genesis
-from weave_model.usable import parse_range
+from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.addresses import parse_listener, parse_socket
+from weave_runtime.cluster_ranges import RangeOptions
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder
 from weave_runtime.options import MetricsOptions, StoreOptions
 
-DEFAULT_RANGE = Prefix.parse("10.32.0.0/12")
 # No mesh has more peers. A larger number is a typing error.
 MAX_VOTERS = 10_000
 
@@ -73,7 +73,7 @@ def show_init(init: Init | str) -> str:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(StoreOptions, MetricsOptions):
+class Config(StoreOptions, MetricsOptions, RangeOptions):
     """All options of ipam."""
 
     socket_path: Path = option(
@@ -135,6 +135,8 @@ class Config(StoreOptions, MetricsOptions):
     def __post_init__(self) -> None:
         """Raises ValueError if two options contradict each other."""
         universes = _one_per_family("ipalloc-range", self.ipalloc_range)
+        if self.asks_gossip(self.ipalloc_range):
+            return
         for subnet in _one_per_family(
             "ipalloc-default-subnet", self.ipalloc_default_subnet
         ).values():

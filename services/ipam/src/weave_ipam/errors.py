@@ -7,6 +7,7 @@ DomainError
 |   +-- StillWaiting    the time of the caller is over. The text says what it waited for
 +-- Conflict
     +-- StateDamaged    the store has an entry that cannot be read
+    +-- RangeUnfit      the range of the cluster does not fit this process
     +-- NameChanged     gossip has another peer name than this process
 """
 
@@ -29,6 +30,10 @@ class StillWaiting(NotReady):
 
 class StateDamaged(Conflict):
     """An entry of the store cannot be read. It is left unchanged."""
+
+
+class RangeUnfit(Conflict):
+    """The range that gossip has chosen contradicts an option, or has changed."""
 
 
 class NameChanged(Conflict):

@@ -10,16 +10,16 @@ from datetime import timedelta
 from pathlib import Path
 
 from weave_model.prefix import Prefix
-from weave_model.usable import parse_range
+from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.trust import MAX_SUBNETS
 from weave_runtime.addresses import parse_listener, parse_socket
+from weave_runtime.cluster_ranges import RangeOptions
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_bool, parse_count, parse_folder, parse_interval
 from weave_runtime.options import StoreOptions
 
-DEFAULT_RANGE = Prefix.parse("10.32.0.0/12")
 # The size that every IPv4 link can carry (RFC 791), and the largest MTU of a device.
 MIN_MTU = 576
 MAX_MTU = 65535
@@ -48,7 +48,7 @@ def parse_proc_sys(text: str) -> Path:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(StoreOptions):
+class Config(StoreOptions, RangeOptions):
     """All options of the router."""
 
     socket_path: Path = option(

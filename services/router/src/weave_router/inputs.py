@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import aclosing
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from weave.gossip.v1 import gossip_pb2, secrets_pb2
@@ -17,6 +18,8 @@ from weave_router import codec
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.node.node import Node
+from weave_router.problems import Problem
+from weave_runtime import cluster_ranges
 from weave_runtime.client import follow
 from weave_runtime.messages import read_all, read_interface, read_ring, write_key
 from weave_runtime.pulse import pulse
@@ -49,6 +52,17 @@ async def follow_ring(node: Node, ipam: IpamAsyncStub) -> None:
             if rings:
                 node.mesh.learn_rings(rings)
                 node.on_change()
+
+
+async def follow_cluster(node: Node, run_dir: Path) -> None:
+    """Keeps the addresses of Services, and the mismatches with the cluster, current forever."""
+
+    def learn(found: cluster_ranges.ClusterRanges) -> None:
+        node.host.learn_services(found.services)
+        node.problems.tell("cluster", [Problem(kind, text) for kind, text in found.warnings])
+        node.on_change()
+
+    await cluster_ranges.follow(run_dir, learn)
 
 
 async def follow_peers(node: Node, gossip: GossipAsyncStub) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -40,7 +41,7 @@ from weave_router.questions import answer_questions
 from weave_router.records import STATE_FORMAT, Records, prepare
 from weave_router.router import Router
 from weave_router.service import RouterService
-from weave_runtime import removal
+from weave_runtime import cluster_ranges, removal
 from weave_runtime.client import connect
 from weave_runtime.http import HttpServer
 from weave_runtime.process import Supervisor
@@ -57,6 +58,8 @@ log = logging.getLogger(__name__)
 
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Runs the service until it is asked to stop. Raises DomainError if it cannot continue."""
+    if config.asks_gossip(config.ipalloc_range):
+        config = replace(config, ipalloc_range=await cluster_ranges.pod_ranges(config.run_dir))
     async with AsyncExitStack() as stack:
         kernel = _open_kernel(config)
         stack.callback(kernel.close)
@@ -110,6 +113,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await stack.enter_async_context(gossip_channel)
         ipam, gossip = IpamStub(ipam_channel), GossipStub(gossip_channel)
         await router.watch_kernel()
+        supervisor.start("cluster", inputs.follow_cluster(router.node, config.run_dir))
         supervisor.start("sweeper", router.attacher.sweeper.run())
         supervisor.start("crowding", crowding.run())
         supervisor.start("sandboxes", router.sandboxes.run())

@@ -20,7 +20,7 @@ HOST = "127.0.0.1"
 TOKEN = "a-token"  # noqa: S105 - of no real server
 _LISTS = (
     *("nodes", "configmaps", "pods", "namespaces", "services"),
-    *("networkpolicies", "clusternetworkpolicies"),
+    *("networkpolicies", "clusternetworkpolicies", "servicecidrs"),
 )
 
 
@@ -70,6 +70,8 @@ class FakeApiServer(ObjectStore):
         context = write_account(self._folder, self._host, TOKEN)
         if self._listener is None:
             self._listener = socket.create_server((self._host, self._port))
+        # Otherwise each request waits for a delayed acknowledgement.
+        self._listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._server = await asyncio.start_server(self._serve, sock=self._listener, ssl=context)
         try:
             yield self

@@ -63,6 +63,12 @@ class Allocator:
         """The peer that this allocator works for."""
         return self._peers.me
 
+    def reserve(self, services: tuple[Prefix, ...], now: float) -> None:
+        """Replaces the addresses of Services. No attachment gets one, but it may keep one."""
+        if any([pool.reserve(services) for pool in self._pools.values()]):  # noqa: C419 - each pool
+            self._progress.advance(now)
+            self._progress.touch()
+
     # From callers. Each request gets one `Answer`, at once or later.
 
     def allocate(

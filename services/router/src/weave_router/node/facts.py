@@ -75,6 +75,12 @@ class HostFacts:
     routes: frozenset[HostRoute] = frozenset()
     # False if the kernel was started without IPv6.
     has_ipv6: bool = True
+    # The parts of the ranges that belong to Services.
+    services: tuple[Prefix, ...] = ()
+
+    def learn_services(self, found: tuple[Prefix, ...]) -> None:
+        """Takes the parts of the ranges that belong to Services."""
+        self.services = found
 
     def learn_ipv6(self, *, is_there: bool) -> None:
         """Takes whether the kernel has IPv6."""

@@ -244,6 +244,7 @@ class Node:
             options=self.options(),
             overlay=self.own.overlay,
             rings=self.mesh.rings,
+            services=self.host.services,
             peers=None if self.encryption.is_pending else self.mesh.peers,
             ports=(
                 *self.data_path.probe_ports,

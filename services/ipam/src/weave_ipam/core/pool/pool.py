@@ -83,6 +83,15 @@ class Pool:
         self.is_supplied = True
         return True
 
+    def reserve(self, services: tuple[Prefix, ...]) -> bool:
+        """Replaces the addresses of Services. Returns whether they have changed."""
+        own = [each for each in services if each.family is self.family]
+        if own == self.space.reserved:
+            return False
+        self.space.reserve(own)
+        self.is_supplied = True
+        return True
+
     def supply(self) -> None:
         """Makes the queue try the waiting requests again. The caller uses it after changes that may
         help them."""

@@ -1,8 +1,8 @@
 """The addresses of one family on this peer: free, used, quarantined or conflicting.
 
 This peer holds the blocks in its own ring document. An address is free if this peer holds it, no
-attachment uses it, and it is not quarantined. A used address that this peer does not hold is
-conflicting until its attachment is gone.
+attachment uses it, and it is neither quarantined nor reserved. A used address that this peer does
+not hold is conflicting until its attachment is gone.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 
 from weave_ipam.core.pool.intervals import IntervalSet
 from weave_model.attachment import AttachmentKey, Workload
-from weave_model.prefix import Family, Prefix, coalesce, cover
+from weave_model.prefix import Family, Prefix, coalesce, cover, subtract
 
 # The pool remembers the last allocated address of this many subnets. In others the search begins at
 # the first address.
@@ -35,6 +35,9 @@ class Space:
         self.changes = 0
         self._taken = IntervalSet()
         self._taken_in_held = 0
+        self.reserved: list[Prefix] = []
+        self._blocks: list[Prefix] = []
+        # The blocks without the reserved addresses.
         self._held_starts: list[int] = []
         self._held_ends: list[int] = []
         self._cursors: dict[Prefix, int] = {}
@@ -45,7 +48,8 @@ class Space:
         """Replaces the blocks of this peer."""
         self.changes += 1
         self._held_starts, self._held_ends = [], []
-        for prefix in coalesce(prefixes):
+        self._blocks = coalesce(prefixes)
+        for prefix in subtract(self._blocks, self.reserved) if self.reserved else self._blocks:
             if self._held_ends and self._held_ends[-1] == prefix.address:
                 self._held_ends[-1] = prefix.end
             else:
@@ -57,15 +61,31 @@ class Space:
         )
         self.conflicting = {address for address in self.used if not self.is_held(address)}
 
+    def reserve(self, prefixes: list[Prefix]) -> None:
+        """Replaces the addresses that are never free."""
+        self.reserved = prefixes
+        self.set_held(self._blocks)
+
+    def is_reserved(self, address: int) -> bool:
+        """Returns whether the address is never free."""
+        return any(each.contains_address(address) for each in self.reserved)
+
     def is_held(self, address: int) -> bool:
         """Returns whether the address is in a block of this peer."""
+        if self.reserved and self.is_reserved(address):
+            return any(each.contains_address(address) for each in self._blocks)
+        return self._is_usable(address)
+
+    def _is_usable(self, address: int) -> bool:
         index = bisect_right(self._held_starts, address) - 1
         return index >= 0 and address < self._held_ends[index]
 
     def is_free(self, address: int) -> bool:
         """Returns whether the address can be allocated now."""
         return (
-            address not in self.used and address not in self.quarantined and self.is_held(address)
+            address not in self.used
+            and address not in self.quarantined
+            and self._is_usable(address)
         )
 
     def free_count(self) -> int:
@@ -148,7 +168,7 @@ class Space:
         del self.quarantined[address]
         self.former.pop(address, None)
         self._taken.discard(address)
-        if self.is_held(address):
+        if self._is_usable(address):
             self._taken_in_held -= 1
 
     def end_quarantines(self, now: float) -> list[int]:
@@ -165,7 +185,7 @@ class Space:
     def has_quarantined(self, prefix: Prefix) -> bool:
         """Returns whether an address inside `prefix` will become free after its quarantine."""
         return any(
-            prefix.contains_address(address) and self.is_held(address)
+            prefix.contains_address(address) and self._is_usable(address)
             for address in self.quarantined
         )
 
@@ -202,6 +222,10 @@ class Space:
         Each granted block has an address that `find` can return. Otherwise peers without free
         addresses could grant a useless block to each other again and again.
         """
+        if within.is_host and self.is_reserved(address := within.address):
+            # A pod of the peer has had it since before the reservation.
+            is_taken = address in self.used or address in self.quarantined or address in kept
+            return within if self.is_held(address) and not is_taken else None
         first, end_usable = allocatable(within)
         best: Prefix | None = None
         total = 0
@@ -235,7 +259,7 @@ class Space:
         if self._taken.end_of_run(address) == address:
             self.changes += 1
             self._taken.add(address)
-            if self.is_held(address):
+            if self._is_usable(address):
                 self._taken_in_held += 1
 
 

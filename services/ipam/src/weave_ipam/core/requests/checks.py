@@ -102,6 +102,9 @@ def find_address(wanted: AllocateRequest, pool: Pool, waiting: Waiting) -> Prefi
     `waiting` gets the reasons. Raises Exhausted or Conflict if it must not wait."""
     requested = wanted.requested.get(pool.family)
     if requested is not None:
+        if pool.space.is_reserved(requested.address):
+            text = format_address(pool.family, requested.address)
+            raise Conflict(f"address {text} is reserved for Services or probes: choose another one")
         # A pod that was created again gets its old address even during the quarantine. The router
         # ends the old connections when it attaches the address.
         may_be_quarantined = pool.space.is_known_to(requested.address, wanted.workload)

@@ -117,6 +117,8 @@ class Inputs:
     # Routes of the host that may send packets of pods elsewhere, and the families in which they do.
     host_routes: frozenset[HostRoute] = frozenset()
     separated: frozenset[Family] = frozenset()
+    # The parts of the ranges that belong to Services.
+    services: tuple[Prefix, ...] = ()
     # The overlay addresses of all peers that get encrypted packets only.
     encrypted: Mapping[PeerName, tuple[Prefix, ...]] = field(default_factory=dict)
     # Those of them whose packets are encrypted with the next keys.

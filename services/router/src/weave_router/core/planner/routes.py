@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from weave_model.peer import PeerName
-from weave_model.prefix import Family, Prefix, coalesce
+from weave_model.prefix import Family, Prefix, coalesce, subtract
 from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.attach import ports
@@ -41,15 +41,28 @@ def port_routes(inputs: Inputs) -> Iterable[Route]:
 
 def block_routes(inputs: Inputs, hops: Hops) -> list[Route]:
     """The routes of all blocks and of space without an owner. Ring and peers must be known."""
-    routes = [Route(universe, RouteKind.UNREACHABLE) for universe in universes(inputs)]
+    routes: list[Route] = []
     own = inputs.options.name
     peers = {peer.name: peer for peer in inputs.peers or () if peer.name != own}
     for name, blocks in blocks_by_owner(inputs.rings or {}).items():
         if name in peers:
             routes += _peer_routes(inputs, hops, peers[name], blocks)
-    # A block that is the whole universe replaces the `unreachable` route.
-    by_key = {route.key: route for route in routes}
-    return list(by_key.values())
+    return [*_unreachable(inputs, routes), *routes]
+
+
+def _unreachable(inputs: Inputs, routes: Iterable[Route]) -> Iterable[Route]:
+    """Leaves out Services: the kernel routes a packet of the node before kube-proxy translates it.
+
+    A remaining part must not hide a wider route to a peer, or one of the host inside the range.
+    """
+    blocks = [route.destination for route in routes]
+    for universe in universes(inputs):
+        inner = [
+            r.destination for r in inputs.host_routes if r.destination.length > universe.length
+        ]
+        for part in subtract([universe], inputs.services):
+            if not any(each.contains(part) for each in (*blocks, *inner)):
+                yield Route(part, RouteKind.UNREACHABLE)
 
 
 def found_block_routes(inputs: Inputs, found: KernelState) -> list[Route]:

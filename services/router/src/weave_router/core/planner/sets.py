@@ -34,6 +34,9 @@ def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]
         # Only the ring tells whether a peer that the mesh has forgotten still has pods.
         for name in ("peers4", "peers6"):
             sets[name] |= found.sets.get(name, frozenset())
+        # ipam may refuse the range of the options.
+        for name in ("universe4", "universe6"):
+            sets[name] = found.sets.get(name) or sets[name]
     sets["ends4"] = frozenset(
         address for _, address in inputs.probe_ends.values() if address.family is Family.IPV4
     )

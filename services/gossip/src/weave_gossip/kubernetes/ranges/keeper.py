@@ -1,0 +1,174 @@
+"""Lets all nodes agree on the ranges, and tells them to ipam and the router.
+
+The first of these counts: the option, the ranges that this node uses, the record in Coordination,
+the option of other agents, the last run, the settings of the cluster. Of several nodes that choose
+at once, the first writer of the record wins.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+
+from weave_gossip.config import Config
+from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination, Entry
+from weave_gossip.errors import CoordinationAwayError, RevisionConflictError, StartError
+from weave_gossip.kubernetes.ranges.choice import compare, first_ranges, joined
+from weave_gossip.kubernetes.ranges.survey import (
+    prefixes,
+    read_agent_ranges,
+    read_pods,
+    read_survey,
+)
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_model.errors import DomainError
+from weave_model.prefix import Prefix, intersect, subtract
+from weave_model.usable import DEFAULT_RANGE, parse_range
+from weave_runtime import cluster_ranges, removal
+from weave_runtime.logs import once_per
+from weave_runtime.pulse import pulse
+
+log = logging.getLogger(__name__)
+log.addFilter(once_per(60))
+
+KEY = "ranges"
+RETRY_S = 1.0
+# Running nodes write a lost record again after this time. A new node asks three times as long.
+REPAIR_S = 5.0
+PATIENT_LOOKS = 15
+# How long the start of a node that knows its ranges waits for the settings.
+FIRST_SURVEY_S = 4.0
+# Each Node adds a second, so the API server gets at most one survey a second.
+SURVEY_S = 30.0
+
+Ranges = tuple[Prefix, ...]
+
+
+class RangeKeeper:
+    """`start` comes first. `api_address` is that of the Service `kubernetes`."""
+
+    def __init__(
+        self, api: ApiClient, coordination: Coordination, config: Config, api_address: str = ""
+    ) -> None:
+        self._api = api
+        self._coordination = coordination
+        self._config = config
+        self._api_addresses = prefixes(api_address)
+        self._ranges: Ranges = ()
+        self._may_replace = False
+        self._is_surveyed = False
+
+    async def start(self, used: Ranges, last: Ranges) -> Ranges:
+        """Returns the ranges. Waits for the API server only if neither the options nor `used` have
+        them. For the arguments see stored_ranges.py. Raises StartError."""
+        config = self._config
+        if config.ipalloc_range or not config.range_from_cluster:
+            self._ranges = tuple(sorted(config.ipalloc_range)) or (DEFAULT_RANGE,)
+        else:
+            self._ranges = used or await self._agree(last)
+        # ipam may refuse another range, so new nodes must not take it.
+        families = {each.family for each in self._ranges}
+        lost = {each.family for each in subtract(used, self._ranges)}
+        self._may_replace = bool(used) and not lost & families
+        log.info("pods get addresses from %s", joined(self._ranges))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FIRST_SURVEY_S):
+                await self._survey()
+        if not self._is_surveyed:
+            # The route of the range may be what hides the API server.
+            known = cluster_ranges.read(config.run_dir)
+            services = intersect(self._ranges, (*known.services, *self._api_addresses))
+            self._tell(replace(known, pods=self._ranges, services=tuple(services)))
+        return self._ranges
+
+    async def follow_settings(self, count_nodes: Callable[[], int]) -> None:
+        """Compares the ranges with the settings of the cluster, until cancelled."""
+        pause_s = RETRY_S
+        while True:
+            period_s = SURVEY_S + count_nodes()
+            pause_s = period_s if self._is_surveyed else min(2 * pause_s, period_s)
+            await asyncio.sleep(pause_s)
+            await self._survey()
+
+    async def keep_record(self) -> None:
+        """Updates the record once, and writes it again after a loss, until cancelled."""
+        while not removal.is_marked(self._config.run_dir):
+            entries = self._coordination.entries.items
+            if UNINSTALL_KEY not in entries and (self._may_replace or KEY not in entries):
+                with suppress(DomainError):
+                    await self._record()
+            await pulse(REPAIR_S)
+
+    def close(self) -> None:
+        """Removes the file after an uninstall."""
+        if removal.is_marked(self._config.run_dir):
+            cluster_ranges.path(self._config.run_dir).unlink(missing_ok=True)
+
+    async def _record(self) -> None:
+        entry, value = await self._coordination.get(KEY), joined(self._ranges).encode()
+        if entry is None or (self._may_replace and entry.value != value):
+            await self._coordination.compare_and_swap(KEY, entry.revision if entry else 0, value)
+        self._may_replace = False
+
+    async def _agree(self, last: Ranges) -> Ranges:
+        looks = 0
+        while True:
+            try:
+                if entry := await self._coordination.get(KEY):
+                    return _recorded(entry)
+                if ranges := await self._propose(last, is_patient=looks < PATIENT_LOOKS):
+                    await self._coordination.compare_and_swap(KEY, 0, joined(ranges).encode())
+                    return ranges
+                looks += 1
+            except RevisionConflictError:
+                continue
+            except (ApiAway, ApiRefused, CoordinationAwayError) as error:
+                if last:
+                    return last
+                log.warning("waiting for the address range of the cluster: %s", error)
+            await asyncio.sleep(RETRY_S)
+
+    async def _propose(self, last: Ranges, *, is_patient: bool) -> Ranges:
+        """Empty: other nodes may have ranges, and get time to write them."""
+        namespace = self._config.coordination.partition(":")[2].partition("/")[0]
+        if ranges := await read_agent_ranges(self._api, namespace or "kube-system") or last:
+            return ranges
+        survey = await read_survey(self._api, self._config.kube_node)
+        has_ring = await self._coordination.get("ipam/genesis/4") is not None
+        if is_patient and (has_ring or survey.has_run):
+            log.info("weave-net has run in this cluster: waiting for a node to record its range")
+            return ()
+        # Only earlier releases have a ring without the record.
+        return (DEFAULT_RANGE,) if has_ring else first_ranges(survey)
+
+    async def _survey(self) -> None:
+        node = self._config.kube_node
+        try:
+            survey = await read_survey(self._api, node, self._ranges)
+            pods = await read_pods(self._api, node)
+        except (ApiAway, ApiRefused) as error:
+            log.warning("cannot read the network settings of the cluster: %s", error)
+            return
+        if not survey.service_addresses:
+            survey.service_addresses.update(intersect(self._api_addresses, self._ranges))
+        self._is_surveyed = True
+        self._tell(compare(self._ranges, survey, pods))
+
+    def _tell(self, ranges: cluster_ranges.ClusterRanges) -> None:
+        try:
+            cluster_ranges.write(self._config.run_dir, ranges)
+        except OSError as error:
+            log.warning("cannot tell the address ranges to ipam and the router: %s", error)
+
+
+def _recorded(entry: Entry) -> Ranges:
+    try:
+        return tuple(map(parse_range, entry.value.decode().split(",")))
+    except ValueError as error:
+        raise StartError(
+            f"the key {KEY!r} of Coordination is damaged ({error}): "
+            "delete it, and running nodes write it again"
+        ) from error

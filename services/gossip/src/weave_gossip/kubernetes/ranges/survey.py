@@ -1,0 +1,195 @@
+"""Reads the network settings of a cluster. Each installer keeps them in another place."""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+import logging
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from weave_gossip.kubernetes.nodes import NODES, WORKS, parse_node
+from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
+from weave_model.prefix import Prefix
+from weave_runtime.logs import once_per
+
+log = logging.getLogger(__name__)
+log.addFilter(once_per(3600))
+
+SYSTEM = "/api/v1/namespaces/kube-system"
+SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
+_FORBIDDEN, _NOT_FOUND = 403, 404
+# Servers have the same settings, so a few of them are enough.
+_FEW = "5"
+# The defaults of k3s and RKE2.
+_RANCHER_PODS, _RANCHER_SERVICES = "10.42.0.0/16", "10.43.0.0/16"
+
+
+@dataclass(slots=True)
+class Survey:
+    """The settings that were found. Each may be empty."""
+
+    pod_cidrs: tuple[Prefix, ...] = ()
+    # `spec.podCIDRs` and addresses of the Nodes that were read.
+    slices: set[Prefix] = field(default_factory=set)
+    node_addresses: set[Prefix] = field(default_factory=set)
+    service_cidrs: tuple[Prefix, ...] = ()
+    service_addresses: set[Prefix] = field(default_factory=set)
+    # kube-proxy's clusterCIDR. None: its settings are not visible.
+    proxy_cidrs: tuple[Prefix, ...] | None = None
+    detect_local_mode: str = ""
+    masquerades_all: bool = False
+    # A Node says that weave-net works there, or once did.
+    has_run: bool = False
+
+    def add_node(self, item: Object) -> None:
+        """Takes a Node. k3s and RKE2 keep the arguments of a server in an annotation."""
+        self.slices.update(prefixes(_at(item, "spec", "podCIDRs") or _at(item, "spec", "podCIDR")))
+        self.node_addresses.update(prefixes(parse_node(item).addresses))
+        conditions = _at(item, "status", "conditions") or ()
+        self.has_run |= any(_at(each, "reason") == WORKS for each in conditions)
+        for name in ("k3s.io/node-args", "rke2.io/node-args"):
+            with suppress(ValueError, TypeError):
+                words = json.loads(_at(item, "metadata", "annotations", name))
+                self.masquerades_all |= _is_set(words, "masquerade-all")
+                if "server" in words:
+                    self._add(
+                        _flag(words, "cluster-cidr") or _RANCHER_PODS,
+                        _flag(words, "service-cidr") or _RANCHER_SERVICES,
+                    )
+
+    def add_program(self, pod: Object) -> None:
+        """Takes a pod of the controller manager or of kube-proxy."""
+        for container in _at(pod, "spec", "containers") or ():
+            words = [*(container.get("command") or ()), *(container.get("args") or ())]
+            self._add(_flag(words, "cluster-cidr"), _flag(words, "service-cluster-ip-range"))
+            if container.get("name") == "kube-proxy" and not _flag(words, "config"):
+                self.proxy_cidrs = prefixes(_flag(words, "cluster-cidr"))
+                self.detect_local_mode = _flag(words, "detect-local-mode")
+                self.masquerades_all |= _is_set(words, "masquerade-all")
+
+    def add_proxy(self, configmap: Object) -> None:
+        """Takes the ConfigMap kube-proxy."""
+        if settings := _yaml(_at(configmap, "data", "config.conf")):
+            self.proxy_cidrs = prefixes(settings.get("clusterCIDR"))
+            self.detect_local_mode = str(settings.get("detectLocalMode") or "")
+            section = "nftables" if settings.get("mode") == "nftables" else "iptables"
+            self.masquerades_all |= _at(settings, section, "masqueradeAll") is True
+            self._add(settings.get("clusterCIDR"), "")
+
+    def add_kubeadm(self, configmap: Object) -> None:
+        """Takes the ConfigMap kubeadm-config."""
+        found = _yaml(_at(configmap, "data", "ClusterConfiguration")).get("networking")
+        self._add(_at(found, "podSubnet"), _at(found, "serviceSubnet"))
+
+    def _add(self, pods: object, services: object) -> None:
+        """For each family the first source counts."""
+        by_family = {each.family: each for each in (*prefixes(pods), *self.pod_cidrs)}
+        self.pod_cidrs = tuple(sorted(by_family.values()))
+        self.service_cidrs = self.service_cidrs or prefixes(services)
+
+
+async def read_survey(api: ApiClient, node: str, ranges: Iterable[Prefix] = ()) -> Survey:
+    """Reads all Nodes only while no `ranges` are chosen. Raises ApiAway and ApiRefused."""
+    survey = Survey()
+    for item in await _page(api, SERVICE_CIDRS):
+        survey.service_cidrs += prefixes(_at(item, "spec", "cidrs"))
+    survey.add_proxy(await _get(api, f"{SYSTEM}/configmaps/kube-proxy"))
+    for label in ("component", "k8s-app"):
+        selector = f"{label} in (kube-controller-manager,kube-proxy)"
+        for pod in await _page(api, f"{SYSTEM}/pods", labelSelector=selector, limit=_FEW):
+            survey.add_program(pod)
+    survey.add_kubeadm(await _get(api, f"{SYSTEM}/configmaps/kubeadm-config"))
+    if ranges:
+        role = "node-role.kubernetes.io/control-plane"
+        servers = await _page(api, NODES, labelSelector=role, limit=_FEW)
+        for item in filter(None, (*servers, await _get(api, f"{NODES}/{node}"))):
+            survey.add_node(item)
+    else:
+        await api.list_as(NODES, survey.add_node)
+    cidrs = survey.service_cidrs
+    if not cidrs or any(cidr.contains(each) for cidr in cidrs for each in ranges):
+        for item in await _page(api, "/api/v1/services", limit="500"):
+            given = _at(item, "spec", "clusterIPs") or _at(item, "spec", "clusterIP")
+            survey.service_addresses.update(prefixes(given))
+    return survey
+
+
+async def read_pods(api: ApiClient, node: str) -> dict[str, tuple[Prefix, ...]]:
+    """The addresses of the running pods of a node, without those on the host's network."""
+    # With version 0 the API server answers from its cache, which has an index of nodes.
+    selector = f"spec.nodeName={node}"
+    return {
+        f"{_at(pod, 'metadata', 'namespace')}/{_at(pod, 'metadata', 'name')}": prefixes(
+            [_at(each, "ip") for each in _at(pod, "status", "podIPs") or ()]
+        )
+        for pod in await _page(api, "/api/v1/pods", fieldSelector=selector, resourceVersion="0")
+        if _at(pod, "status", "phase") == "Running" and not _at(pod, "spec", "hostNetwork")
+    }
+
+
+async def read_agent_ranges(api: ApiClient, namespace: str) -> tuple[Prefix, ...]:
+    """IPALLOC_RANGE of a pod of weave-net that a rollout has not replaced yet."""
+    path = f"/api/v1/namespaces/{namespace}/pods"
+    for pod in await _page(api, path, labelSelector="name=weave-net", limit="50"):
+        # A pod that ends may be left from an uninstall.
+        if not _at(pod, "metadata", "deletionTimestamp"):
+            for container in _at(pod, "spec", "containers") or ():
+                for variable in container.get("env") or ():
+                    if variable.get("name") == "IPALLOC_RANGE":
+                        return prefixes(variable.get("value"))
+    return ()
+
+
+def prefixes(value: object) -> tuple[Prefix, ...]:
+    """Reads a list, or a text with commas. Like Kubernetes it ignores host bits."""
+    found = set()
+    for text in value if isinstance(value, list | tuple) else str(value).split(","):
+        with suppress(ValueError):
+            found.add(Prefix.parse(str(ipaddress.ip_network(str(text).strip(), strict=False))))
+    return tuple(sorted(found))
+
+
+async def _page(api: ApiClient, path: str, **query: str) -> list[Object]:
+    return (await _get(api, with_query(path, query))).get("items") or []
+
+
+async def _get(api: ApiClient, path: str) -> Object:
+    try:
+        return await api.request("GET", path)
+    except ApiRefused as error:
+        if error.status == _FORBIDDEN:
+            log.warning("cannot read a network setting of the cluster: %s", error)
+        elif error.status != _NOT_FOUND:
+            raise
+        return {}
+
+
+def _at(value: Any, *keys: str) -> Any:
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
+def _flag(words: Iterable[str], name: str) -> str:
+    return ",".join(re.findall(rf"--{name}[= ]\"?([^\s\"]+)", " ".join(words)))
+
+
+def _is_set(words: Iterable[str], name: str) -> bool:
+    return re.search(rf"\b{name}(=true)?(\s|$)", " ".join(words)) is not None
+
+
+def _yaml(text: str | None) -> dict[str, Any]:
+    if not text:
+        return {}
+    # It takes memory, and only clusters of kubeadm need it.
+    import yaml
+
+    try:
+        found = yaml.safe_load(text)
+    except (yaml.YAMLError, ValueError):
+        return {}
+    return found if isinstance(found, dict) else {}

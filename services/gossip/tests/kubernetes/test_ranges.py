@@ -1,0 +1,236 @@
+"""The range that agents choose in a cluster, and the mismatches that they report."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+
+from weave_gossip.config import Config
+from weave_gossip.errors import StartError
+from weave_gossip.kubernetes.configmap import ConfigMapCoordination
+from weave_gossip.kubernetes.nodes import NODES, WORKS
+from weave_gossip.kubernetes.ranges import keeper
+from weave_gossip.kubernetes.ranges.choice import joined
+from weave_gossip.kubernetes.ranges.survey import SERVICE_CIDRS, SYSTEM, prefixes
+from weave_kubernetes.testing.api_server import node
+from weave_runtime import cluster_ranges, removal
+from weave_runtime.testing.waiting import eventually
+
+OLD, USUAL = "10.32.0.0/12", "10.244.0.0/16"
+DUAL = "10.244.0.0/16,fd00:10:244::/56"
+RECORD = f"{SYSTEM}/configmaps/weave-net"
+
+
+def sliced(*cidrs, name="n1", address="192.168.1.1"):
+    return {f"{NODES}/{name}": node(name, address) | {"spec": {"podCIDRs": cidrs}}}
+
+
+def rancher(kind, *words):
+    item = node("n1", "192.168.1.1")
+    item["metadata"]["annotations"] = {f"{kind}.io/node-args": json.dumps(words)}
+    return {f"{NODES}/n1": item}
+
+
+def proxy(text):
+    return {f"{SYSTEM}/configmaps/kube-proxy": {"data": {"config.conf": text}}}
+
+
+def kubeadm(networking):
+    data = {"ClusterConfiguration": f"networking:\n  {networking}"}
+    return {f"{SYSTEM}/configmaps/kubeadm-config": {"data": data}}
+
+
+def program(name, *words, **fields):
+    container = {"name": name, "command": [name, *words], **fields}
+    return {f"{SYSTEM}/pods/{name}": {"spec": {"containers": [container]}}}
+
+
+def service_cidr(*cidrs):
+    return {f"{SERVICE_CIDRS}/kubernetes": {"spec": {"cidrs": cidrs}}}
+
+
+def service(*addresses):
+    return {"/api/v1/namespaces/default/services/one": {"spec": {"clusterIPs": addresses}}}
+
+
+def pod(address, **spec):
+    status = {"phase": "Running", "podIPs": [{"ip": address}]}
+    item = {"spec": {"nodeName": "n1", **spec}, "status": status}
+    return {"/api/v1/namespaces/default/pods/web": item}
+
+
+async def fill(server, objects):
+    for path, item in objects.items():
+        metadata = {"name": path.rpartition("/")[2], "namespace": "default"}
+        await server.put(path, {"metadata": metadata} | item)
+
+
+def coordination(server):
+    return ConfigMapCoordination(server.client(), "kube-system", "weave-net")
+
+
+def agent(server, folder, given="", api_address=""):
+    config = Config(
+        kube_node="n1", run_dir=folder, range_from_cluster=True, ipalloc_range=prefixes(given)
+    )
+    return keeper.RangeKeeper(server.client(), coordination(server), config, api_address)
+
+
+@pytest.fixture(autouse=True)
+def _short_pauses(monkeypatch):
+    monkeypatch.setattr(keeper, "RETRY_S", 0.01)
+    monkeypatch.setattr(keeper, "REPAIR_S", 0.01)
+
+
+@pytest.mark.parametrize(
+    ("objects", "expected"),
+    [
+        ({}, OLD),
+        (proxy(f"clusterCIDR: {DUAL}"), DUAL),
+        (proxy("clusterCIDR: 10.244.0.1/16"), USUAL),
+        (proxy("{ no yaml") | kubeadm("podSubnet: 10.233.64.0/18"), "10.233.64.0/18"),
+        (proxy("clusterCIDR: 0.0.0.0/0") | sliced("10.244.1.0/24"), USUAL),
+        (program("kube-controller-manager", f"--cluster-cidr={DUAL}"), DUAL),
+        (rancher("k3s", "server"), "10.42.0.0/16"),
+        (rancher("rke2", "server", "--cluster-cidr", DUAL), DUAL),
+        (sliced("10.244.3.0/24", "fd00:10:244:3::/64"), DUAL),
+        (sliced("10.42.1.0/24") | service_cidr("10.43.0.0/16"), "10.42.0.0/16"),
+        (sliced("10.8.0.0/24") | sliced("10.9.0.0/24", name="n2"), "10.8.0.0/15"),
+        (sliced("10.233.64.0/24") | service_cidr("10.233.0.0/18"), "10.233.64.0/18"),
+        (sliced() | kubeadm("podSubnet: 192.168.0.0/16"), OLD),
+        (sliced(address="10.40.0.7"), "10.48.0.0/12"),
+        (service_cidr("10.43.0.0/16"), "10.48.0.0/12"),
+        (service("10.43.0.1"), "10.48.0.0/12"),
+        (service("None"), OLD),
+        (service_cidr("fd00:32::/112"), "fd57:32::/48"),
+    ],
+)
+async def test_first_install_takes_a_range_that_fits(server, tmp_path, objects, expected):
+    await fill(server, objects)
+
+    await agent(server, tmp_path).start((), ())
+
+    assert joined(cluster_ranges.read(tmp_path).pods) == expected
+
+
+async def test_nodes_agree_when_they_start_at_once_or_later(server, tmp_path):
+    proposals = [prefixes(f"10.{number}.0.0/16") for number in range(3)]
+
+    first = await asyncio.gather(*(agent(server, tmp_path).start((), each) for each in proposals))
+    later = await agent(server, tmp_path).start((), ())
+
+    assert set(first) == {later}
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+@pytest.mark.parametrize("used", [OLD, ""])
+async def test_node_keeps_its_range(server, tmp_path, is_away, used):
+    await fill(server, sliced("10.244.0.0/24"))
+    server.is_away = is_away
+
+    assert joined(await agent(server, tmp_path).start(prefixes(used), prefixes(OLD))) == OLD
+
+
+async def test_new_node_takes_the_range_of_agents_of_an_earlier_release(server, tmp_path):
+    variable = {"name": "IPALLOC_RANGE", "value": f"{OLD},fd00::/48"}
+    await fill(server, sliced("10.244.0.0/24") | program("gossip", env=[variable]))
+
+    assert joined(await agent(server, tmp_path).start((), ())) == variable["value"]
+
+
+async def test_ring_without_a_record_has_the_former_default(server, tmp_path, monkeypatch):
+    monkeypatch.setattr(keeper, "PATIENT_LOOKS", 1)
+    await fill(server, sliced("10.244.0.0/24"))
+    await coordination(server).compare_and_swap("ipam/genesis/4", 0, b"seeds")
+
+    assert joined(await agent(server, tmp_path).start((), ())) == OLD
+
+
+async def test_new_node_waits_until_a_lost_record_is_back(server, tmp_path):
+    objects = sliced("10.244.0.0/24")
+    objects[f"{NODES}/n1"]["status"]["conditions"] = [{"reason": WORKS}]
+    await fill(server, objects)
+    running = agent(server, tmp_path)
+    await running.start(prefixes(OLD), ())
+
+    joining = asyncio.create_task(agent(server, tmp_path).start((), ()))
+    await eventually(lambda: server.requests.count(f"GET {RECORD}") > 2)
+    keeping = asyncio.create_task(running.keep_record())
+
+    assert joined(await joining) == OLD
+    removal.mark(tmp_path)
+    await keeping
+
+
+async def test_uninstall_leaves_neither_record_nor_file(server, tmp_path):
+    running = agent(server, tmp_path)
+    await running.start(prefixes(OLD), ())
+
+    removal.mark(tmp_path)
+    await running.keep_record()
+    running.close()
+
+    assert RECORD not in server.objects
+    assert not cluster_ranges.path(tmp_path).exists()
+
+
+async def test_damaged_record_is_named(server, tmp_path):
+    await coordination(server).compare_and_swap("ranges", 0, b"nonsense")
+
+    with pytest.raises(StartError, match="'ranges' of Coordination is damaged"):
+        await agent(server, tmp_path).start((), ())
+
+
+@pytest.mark.parametrize(
+    ("objects", "kind", "words"),
+    [
+        (proxy(f"clusterCIDR: {USUAL}"), "cluster-range", f"clusterCIDR to {OLD},fd00::/48"),
+        (proxy(f"clusterCIDR: {OLD},fd00::/56"), "cluster-range", "fd00::/56"),
+        (proxy("iptables: {masqueradeAll: true}"), "cluster-range", "masqueradeAll"),
+        (proxy("detectLocalMode: NodeCIDR"), "cluster-range", "NodeCIDR"),
+        (program("kube-proxy", "--masquerade-all"), "cluster-range", "masqueradeAll"),
+        (sliced("10.244.1.0/24"), "cluster-range", USUAL),
+        (service_cidr("10.43.0.0/16") | pod("10.43.0.9"), "service-overlap", "default/web"),
+        (service("fd00::1:a"), "service-overlap", "fd00::1:0/112"),
+        (service_cidr("10.0.0.0/8"), "service-overlap", "may get the address of a pod"),
+        (pod("10.88.0.2"), "pod-outside-range", "default/web (10.88.0.2"),
+        (pod("fd88::2"), "pod-outside-range", "default/web (fd88::2"),
+    ],
+)
+async def test_mismatch_is_reported(server, tmp_path, objects, kind, words):
+    await fill(server, objects)
+
+    await agent(server, tmp_path, f"{OLD},fd00::/48").start((), ())
+
+    ((found, text),) = cluster_ranges.read(tmp_path).warnings
+    assert found == kind
+    assert words in text
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        proxy(f"clusterCIDR: {OLD}") | sliced("10.244.0.0/24"),
+        proxy('clusterCIDR: ""'),
+        proxy("mode: nftables\niptables: {masqueradeAll: true}"),
+        program("kube-proxy", "--masquerade-all=false"),
+        sliced("10.32.1.0/24") | service_cidr("10.96.0.0/12"),
+        pod("192.168.1.1", hostNetwork=True),
+    ],
+)
+async def test_fitting_cluster_gets_no_warning(server, tmp_path, objects):
+    await fill(server, objects)
+
+    await agent(server, tmp_path, OLD).start((), ())
+
+    assert cluster_ranges.read(tmp_path) == cluster_ranges.ClusterRanges(prefixes(OLD))
+
+
+async def test_unreachable_api_server_inside_the_range_counts_as_a_service(server, tmp_path):
+    server.is_away = True
+
+    await agent(server, tmp_path, OLD, "10.43.0.1").start((), ())
+
+    assert joined(cluster_ranges.read(tmp_path).services) == "10.43.0.1/32"
