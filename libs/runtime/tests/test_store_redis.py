@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import logging
+import socket
+import subprocess
+import tempfile
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from weave_runtime.addresses import parse_redis_url
 from weave_runtime.store import Store, StoreError, open_store
+from weave_runtime.testing import RedisServer
 
 NOWHERE = Path("/nowhere")
 
@@ -120,3 +125,94 @@ async def test_entries_go_with_the_last_life_of_their_owner_and_no_others(
 
         assert sorted(before.split()) == ["weave:a:state", "weave:b:state"]
         assert redis_server.ask("keys", "*") == "weave:b:state"
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
+async def test_redis_that_evicts_any_key_is_refused(redis_server, policy):
+    redis_server.configure("maxmemory-policy", policy)
+    # Without a limit it evicts nothing.
+    await (await open_at(redis_server.url)).close()
+    redis_server.configure("maxmemory", "4mb")
+
+    with pytest.raises(StoreError, match="set maxmemory-policy noeviction"):
+        await open_at(redis_server.url)
+
+
+async def test_lost_hash_is_written_again_as_a_whole(redis_server, caplog):
+    async with await open_at(redis_server.url) as store:
+        await store.commit({"a": b"1", "gone": b"1"})
+    async with await open_at(redis_server.url) as store:
+        await store.commit({"b": b"2"})
+        redis_server.ask("del", "weave:toy:state")
+        await store.commit({"c": b"3", "gone": None})
+
+    async with await open_at(redis_server.url) as store:
+        assert await store.load() == {"a": b"1", "b": b"2", "c": b"3"}
+        assert store.found.version == 1
+    assert "has lost" in caplog.text
+
+
+async def test_store_follows_its_address_to_a_new_primary(redis_server):
+    with tempfile.TemporaryDirectory() as folder, socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))
+        address, second = Path(folder, "primary"), RedisServer(Path(folder))
+        address.symlink_to(redis_server.url.removeprefix("unix://"))  # noqa: ASYNC240
+        second.start()
+        try:
+            async with await open_at(f"unix://{address}") as store:
+                await store.commit({"a": b"1"})
+                redis_server.ask("replicaof", *map(str, silent.getsockname()))
+                address.unlink()  # noqa: ASYNC240
+                address.symlink_to("redis.sock")  # noqa: ASYNC240
+                await store.commit({"b": b"2"})
+
+            assert second.ask("hget", "weave:toy:state", "b") == "2"
+        finally:
+            second.kill()
+
+
+async def test_operator_vouches_for_a_redis_without_config(redis_server):
+    redis_server.kill()
+    redis_server.start(**{"rename-command CONFIG": "hidden"})
+
+    with pytest.raises(StoreError, match="durable=yes"):
+        await open_at(redis_server.url)
+    async with await open_at(f"{redis_server.url}?durable=yes&db=1") as store:
+        await store.commit({"a": b"1"})
+    assert redis_server.ask("-n", "1", "hget", "weave:toy:state", "a") == "1"
+
+    redis_server.ask("hidden", "set", "maxmemory", "4mb", "maxmemory-policy", "allkeys-lru")
+    with pytest.raises(StoreError, match="noeviction"):
+        await open_at(f"{redis_server.url}?durable=yes")
+
+
+@pytest.fixture
+def with_tls(redis_server, tmp_path):
+    """The URL of the Redis with TLS, and its certificate."""
+    key, certificate = tmp_path / "key", tmp_path / "certificate"
+    command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=redis"
+    command += f" -addext subjectAltName=IP:127.0.0.1 -keyout {key} -out {certificate}"
+    subprocess.run(command.split(), check=True, capture_output=True)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    tls = {"port": port, "cert-file": certificate, "key-file": key, "auth-clients": "no"}
+    redis_server.kill()
+    redis_server.start(bind="127.0.0.1", **{f"tls-{name}": str(v) for name, v in tls.items()})
+    return f"rediss://127.0.0.1:{port}", str(certificate)
+
+
+@pytest.mark.slow
+async def test_tls_needs_a_known_authority(with_tls, monkeypatch):
+    url, certificate = with_tls
+    with pytest.raises(StoreError, match="certificate verify failed"):
+        await open_at(url)
+
+    monkeypatch.setenv("SSL_CERT_FILE", certificate)
+    async with await open_at(url) as store:
+        await store.commit({"a": b"1"})
+        assert await store.load() == {"a": b"1"}
+
+
+def test_sentinel_is_refused_by_name():
+    with pytest.raises(ValueError, match="Sentinel is not supported"):
+        parse_redis_url("redis+sentinel://a:26379,b:26379/primary")

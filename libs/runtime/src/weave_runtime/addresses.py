@@ -57,6 +57,8 @@ def parse_socket(text: str) -> Path:
 
 def parse_redis_url(text: str) -> str:
     """Reads the URL of a Redis, or an empty text. Raises ValueError without the text itself."""
+    if "sentinel" in text.partition(":")[0]:
+        raise ValueError("Sentinel is not supported: use an address that leads to the primary")
     url = _split(text)
     is_there = url is not None and (
         bool(url.path)
@@ -68,6 +70,14 @@ def parse_redis_url(text: str) -> str:
     if text and not is_there:
         raise ValueError("expected redis://HOST[:PORT][/NUMBER], rediss://... or unix://PATH")
     return text
+
+
+def split_durable(url: str) -> tuple[str, bool]:
+    """The URL of a Redis without our parameter `durable`, and whether that says `yes`."""
+    place, _, query = url.partition("?")
+    parameters = query.split("&")
+    others = "&".join(each for each in parameters if not each.startswith("durable="))
+    return f"{place}?{others}" if others else place, "durable=yes" in parameters
 
 
 def parse_collector(text: str) -> str:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import ExponentialBackoff
 from redis.exceptions import ConnectionError as RedisConnectionError
-from redis.exceptions import RedisError
+from redis.exceptions import ReadOnlyError, RedisError, ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
-from weave_runtime.addresses import hide_password
+from weave_runtime.addresses import hide_password, split_durable
 from weave_runtime.store.protocol import StoreError
 
 if TYPE_CHECKING:
@@ -38,6 +40,9 @@ class RedisBackend:
         self._is_last_life = is_last_life
         self.name = hide_password(url)
         self._key = f"weave:{owner}:state"
+        # All entries, for the case that Redis loses the hash.
+        self._copy: dict[str, bytes] = {}
+        url, self._is_vouched_for = split_durable(url)
         try:
             self._client: Any = Redis.from_url(
                 url,
@@ -56,14 +61,7 @@ class RedisBackend:
         """Connects and checks that Redis is durable. Raises StoreError with the wrong settings."""
         self = cls(url, owner, is_last_life)
         try:
-            found: dict[str, str] = {}
-            for setting in _NEEDED:
-                found |= {
-                    _text(key): _text(value)
-                    for key, value in (await self._client.config_get(setting)).items()
-                }
-            wrong = [f"{key} {value}" for key, value in _NEEDED.items() if found.get(key) != value]
-            if wrong:
+            if wrong := await self._wrong_settings():
                 raise StoreError(f"{self.name} would lose state: set {', '.join(wrong)} there")
         except RedisError as error:
             await self.close()
@@ -73,20 +71,57 @@ class RedisBackend:
             raise
         return self
 
+    async def _wrong_settings(self) -> list[str]:
+        """What must be set so that Redis keeps the state."""
+        wrong = []
+        try:
+            for setting, needed in _NEEDED.items():
+                if list(map(_text, (await self._client.config_get(setting)).values())) != [needed]:
+                    wrong.append(f"{setting} {needed}")
+        except ResponseError as error:
+            if not self._is_vouched_for:
+                raise StoreError(
+                    f"{self.name} does not show its settings ({error}): if it never loses a"
+                    " confirmed write, add the parameter durable=yes to the URL"
+                ) from None
+        # Servers that hide CONFIG usually answer INFO.
+        with suppress(ResponseError):
+            memory = await self._client.info("memory")
+            if memory.get("maxmemory") and memory.get("maxmemory_policy", "").startswith("allkeys"):
+                wrong.append("maxmemory-policy noeviction")
+        return wrong
+
     async def read(self, prefix: str) -> dict[str, bytes]:
         entries = await self._client.hgetall(self._key)
-        found = {key.decode(): value for key, value in entries.items()}
+        found = {key.decode(): value for key, value in entries.items()} or self._copy
+        self._copy = self._copy or found
         return {key: value for key, value in found.items() if key.startswith(prefix)}
 
     async def write(self, batch: Batch, *, until_boot: bool) -> None:  # noqa: ARG002
-        changed = {key: value for key, value in batch.items() if value is not None}
-        removed = [key for key, value in batch.items() if value is None]
-        async with self._client.pipeline(transaction=True) as transaction:
-            if changed:
-                transaction.hset(self._key, mapping=changed)
-            if removed:
-                transaction.hdel(self._key, *removed)
-            await transaction.execute()
+        queue = partial(self._queue, batch)
+        try:
+            await self._client.transaction(queue, self._key)
+        except ReadOnlyError:
+            # After a failover, only a new connection leads to the new primary.
+            await self._client.connection_pool.disconnect()
+            await self._client.transaction(queue, self._key)
+        for key, value in batch.items():
+            if value is None:
+                self._copy.pop(key, None)
+            else:
+                self._copy[key] = value
+
+    async def _queue(self, batch: Batch, transaction: Any) -> None:
+        """Fills a transaction. The client repeats it if the hash changes in the meantime."""
+        if self._copy and not await transaction.exists(self._key):
+            # The next start would take the batch alone for the whole state.
+            log.warning("%s has lost %s, which is written again", self.name, self._key)
+            batch = {**self._copy, **batch}
+        transaction.multi()
+        if changed := {key: value for key, value in batch.items() if value is not None}:
+            transaction.hset(self._key, mapping=changed)
+        if removed := [key for key, value in batch.items() if value is None]:
+            transaction.hdel(self._key, *removed)
 
     async def close(self) -> None:
         if self._is_last_life():

@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import Any
 
 import redis.asyncio
-from redis.exceptions import RedisError, ResponseError
+from redis.exceptions import ReadOnlyError, RedisError, ResponseError
 
 from weave_gossip.coordination.backend import (
     FORMAT_KEY,
@@ -27,6 +27,7 @@ from weave_gossip.coordination.backend import (
 )
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Exhausted
+from weave_runtime.addresses import split_durable
 from weave_runtime.logs import once_per
 from weave_runtime.reasons import words_of
 from weave_runtime.watch import Table
@@ -62,7 +63,7 @@ class RedisCoordination:
 
     def __init__(self, address: str, cluster_id: str, *, resync_s: float = RESYNC_S) -> None:
         self._redis: Any = redis.asyncio.Redis.from_url(
-            address, socket_timeout=TIMEOUT_S, socket_connect_timeout=TIMEOUT_S
+            split_durable(address)[0], socket_timeout=TIMEOUT_S, socket_connect_timeout=TIMEOUT_S
         )
         # The address may contain a password, so logs show only host and port.
         settings = self._redis.connection_pool.connection_kwargs
@@ -93,6 +94,9 @@ class RedisCoordination:
                 _SWAP, 1, self._key, key, expected_revision, value, MAX_ENTRIES
             )
         except (RedisError, OSError) as error:
+            if isinstance(error, ReadOnlyError):
+                # After a failover, only a new connection leads to the new primary.
+                await self._redis.connection_pool.disconnect(inuse_connections=False)
             raise self._away(error) from error
         if outcome == b"conflict":
             raise RevisionConflictError(key, expected_revision, revision)
@@ -129,6 +133,10 @@ class RedisCoordination:
                 found = (await self._redis.config_get(setting)).values()
                 if any(_text(value) != needed for value in found):
                     wrong.append(f"{setting} {needed}")
+        with suppress(ResponseError):
+            memory = await self._redis.info("memory")
+            if memory.get("maxmemory") and memory.get("maxmemory_policy", "").startswith("allkeys"):
+                wrong.append("maxmemory-policy noeviction")
         if wrong:
             log.warning("%s may lose agreed values: set %s", self._place, ", ".join(wrong))
 
