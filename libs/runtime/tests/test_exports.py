@@ -144,7 +144,7 @@ def test_collector_gets_flows_without_other_logs(collector: PlayedCollector) -> 
 def test_stop_does_not_wait_for_a_collector_without_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(log_export, "EXPORT_TIMEOUT_S", 10 * PATIENCE_S)
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", f"{10_000 * PATIENCE_S:.0f}")
     with socket.create_server(("127.0.0.1", 0)) as silent:
         endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
         stop = exports.start(endpoint, "toy", [Signal.LOGS], "")
@@ -200,3 +200,56 @@ def test_wrong_interval_is_reported_and_not_used(
     exports.start("http://127.0.0.1:1", "toy", [Signal.METRICS], "127.0.0.1:1")()
 
     assert f"OTEL_METRIC_EXPORT_INTERVAL={interval}" in caplog.text
+
+
+def arrives(collector, endpoint):
+    stop = exports.start(endpoint, "toy", [Signal.LOGS], "")
+    logging.getLogger("toy").warning("a line")
+    stop()
+    return "a line" in collector.logs
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("insecure", ["", "false", "true"])
+def test_endpoint_without_a_scheme_has_tls(collector, monkeypatch, insecure):
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_INSECURE", insecure)
+
+    assert arrives(collector, collector.endpoint.removeprefix("http://")) is (insecure == "true")
+
+
+def test_endpoint_of_a_signal_and_name_of_the_service_count(collector, monkeypatch):
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", collector.endpoint)
+    monkeypatch.setenv("OTEL_SERVICE_NAME", "network")
+
+    assert arrives(collector, "")
+    assert collector.services == {"network"}
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"),
+        ("OTEL_EXPORTER_OTLP_LOGS_PROTOCOL", "http/json"),
+        ("OTEL_EXPORTER_OTLP_TIMEOUT", "5s"),
+        ("OTEL_EXPORTER_OTLP_INSECURE", "maybe"),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "zstd"),
+        ("OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", "ftp://127.0.0.1"),
+        ("OTEL_LOGS_EXPORTER", "console"),
+    ],
+)
+def test_variable_that_cannot_be_obeyed_is_refused(collector, monkeypatch, caplog, name, value):
+    monkeypatch.setenv(name, value)
+
+    assert not arrives(collector, collector.endpoint)
+    assert f"logs are not sent to a collector: {name}" in caplog.text
+
+
+def test_timeout_is_in_milliseconds(collector, monkeypatch):
+    found = []
+    for value in ("", "2500"):
+        monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", value)
+        exporter = log_export.exporter(collector.endpoint)
+        found.append(exporter._timeout)
+        exporter.shutdown()
+
+    assert found == [10, 2.5]

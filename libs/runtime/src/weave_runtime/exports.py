@@ -6,13 +6,14 @@ Without an endpoint nothing is sent, and OpenTelemetry is not imported.
 from __future__ import annotations
 
 import enum
+import os
 import socket
 import threading
 from collections.abc import Callable, Collection
 from contextlib import ExitStack
 from typing import Protocol
 
-from weave_runtime import telemetry
+from weave_runtime import otlp_variables, telemetry
 
 
 class Exporter(Protocol):
@@ -43,29 +44,36 @@ def start(
 
     The metrics are those of /metrics at `http_addr`.
     """
-    if not endpoint:
+    loggers = [""] if Signal.LOGS in signals else []
+    if Signal.FLOWS in signals and service == _FLOW_SERVICE:
+        loggers.append(FLOW_LOGGER)
+    wanted = {
+        "traces": Signal.TRACES in signals,
+        "metrics": Signal.METRICS in signals and http_addr,
+        "logs": loggers,
+    }
+    urls = {name: otlp_variables.collector(name, endpoint) for name in wanted if wanted[name]}
+    if not any(urls.values()):
         return lambda: None
     from opentelemetry.sdk.resources import Resource
 
     # OTEL_RESOURCE_ATTRIBUTES may give another name to the host.
     host = Resource({"host.name": socket.gethostname()})
-    resource = host.merge(Resource.create({"service.name": service}))
+    name = os.environ.get("OTEL_SERVICE_NAME") or service
+    resource = host.merge(Resource.create({"service.name": name}))
     stops, exporters = ExitStack(), list[Exporter]()
-    if Signal.TRACES in signals:
-        spans = telemetry.exporter(endpoint)
+    if url := urls.get("traces"):
+        spans = telemetry.exporter(url)
         exporters.append(spans)
         stops.callback(telemetry.start(spans, resource))
-    if Signal.METRICS in signals and http_addr:
+    if url := urls.get("metrics"):
         from weave_runtime import metric_export
 
-        stops.callback(metric_export.start(endpoint, resource, http_addr))
-    loggers = [""] if Signal.LOGS in signals else []
-    if Signal.FLOWS in signals and service == _FLOW_SERVICE:
-        loggers.append(FLOW_LOGGER)
-    if loggers:
+        stops.callback(metric_export.start(url, resource, http_addr))
+    if url := urls.get("logs"):
         from weave_runtime import log_export
 
-        logs = log_export.exporter(endpoint)
+        logs = log_export.exporter(url)
         exporters.append(logs)
         stops.callback(log_export.start(logs, resource, loggers))
 

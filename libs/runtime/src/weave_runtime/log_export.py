@@ -12,8 +12,9 @@ from opentelemetry.sdk._logs import LoggerProvider
 from opentelemetry.sdk._logs.export import BatchLogRecordProcessor, LogRecordExporter
 from opentelemetry.sdk.resources import Resource
 
+from weave_runtime import otlp_variables
 from weave_runtime.logs import fields_of
-from weave_runtime.telemetry import EXPORT_TIMEOUT_S, is_plain
+from weave_runtime.telemetry import is_plain
 
 # Its messages about a failed delivery could not be delivered either.
 _LIBRARY = "opentelemetry"
@@ -21,7 +22,9 @@ _LIBRARY = "opentelemetry"
 
 def exporter(endpoint: str) -> LogRecordExporter:
     """Sends logs to a collector with OTLP over gRPC."""
-    return OTLPLogExporter(endpoint, insecure=is_plain(endpoint), timeout=EXPORT_TIMEOUT_S)
+    return OTLPLogExporter(
+        endpoint, insecure=is_plain(endpoint), timeout=otlp_variables.timeout_s("logs")
+    )
 
 
 def start(

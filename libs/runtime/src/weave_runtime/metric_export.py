@@ -19,6 +19,7 @@ from opentelemetry.sdk.resources import Resource
 from opentelemetry.sdk.util.instrumentation import InstrumentationScope
 from prometheus_client.parser import text_string_to_metric_families
 
+from weave_runtime import otlp_variables
 from weave_runtime.addresses import split_port
 from weave_runtime.metric_points import translated
 from weave_runtime.telemetry import EXPORT_TIMEOUT_S, is_plain
@@ -33,7 +34,9 @@ log = logging.getLogger(__name__)
 
 def start(endpoint: str, resource: Resource, http_addr: str) -> Callable[[], None]:
     """Sends the metrics at intervals. Returns the function that stops this."""
-    exporter = OTLPMetricExporter(endpoint, insecure=is_plain(endpoint), timeout=EXPORT_TIMEOUT_S)
+    exporter = OTLPMetricExporter(
+        endpoint, insecure=is_plain(endpoint), timeout=otlp_variables.timeout_s("metrics")
+    )
     interval_s, stopped = _interval_s(), threading.Event()
     began_ns = time.time_ns()
 

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from weave_runtime import otlp_variables
+
 if TYPE_CHECKING:
     from opentelemetry.sdk.resources import Resource
     from opentelemetry.sdk.trace.export import SpanExporter
@@ -63,12 +65,14 @@ def exporter(endpoint: str) -> SpanExporter:
     """Sends spans to a collector with OTLP over gRPC."""
     from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
 
-    return OTLPSpanExporter(endpoint, insecure=is_plain(endpoint), timeout=EXPORT_TIMEOUT_S)
+    return OTLPSpanExporter(
+        endpoint, insecure=is_plain(endpoint), timeout=otlp_variables.timeout_s("traces")
+    )
 
 
 def is_plain(endpoint: str) -> bool:
     """Whether a collector has no TLS."""
-    return not endpoint.startswith("https:")
+    return endpoint.lower().startswith("http://")
 
 
 def start(exporter: SpanExporter, resource: Resource) -> Callable[[], None]:

@@ -14,7 +14,7 @@ from weave_npc.admitted import STATE_FORMAT, prepare
 from weave_npc.assembly import PolicyNode
 from weave_npc.config import Config
 from weave_npc.service import NpcService, open_flows
-from weave_runtime import removal
+from weave_runtime import otlp_variables, removal
 from weave_runtime.exports import Signal
 from weave_runtime.http import HttpServer
 from weave_runtime.process import Supervisor
@@ -52,7 +52,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             )
             await stack.enter_async_context(http)
         supervisor.start("policies", node.run())
-        if config.otlp_endpoint and Signal.FLOWS in config.otlp_signals:
+        if Signal.FLOWS in config.otlp_signals and otlp_variables.collector(
+            "logs", config.otlp_endpoint
+        ):
             supervisor.start("flows for the collector", flow_log.send(open_flows(node)))
         await supervisor.stopped()
 
