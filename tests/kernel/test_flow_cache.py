@@ -265,11 +265,11 @@ def test_a_change_of_the_kernel_after_the_end_does_nothing() -> None:
 @pytest.mark.parametrize("family", ["netdev", "inet"])
 def test_a_device_with_a_chain_is_left_alone(family: str) -> None:
     with netns("node") as node:
-        assert not node.call(lambda: foreign.filtered(Nftables()))
+        assert not node.call(foreign.filtered)
         chain = "type filter hook ingress device lo priority 0;"
         node.run("nft", f"table {family} limits {{ chain c {{ {chain} }}; }}")
 
-        found = node.call(lambda: foreign.filtered(Nftables()))
+        found = node.call(foreign.filtered)
 
     assert found
     assert foreign.at_pod("lo", {"noqueue"}, found)

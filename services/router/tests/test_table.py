@@ -26,7 +26,7 @@ class Nft:
     def __init__(self, *answers: list[dict[str, Any]] | str) -> None:
         self.answers = list(answers)
 
-    def run_json(self, _commands: str, *, elements: bool = True) -> list[dict[str, Any]]:
+    def listing(self, _table: str, *, elements: bool = True) -> list[dict[str, Any]]:
         answer = self.answers.pop(0)
         if isinstance(answer, str):
             raise NftablesError(answer)

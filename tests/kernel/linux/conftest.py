@@ -32,6 +32,6 @@ def rig(node: Netns, pod: Netns) -> Iterator[Rig]:
     kernel = node.call(LinuxKernel)
     seen = Tracking(node)
     reader = kernel._reader
-    reads = [(reader._socket, "dump"), (reader._table, "found"), (reader._nft, "run_json")]
+    reads = [(reader._socket, "dump"), (reader._table, "found"), (reader._foreign, "found")]
     yield Rig(kernel, node.call, pod.path, node.path, pod.renew, seen.track, seen.tracked, reads)
     kernel.close()

@@ -6,14 +6,13 @@ import errno
 import socket
 
 from weave_netlink import wire
+from weave_netlink.buffers import set_buffer
 from weave_netlink.wire import Message
 
 # 10,000 route events at once need about 4 MB of kernel memory. After a loss of events the caller
 # compares everything.
 _BUFFER_BYTES = 4 << 20
 _READ_BYTES = 65536
-# asm-generic/socket.h. May exceed the host's limit, and needs CAP_NET_ADMIN for that.
-_SO_RCVBUFFORCE = 33
 # How many datagrams one turn of the event loop reads at most.
 _READS_PER_TURN = 256
 
@@ -25,14 +24,14 @@ class Overrun(Exception):
 class Listener:
     """Events of some multicast groups, in the network namespace of the creating thread.
 
-    Without CAP_NET_ADMIN `buffer_bytes` must be 0: the host's default.
+    `buffer_bytes` 0: the host's default.
     """
 
     def __init__(self, protocol: int, groups: int, buffer_bytes: int = _BUFFER_BYTES) -> None:
         kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
         self._socket = socket.socket(socket.AF_NETLINK, kind, protocol)
         if buffer_bytes:
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, buffer_bytes)
+            set_buffer(self._socket, socket.SO_RCVBUF, buffer_bytes)
         self._socket.bind((0, groups))
         # Whether the last read emptied the socket.
         self.is_drained = True

@@ -6,13 +6,11 @@ import socket
 from collections.abc import Sequence
 
 from weave_netlink import wire
+from weave_netlink.buffers import set_buffer
 from weave_netlink.nftables import BATCH_BEGIN, BATCH_END
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket, error_of
 from weave_netlink.wire import Request
 
-# asm-generic/socket.h. May exceed the host's limit, and needs CAP_NET_ADMIN for that.
-_SO_SNDBUFFORCE = 32
-_SO_RCVBUFFORCE = 33
 # A transaction is one datagram. The largest that a full cluster needs has some 3 MB.
 _SEND_BYTES = 64 << 20
 _RECEIVE_BYTES = 8 << 20
@@ -23,8 +21,8 @@ class TransactionSocket(NetlinkSocket):
 
     def __init__(self) -> None:
         super().__init__(NETLINK_NETFILTER)
-        self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _SEND_BYTES)
-        self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BYTES)
+        set_buffer(self._socket, socket.SO_SNDBUF, _SEND_BYTES)
+        set_buffer(self._socket, socket.SO_RCVBUF, _RECEIVE_BYTES)
 
     def commit(self, requests: Sequence[Request]) -> None:
         """Applies all requests at once. Raises NetlinkError for the first refused one."""

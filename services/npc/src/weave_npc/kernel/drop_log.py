@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from weave_model.prefix import Prefix
 from weave_netlink import wire
+from weave_netlink.buffers import set_buffer
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError
 from weave_netlink.wire import Message, Request
 from weave_npc.core.enforcement.compiler import STAGED
@@ -28,8 +29,6 @@ _GATHER = 10
 _COPIED_BYTES = 96
 _BUFFER_BYTES = 4 << 20
 _READ_BYTES = 1 << 17
-# asm-generic/socket.h; beyond the host's limit, which needs CAP_NET_ADMIN.
-_SO_RCVBUFFORCE = 33
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 
 
@@ -52,7 +51,7 @@ class DropLog:
         kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC
         self._socket = socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER)
         try:
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+            set_buffer(self._socket, socket.SO_RCVBUF, _BUFFER_BYTES)
             self._socket.bind((0, 0))
             self._configure(wire.u8(_COMMAND, _BIND))
             copied = struct.pack(">IBx", _COPIED_BYTES, _COPY_PACKET)

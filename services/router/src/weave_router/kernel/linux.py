@@ -164,8 +164,8 @@ class LinuxKernel:
         """See `api.Kernel`."""
         with self._lock:
             try:
-                return old_rules.remove(self._firewall.nft)
-            except NftablesError as error:
+                return old_rules.remove(self._firewall.socket)
+            except OSError as error:
                 raise KernelRefused(f"cannot remove rules of Weave Net: {error}") from error
 
     def events(

@@ -153,12 +153,6 @@ def table(
     return "\n".join([*lines, "}"]) + "\n"
 
 
-def removal(*, is_owned: bool) -> str:
-    """Removes the table. Succeeds if there is none."""
-    name = OWNED_TABLE if is_owned else TABLE
-    return f"{_head(is_owned=is_owned)} }}\ndelete table inet {name}\n"
-
-
 def _head(*, is_owned: bool) -> str:
     return f"table inet {OWNED_TABLE} {{ flags owner;" if is_owned else f"table inet {TABLE} {{"
 

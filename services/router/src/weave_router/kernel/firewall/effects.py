@@ -8,7 +8,7 @@ import struct
 from weave_netlink import wire
 from weave_netlink.nftables import Code
 from weave_router.core.rules.catch_all import Effect, ForeignRule
-from weave_router.kernel.firewall.objects import Expression, Rule, number
+from weave_router.kernel.firewall.objects import COUNTER, Expression, Rule, number
 
 _VERDICTS: dict[int | None, Effect] = {
     Code.ACCEPT: Effect.ACCEPT,
@@ -20,8 +20,8 @@ _VERDICTS: dict[int | None, Effect] = {
 _LOGS = {"log", "LOG", "NFLOG"}
 _REJECTS = {"reject", "REJECT"}
 _NO_CONDITIONS = {"counter", "comment", "immediate", *_LOGS, *_REJECTS}
-# linux/netfilter/nf_tables.h: NFT_META_*, NFT_CT_STATE, NFT_CMP_*, NFT_OBJECT_COUNTER.
-_NFPROTO, _L4PROTO, _STATE, _EQUAL, _UNEQUAL, _COUNTER = 15, 16, 0, 0, 1, 1
+# linux/netfilter/nf_tables.h: NFT_META_*, NFT_CT_STATE, NFT_CMP_*.
+_NFPROTO, _L4PROTO, _STATE, _EQUAL, _UNEQUAL = 15, 16, 0, 0, 1
 # Base, offset and length of the protocol in the headers of IPv4 and IPv6.
 _PROTOCOL_FIELDS = ([1, 9, 1], [1, 6, 1])
 # struct xt_conntrack_mtinfo3: what is compared, what is inverted, and the states.
@@ -52,7 +52,7 @@ def describe(rule: Rule) -> ForeignRule:
 def _name(name: str, parts: dict[int, bytes]) -> str:
     if name in ("match", "target"):
         return wire.read_text(parts[1])
-    return "counter" if name == "objref" and number(parts.get(1, b"")) == _COUNTER else name
+    return "counter" if name == "objref" and number(parts.get(1, b"")) == COUNTER else name
 
 
 def _refusal(conditions: list[Expression], *, rejects: bool) -> Effect:

@@ -1,107 +1,145 @@
-"""nftables through libnftables, in this process. Each call is one transaction: it
-succeeds or changes nothing."""
+"""Our tables through libnftables. Each call is one transaction: it succeeds or changes nothing.
+
+libnftables 1.0.6 crashes on sets that nft 1.1.2 or later has written. A newer library would write
+such sets, and crash the nft of hosts and of kube-proxy. So in this process the library never reads
+what other programs wrote:
+
+- Before most commands it reads all tables. But if the last command lists a table, it reads only
+  that one. So each call ends with such a command.
+- A child process lists foreign chains, and our table if another program has written sets in it.
+- Everything else uses netlink directly (`objects`).
+"""
 
 from __future__ import annotations
 
-import ctypes
+import contextlib
+import errno
 import json
+import logging
 import re
+import signal
+import subprocess
+import sys
 import threading
+from collections.abc import Iterator
 from typing import Any
 
-# nftables/libnftables.h: nft_ctx_output_flags.
-_OUTPUT_STATELESS = 1 << 2
-_OUTPUT_HANDLE = 1 << 3
-_OUTPUT_JSON = 1 << 4
-_OUTPUT_NUMERIC = (1 << 7) | (1 << 8) | (1 << 9) | (1 << 10)
-_OUTPUT_TERSE = 1 << 11
+from weave_netlink.nftables import Kind
+from weave_netlink.transactions import TransactionSocket
+from weave_router.kernel.firewall import library, objects
+from weave_router.kernel.firewall.library import NftablesError
+
+__all__ = ["Nftables", "NftablesError"]
+
+_PLAIN = library.STATELESS | library.NUMERIC
 # Other characters could begin another command.
 _NAME = re.compile(r"[\w.-]+", re.ASCII)
-# The longest error text that is kept.
-_MAX_ERROR = 300
-# By its file name: ctypes.util.find_library would run compilers and ldconfig to find it.
-_LIBRARY = "libnftables.so.1"
+_CHILD_TIMEOUT_S = 10
+_CRASHES = (-signal.SIGSEGV, -signal.SIGABRT, -signal.SIGBUS)
+# linux/netfilter/nf_tables.h: NFTA_SET_USERDATA.
+_SET_NOTES = 13
 
-
-class NftablesError(Exception):
-    """libnftables refused a transaction. The text is its own."""
+log = logging.getLogger(__name__)
 
 
 class Nftables:
-    """One libnftables context. Calls from several threads run one after the other.
+    """Calls from several threads run one after the other, and raise NftablesError.
 
-    It works in the network namespace of the thread that created it.
+    It works in the network namespace of the thread that created it. `table`: "inet weave".
     """
 
     def __init__(self) -> None:
         """Raises OSError if the library is not installed."""
-        library = ctypes.CDLL(_LIBRARY)
-        library.nft_ctx_new.restype = ctypes.c_void_p
-        library.nft_ctx_new.argtypes = [ctypes.c_uint32]
-        library.nft_ctx_free.argtypes = [ctypes.c_void_p]
-        for name in ("nft_ctx_buffer_output", "nft_ctx_buffer_error"):
-            getattr(library, name).argtypes = [ctypes.c_void_p]
-        for name in ("nft_ctx_get_output_buffer", "nft_ctx_get_error_buffer"):
-            getattr(library, name).argtypes = [ctypes.c_void_p]
-            getattr(library, name).restype = ctypes.c_char_p
-        library.nft_ctx_output_set_flags.argtypes = [ctypes.c_void_p, ctypes.c_uint]
-        library.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
-        self._library = library
-        self._lock = threading.Lock()
-        self._context = library.nft_ctx_new(0)
-        library.nft_ctx_buffer_output(self._context)
-        library.nft_ctx_buffer_error(self._context)
+        self._context = library.Context()
+        self._socket = TransactionSocket()
+        self._lock = threading.RLock()
+        # The user data of sets that the library is known to read.
+        self._readable: set[bytes] = set()
 
     def close(self) -> None:
         """Frees the context. Idempotent."""
         with self._lock:
-            if self._context:
-                self._library.nft_ctx_free(self._context)
-                self._context = None
+            self._context.close()
+            self._socket.close()
 
-    def run(self, commands: str) -> str:
-        """Runs commands as one transaction and returns their output. Raises NftablesError."""
-        return self._run(commands, _OUTPUT_STATELESS | _OUTPUT_NUMERIC)
+    def run(self, table: str, commands: str) -> None:
+        """Changes one table, which must exist afterwards."""
+        with self._turn():
+            self._remove_if_unreadable(table)
+            self._context.run(f"{commands}\nlist table {table}", _PLAIN | library.TERSE)
+            self._readable |= self._set_notes(table)
 
-    def rule(self, family: str, table: str, chain: str, handle: int) -> str:
-        """The text of one rule. Empty: there is none, or libnftables cannot name its chain."""
-        if not _NAME.fullmatch(f"{table}{chain}"):
-            return ""
+    def listing(self, table: str, *, elements: bool = True) -> list[dict[str, Any]]:
+        """The table as nft's JSON objects, with or without the elements of sets."""
+        flags = _PLAIN | library.JSON | (0 if elements else library.TERSE)
+        with self._turn():
+            self._remove_if_unreadable(table)
+            output = self._context.run(f"list table {table}", flags)
+        return list(json.loads(output)["nftables"]) if output.strip() else []
+
+    def counters(self, table: str) -> dict[str, int]:
+        """The packets of each named counter."""
+        with self._turn():
+            return objects.counters(self._socket, *table.split())
+
+    def remove(self, table: str) -> None:
+        """Removes the table. Idempotent."""
+        removal = objects.table_removal(*table.split())
+        with self._turn():
+            try:
+                self._socket.commit(removal)
+            except OSError as error:
+                if error.errno != errno.EPERM:
+                    raise
+                # The socket of the library owns it.
+                self.run(table, f"delete table {table}\nadd table {table}")
+                self._socket.commit(removal)
+
+    def _remove_if_unreadable(self, table: str) -> None:
+        """A host may save all its rules, and restore them with its own nft."""
+        notes = self._set_notes(table)
+        if notes <= self._readable:
+            return
+        if _in_child(f"list table {table}").returncode in _CRASHES:
+            log.warning("another nft wrote unreadable sets, so table %s is created again", table)
+            self._socket.commit(objects.table_removal(*table.split()))
+        else:
+            self._readable |= notes
+
+    def _set_notes(self, table: str) -> set[bytes]:
+        family, name = table.split()
         try:
-            flags = _OUTPUT_STATELESS | _OUTPUT_TERSE | _OUTPUT_HANDLE
-            listed = self._run(f"list chain {family} {table} {chain}", flags)
-        except NftablesError:
-            return ""
-        end = f" # handle {handle}"
-        found = (line.removesuffix(end) for line in listed.splitlines() if line.endswith(end))
-        return next(found, "").strip()
+            sets = self._socket.dump(objects.request(Kind.GET_SET, family, name))
+        except OSError as error:
+            if error.errno != errno.ENOENT:
+                raise
+            return set()
+        return {objects.attributes(each).get(_SET_NOTES, b"") for each in sets}
 
-    def run_json(
-        self, commands: str, *, elements: bool = True, values: bool = False
-    ) -> list[dict[str, Any]]:
-        """The output of commands as nft's JSON objects, with or without elements of sets
-        and values of counters."""
-        flags = _OUTPUT_JSON | _OUTPUT_NUMERIC | (0 if values else _OUTPUT_STATELESS)
-        output = self._run(commands, flags if elements else flags | _OUTPUT_TERSE)
-        objects: list[dict[str, Any]] = json.loads(output)["nftables"] if output.strip() else []
-        return objects
-
-    def _run(self, commands: str, flags: int) -> str:
+    @contextlib.contextmanager
+    def _turn(self) -> Iterator[None]:
         with self._lock:
-            self._library.nft_ctx_output_set_flags(self._context, flags)
-            status = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
-            output: bytes = self._library.nft_ctx_get_output_buffer(self._context) or b""
-            error: bytes = self._library.nft_ctx_get_error_buffer(self._context) or b""
-        if status != 0:
-            raise NftablesError(_first_line(error.decode(errors="replace")))
-        return output.decode(errors="replace")
+            try:
+                yield
+            except OSError as error:
+                raise NftablesError(str(error)) from error
 
 
-def _first_line(text: str) -> str:
-    """The first lines of an error. nft repeats the command after them and underlines the place."""
-    lines = [line for line in text.splitlines() if line.strip()]
-    if not lines:
-        return "nftables gave no reason"
-    # The command may list thousands of elements.
-    text = " ".join(lines[:2]).strip()
-    return text if len(text) <= _MAX_ERROR else f"{text[:_MAX_ERROR]}..."
+def rule_text(family: str, table: str, chain: str, handle: int) -> str:
+    """The text of any program's rule. Empty: there is none, or libnftables cannot list it."""
+    if not _NAME.fullmatch(f"{table}{chain}"):
+        return ""
+    listed, end = _in_child(f"list chain {family} {table} {chain}").stdout, f" # handle {handle}"
+    found = (line.removesuffix(end) for line in listed.splitlines() if line.endswith(end))
+    return next(found, "").strip()
+
+
+def _in_child(command: str) -> subprocess.CompletedProcess[str]:
+    arguments = [sys.executable, "-I", "-S", library.__file__, command]
+    try:
+        return subprocess.run(
+            arguments, capture_output=True, errors="replace", timeout=_CHILD_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        log.warning("cannot %s: %s", command, error)
+        return subprocess.CompletedProcess(arguments, 1, "")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from weave_netlink import wire
-from weave_netlink.nftables import SUBSYSTEM, Code, Kind
+from weave_netlink.nftables import SUBSYSTEM, Code, Kind, big
 from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Message, Request
 
@@ -16,6 +16,9 @@ FAMILIES = {"": 0, "inet": 1, "ip": 2, "arp": 3, "netdev": 5, "bridge": 7, "ip6"
 _FAMILY_NAMES = {number: name for name, number in FAMILIES.items()}
 _NFGENMSG_BYTES = 4
 _OWNER_FLAG = 2
+_DEVICE_NAME = 1
+# NFT_OBJECT_COUNTER
+COUNTER = 1
 
 # The name of an expression, and its attributes.
 Expression = tuple[str, dict[int, bytes]]
@@ -31,6 +34,7 @@ class Chain:
     hook: int | None
     priority: int
     drops: bool
+    # "": a pattern of names.
     devices: frozenset[str]
 
     def __str__(self) -> str:
@@ -92,6 +96,12 @@ def rules(kernel: NetlinkSocket, family: str, table: str, chain: str = "") -> li
     ]
 
 
+def counters(kernel: NetlinkSocket, family: str, table: str) -> dict[str, int]:
+    """The packets of each named counter. Raises OSError."""
+    found = map(attributes, kernel.dump(request(Kind.GET_OBJECT, family, table, big(3, COUNTER))))
+    return {wire.read_text(each[2]): number(wire.parse_attributes(each[4])[2]) for each in found}
+
+
 def owned_tables(kernel: NetlinkSocket) -> set[tuple[str, str]]:
     """Family and name of the tables that only one process may change. Raises OSError."""
     return {
@@ -107,6 +117,11 @@ def rule_removal(family: str, table: str, rule: Rule) -> Request:
     return request(Kind.DELETE_RULE, family, table, wire.text(2, rule.chain), handle)
 
 
+def table_removal(family: str, table: str) -> list[Request]:
+    """Removes a table. It is added first, so this succeeds if there is none."""
+    return [request(kind, family, table) for kind in (Kind.NEW_TABLE, Kind.DELETE_TABLE)]
+
+
 def _family(message: Message) -> str:
     return _FAMILY_NAMES.get(message.payload[0], "?")
 
@@ -114,7 +129,9 @@ def _family(message: Message) -> str:
 def _chain(message: Message) -> Chain:
     found = attributes(message)
     hook = wire.parse_attributes(found.get(4, b""))
-    devices = [payload for _, payload in wire.split_attributes(hook.get(4, b""))]
+    listed = wire.split_attributes(hook.get(4, b""))
+    devices = [name if kind == _DEVICE_NAME else b"" for kind, name in listed]
+    devices += [hook[3]] if 3 in hook else []
     return Chain(
         _family(message),
         table=wire.read_text(found[1]),
@@ -122,5 +139,5 @@ def _chain(message: Message) -> Chain:
         hook=number(hook[1]) if hook else None,
         priority=number(hook.get(2, b"")),
         drops=5 in found and number(found[5]) == Code.DROP,
-        devices=frozenset(map(wire.read_text, [*devices, hook.get(3, b"")])) - {""},
+        devices=frozenset(map(wire.read_text, devices)),
     )

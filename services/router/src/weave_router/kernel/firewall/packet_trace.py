@@ -59,12 +59,13 @@ class Trace:
         Raises NftablesError or OSError.
         """
         self._nft = nft
-        self._removal = packet_trace.removal(is_owned=is_owned)
+        self._table = f"inet {packet_trace.OWNED_TABLE if is_owned else packet_trace.TABLE}"
         self._listener = Listener(NETLINK_NETFILTER, _GROUPS, _BUFFER_BYTES)
         try:
             # A killed process may have left a table behind.
+            nft.remove(self._table)
             table = packet_trace.table(starts, dropped=dropped, answers=answers, is_owned=is_owned)
-            nft.run(f"{self._removal}{table}")
+            nft.run(self._table, table)
         except BaseException:
             self._listener.close()
             raise
@@ -76,7 +77,7 @@ class Trace:
     def steps(self) -> list[Step]:
         """Ends the trace like `end`, and returns all its messages."""
         try:
-            self._nft.run(self._removal)
+            self._nft.remove(self._table)
             return _steps(self._listener)
         finally:
             self._listener.close()

@@ -23,5 +23,6 @@ class FirewallParts:
 
     def close(self) -> None:
         """Closes the sockets. The rules stay."""
+        self.nft.close()
         self.bindings.close()
         self.socket.close()

@@ -17,6 +17,7 @@ from typing import Any
 from weave_model.prefix import Prefix, coalesce, cover, parse_address
 from weave_router.core.rules import limits, ruleset
 from weave_router.core.state import Binding, Element
+from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
 
 # A listing may fail for a moment, for example if the table changes faster than it can be read.
@@ -51,13 +52,13 @@ class WeaveTable:
         """Replaces the rules by `body` in one transaction and keeps the
         elements. Raises NftablesError."""
         try:
-            self._nft.run(ruleset.replacement(body, self._chains()))
+            self._nft.run(ruleset.TABLE, ruleset.replacement(body, self._chains()))
         except NftablesError:
             # A set of another release may have another type. Then the table is created
             # again with its elements.
-            self._nft.run(self._replacement(body))
+            self._create_again(body)
         self._body = body
-        self._listing = _rules(self._nft.run_json(f"list table {ruleset.TABLE}", elements=False))
+        self._listing = _rules(self._nft.listing(ruleset.TABLE, elements=False))
 
     def update(
         self, removed: Mapping[str, Iterable[Element]], added: Mapping[str, Iterable[Element]]
@@ -65,31 +66,28 @@ class WeaveTable:
         """Changes elements in one transaction. If it raises NftablesError, nothing has changed."""
         commands = ruleset.update(removed, added)
         if commands:
-            self._nft.run(commands)
+            self._nft.run(ruleset.TABLE, commands)
 
     def dropped(self) -> dict[str, int]:
         """The values of the counters. Raises NftablesError."""
-        objects = self._nft.run_json(f"list counters table {ruleset.TABLE}", values=True)
-        counters = [item["counter"] for item in objects if "counter" in item]
-        return {counter["name"]: int(counter["packets"]) for counter in counters}
+        return self._nft.counters(ruleset.TABLE)
 
     def hold_back(self, addresses: Iterable[Prefix]) -> None:
         """Stops these addresses from opening connections for some time. Raises NftablesError."""
         commands = limits.hold_back(addresses)
         if commands:
-            self._nft.run(commands)
+            self._nft.run(ruleset.TABLE, commands)
 
     def remove(self) -> None:
         """Removes the table. Idempotent."""
-        # The `add` lets the deletion succeed even if there is no table.
-        self._nft.run(f"add table {ruleset.TABLE}\ndelete table {ruleset.TABLE}\n")
+        self._nft.remove(ruleset.TABLE)
         self._body = self._listing = ""
 
     def _list(self, *, elements: bool = True) -> list[dict[str, Any]] | None:
         """The table as nft lists it. None: there is none. Raises NftablesError."""
         for tries_left in reversed(range(LIST_TRIES)):
             try:
-                return self._nft.run_json(f"list table {ruleset.TABLE}", elements=elements)
+                return self._nft.listing(ruleset.TABLE, elements=elements)
             except NftablesError as error:
                 # Other errors must not count as an empty table, or the ports
                 # of all pods would close.
@@ -104,6 +102,14 @@ class WeaveTable:
     def _chains(self) -> list[str]:
         objects = self._list(elements=False) or []
         return [item["chain"]["name"] for item in objects if "chain" in item]
+
+    def _create_again(self, body: str) -> None:
+        try:
+            self._nft.run(ruleset.TABLE, self._replacement(body))
+        except NftablesError as error:
+            if missing := features.lacking(self._nft):
+                raise NftablesError(f"the kernel lacks {', '.join(missing)}") from error
+            raise
 
     def _replacement(self, body: str) -> str:
         elements = _elements(self._list() or [])

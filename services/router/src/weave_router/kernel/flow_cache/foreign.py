@@ -3,14 +3,11 @@ them, so it leaves these devices alone."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from weave_netlink.socket import NetlinkSocket
-from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.kernel.firewall import device_chains
 from weave_router.kernel.netlink import queues
 
 _INGRESS = {"ingress", queues.CLSACT}
-_DEVICE_HOOKS = ("ingress", "egress")
 # The queue of a virtual device without a configuration.
 _NONE = "noqueue"
 
@@ -24,17 +21,9 @@ def kinds(rtnetlink: NetlinkSocket) -> dict[int, set[str]]:
     return found
 
 
-def filtered(nft: Nftables) -> set[str]:
-    """The devices with a chain of their own. "": such a chain names no device. Raises
-    NftablesError."""
-    found: set[str] = set()
-    for item in nft.run_json("list chains"):
-        chain: Mapping[str, object] = item.get("chain", {})
-        # Chains of the family inet may have these hooks, too.
-        if chain.get("hook") in _DEVICE_HOOKS:
-            devices = chain.get("dev", "")
-            found |= set(devices) if isinstance(devices, list) else {str(devices)}
-    return found
+def filtered() -> set[str]:
+    """The devices with a chain of their own. "": such a chain names a pattern. Raises OSError."""
+    return {device for chain in device_chains.foreign() for device in chain.devices}
 
 
 def at_pod(name: str, kinds: set[str], filters: set[str]) -> str:

@@ -17,7 +17,8 @@ from weave_router.core.planner.flow_cache import PAUSED, FlowCache, Found
 from weave_router.core.planner.switches import TRACKING
 from weave_router.core.rules.ruleset import PATIENCE
 from weave_router.kernel import sysctl
-from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+from weave_router.kernel.firewall import features
+from weave_router.kernel.firewall.nftables import Nftables
 from weave_router.kernel.flow_cache import adoption, foreign, layout, places, presence
 from weave_router.kernel.flow_cache.layout import FIRST
 from weave_router.kernel.flow_cache.library import EGRESS, INGRESS, Library
@@ -25,7 +26,6 @@ from weave_router.kernel.flow_cache.places import Clsact, Places, Present, Tcx
 from weave_router.kernel.netlink import queues
 
 # Exists only within one transaction.
-_PROBE = "inet weave-probe"
 _TUNNEL_DEVICE = naming.VXLAN[Family.IPV4]
 _POD = {INGRESS: "weave_from_pod", EGRESS: "weave_to_pod"}
 _UPLINK = {INGRESS: "weave_from_wire", EGRESS: "weave_to_wire"}
@@ -39,7 +39,6 @@ class Programs:
     def __init__(self, path: Path, rtnetlink: NetlinkSocket, nft: Nftables) -> None:
         """Raises OSError if the kernel cannot run them."""
         self._rtnetlink = rtnetlink
-        self._nft = nft
         self._library = Library()
         self._places = places.choose(self._library, rtnetlink)
         _check_tracking()
@@ -113,7 +112,7 @@ class Programs:
     def _left_alone(
         self, wanted: FlowCache, present: Mapping[str, Present], indexes: Mapping[str, int]
     ) -> dict[str, str]:
-        kinds, filters = foreign.kinds(self._rtnetlink), foreign.filtered(self._nft)
+        kinds, filters = foreign.kinds(self._rtnetlink), foreign.filtered()
         reasons = {}
         for name, programs in present.items():
             others = kinds.get(indexes[name], set())
@@ -181,11 +180,9 @@ def _check_tracking() -> None:
 
 def _check_timeouts(nft: Nftables) -> None:
     """The rules for the fast path need them."""
-    try:
-        nft.run(f"table {_PROBE} {{\n{PATIENCE[0]}\n}}\ndelete table {_PROBE}\n")
-    except NftablesError as error:
+    if error := features.refusal(nft, PATIENCE[0]):
         text = f"it needs timeouts of connection tracking (NF_CONNTRACK_TIMEOUT): {error}"
-        raise OSError(errno.EOPNOTSUPP, text) from error
+        raise OSError(errno.EOPNOTSUPP, text)
 
 
 def remove_all(rtnetlink: NetlinkSocket) -> int:

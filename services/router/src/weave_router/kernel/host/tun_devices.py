@@ -9,14 +9,13 @@ from collections.abc import Iterator
 
 from weave_model.prefix import format_address
 from weave_netlink import tun
+from weave_netlink.buffers import set_buffer
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
 from weave_router.kernel.netlink import links
 
 # The process may wait for a CPU while packets come in.
 _BUFFER_BYTES = 8 << 20
-# These need CAP_NET_ADMIN, and have no limit. Python has no names for them.
-_SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 32, 33
 
 
 class TunDevices:
@@ -61,7 +60,7 @@ def _udp_socket(port: int) -> int:
     with socket.socket(family, socket.SOCK_DGRAM) as each:
         if family == socket.AF_INET6:
             each.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        for buffer in (_SO_SNDBUFFORCE, _SO_RCVBUFFORCE):
-            each.setsockopt(socket.SOL_SOCKET, buffer, _BUFFER_BYTES)
+        for buffer in (socket.SO_SNDBUF, socket.SO_RCVBUF):
+            set_buffer(each, buffer, _BUFFER_BYTES)
         each.bind(("", port))
         return each.detach()

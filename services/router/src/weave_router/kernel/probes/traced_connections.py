@@ -15,7 +15,7 @@ from typing import TypeVar
 from weave_model.prefix import Family
 from weave_router.core.rules.packet_trace import Endpoint, Place, Step
 from weave_router.kernel import sysctl
-from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.kernel.firewall.nftables import Nftables, rule_text
 from weave_router.kernel.firewall.packet_trace import Trace
 from weave_router.kernel.pods import namespace
 from weave_router.kernel.pods.namespace import OpenedNamespace
@@ -69,7 +69,7 @@ class TracedConnections:
     def rule(self, step: Step) -> str:
         """The text of the rule that decided. Empty: there is none."""
         chain = step.chain
-        return self._nft.rule(chain.family, chain.table, chain.chain, step.rule)
+        return rule_text(chain.family, chain.table, chain.chain, step.rule)
 
     def _bound(self, protocol: Protocol, source: Endpoint) -> socket.socket:
         return first_packets.bound(protocol, source, self._proc_sys)

@@ -1,0 +1,38 @@
+"""Names the parts of nftables that the router's rules need and the kernel lacks.
+
+The kernel itself only says "No such file or directory".
+"""
+
+from __future__ import annotations
+
+from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+
+_TABLE = "inet weave-probe"
+# The content of a chain that needs the part. No packet meets these rules or matches them.
+NEEDED = {
+    "CONFIG_NFT_CT": "ct state new",
+    "CONFIG_NFT_FIB_INET": "fib saddr type local",
+    "CONFIG_NFT_LIMIT": "limit rate 1/second",
+    "CONFIG_NFT_MASQ": "masquerade",
+    "CONFIG_NFT_NAT": "type nat hook postrouting priority 0",
+    "CONFIG_NFT_REJECT_INET with reject in prerouting (Linux 5.9)": (
+        "type filter hook prerouting priority 0; meta length 0 reject"
+    ),
+}
+
+
+def lacking(nft: Nftables) -> list[str]:
+    """The missing parts. Empty also if no table can be created, which has other causes, too."""
+    if refusal(nft, ""):
+        return []
+    return [name for name, rules in NEEDED.items() if refusal(nft, f"chain c {{ {rules}; }}")]
+
+
+def refusal(nft: Nftables, body: str) -> str:
+    """Why the kernel refuses a table with this content. Empty: it does not."""
+    try:
+        nft.run(_TABLE, f"table {_TABLE} {{\n{body}\n}}")
+        nft.remove(_TABLE)
+    except NftablesError as error:
+        return str(error)
+    return ""
