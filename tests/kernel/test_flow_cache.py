@@ -256,7 +256,8 @@ def test_programs_are_found_without_libbpf(rig: Rig) -> None:
 def test_a_change_of_the_kernel_after_the_end_does_nothing() -> None:
     """Pods are detached in other threads."""
     with netns("node") as node, contextlib.closing(node.call(NetlinkSocket)) as rtnetlink:
-        programs = node.call(lambda: Programs(PROGRAMS, rtnetlink, Nftables()))
+        with contextlib.closing(node.call(Nftables)) as nft:
+            programs = node.call(lambda: Programs(PROGRAMS, rtnetlink, nft))
         programs.close()
 
         programs.invalidate()

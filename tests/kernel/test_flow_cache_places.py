@@ -46,7 +46,8 @@ class Host:
         """Starts a new process of the router."""
         if self.router is not None:
             self.router.close()
-        self.router = self.space.call(lambda: Programs(path, self.rtnetlink, Nftables()))
+        with contextlib.closing(self.space.call(Nftables)) as nft:
+            self.router = self.space.call(lambda: Programs(path, self.rtnetlink, nft))
         self.closing.callback(self.router.close)
 
     def arrange(self, wanted: FlowCache = WANTED) -> Found:

@@ -3,6 +3,7 @@ because the fault is a crash."""
 
 from __future__ import annotations
 
+import contextlib
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +11,9 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.namespaces import netns
+from weave_router.core.changes.diff import LoadRuleset
+from weave_router.kernel.firewall import features
+from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = pytest.mark.kernel
 
@@ -86,3 +90,14 @@ def test_router_loads_its_rules_in_a_user_namespace():
     )
 
     assert done.returncode == 0, done.stderr
+
+
+def test_refused_rules_name_the_missing_kernel_option(monkeypatch):
+    # The kernel refuses this rule at this hook, as it refuses one whose module is missing.
+    rules = "type filter hook input priority 0; masquerade"
+    monkeypatch.setitem(features.NEEDED, "CONFIG_EXAMPLE", rules)
+    with netns("node") as node, contextlib.closing(node.call(LinuxKernel)) as kernel:
+        (failed,) = kernel.apply([LoadRuleset(f"chain c {{ {rules}; }}\n")])
+
+        assert failed.reason == "the kernel lacks CONFIG_EXAMPLE"
+        assert node.run("nft", "list tables") == ""

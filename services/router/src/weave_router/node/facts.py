@@ -13,7 +13,7 @@ from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner.flow_cache import FastPath, Found
 from weave_router.core.planner.inputs import Path
 from weave_router.core.planner.overlap import HostRoute
-from weave_router.core.state import Accept, KernelState
+from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
 from weave_router.node.drift import DriftNotes
 from weave_router.node.port_facts import PortFacts
@@ -162,6 +162,9 @@ class DataPath:
         """Takes over what the previous process left in the kernel."""
         # Chains that drop by policy are found again.
         self.refusing = found.accepts - {blocker.where for blocker in found.blockers}
+        if found.is_marking and not found.accepts:
+            # A rule of the administrator may need the mark.
+            self.refusing |= {LEGACY_CHAIN}
         self.inherits = bool(found.routes)
 
     def complete(self) -> None:

@@ -138,6 +138,11 @@ def replacement(body: str, existing_chains: Iterable[str]) -> str:
     return "\n".join(commands) + "\n"
 
 
+def without_port_changes(body: str) -> str:
+    """A table's text without the rules that lead packets to and from the spare port."""
+    return "".join(line for line in body.splitlines(keepends=True) if "port set " not in line)
+
+
 def chain_names(body: str) -> list[str]:
     """The chains that a table's text declares."""
     return [line.split()[1] for line in body.splitlines() if line.startswith("chain ")]

@@ -5,6 +5,9 @@ The kernel itself only says "No such file or directory".
 
 from __future__ import annotations
 
+import errno
+import os
+
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
 
 _TABLE = "inet weave-probe"
@@ -26,6 +29,11 @@ def lacking(nft: Nftables) -> list[str]:
     if refusal(nft, ""):
         return []
     return [name for name, rules in NEEDED.items() if refusal(nft, f"chain c {{ {rules}; }}")]
+
+
+def can_change_packets(nft: Nftables) -> bool:
+    """Some kernels forbid it in a user namespace."""
+    return os.strerror(errno.EPERM) not in refusal(nft, "chain c { udp dport set 1; }")
 
 
 def refusal(nft: Nftables, body: str) -> str:

@@ -51,12 +51,7 @@ class WeaveTable:
     def load(self, body: str) -> None:
         """Replaces the rules by `body` in one transaction and keeps the
         elements. Raises NftablesError."""
-        try:
-            self._nft.run(ruleset.TABLE, ruleset.replacement(body, self._chains()))
-        except NftablesError:
-            # A set of another release may have another type. Then the table is created
-            # again with its elements.
-            self._create_again(body)
+        self._load(body)
         self._body = body
         self._listing = _rules(self._nft.listing(ruleset.TABLE, elements=False))
 
@@ -102,6 +97,20 @@ class WeaveTable:
     def _chains(self) -> list[str]:
         objects = self._list(elements=False) or []
         return [item["chain"]["name"] for item in objects if "chain" in item]
+
+    def _load(self, body: str) -> None:
+        try:
+            self._nft.run(ruleset.TABLE, ruleset.replacement(body, self._chains()))
+        except NftablesError:
+            plain = ruleset.without_port_changes(body)
+            if plain != body and not features.can_change_packets(self._nft):
+                self._load(plain)
+                log.warning(
+                    "the kernel lets no rule change a port, so the spare port does not work"
+                )
+            else:
+                # A set of another release may have another type.
+                self._create_again(body)
 
     def _create_again(self, body: str) -> None:
         try:
