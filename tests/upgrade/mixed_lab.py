@@ -6,10 +6,15 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+import grpc
+
+import weave_client
 from tests.debian_kernel.underlay import ALL_UDP, counted, firewall
 from tests.lab.encrypted_lab import router_of, wire
 from tests.lab.kubernetes import FROM_WEB, Cluster
+from tests.upgrade.releases import WORKING_TREE
 from tests.waiting import wait_until
+from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
 from weave_lab.command import check
@@ -57,6 +62,10 @@ class MixedLab:
             node.stop("npc")
         for node in nodes:
             for service in self.services:
+                if service is NPC and is_restart and release is not WORKING_TREE:
+                    # A released npc that starts before ipam has its ring takes the pods of other
+                    # nodes for strangers (docs/upgrade.md). Today's npc gets no such help.
+                    self._wait_for_ring(node)
                 node.launch(service.name, environment=release.variables, python=release.python)
             if is_restart:
                 # Agents never start at the same moment, so the first one finds no other.
@@ -98,6 +107,13 @@ class MixedLab:
             for service in self.services:
                 node.wait_serving(service, PATIENCE_S)
             node.wait_ready(PATIENCE_S)
+
+    def _wait_for_ring(self, node):
+        def is_ready():
+            with contextlib.suppress(grpc.RpcError), weave_client.Node(node.layout.run_dir) as own:
+                return own.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=PATIENCE_S).ready
+
+        wait_until(is_ready, PATIENCE_S)
 
     def _replace_sleeve(self, node, release):
         if running := self._sleeves.get(node.name):
