@@ -45,10 +45,9 @@ def remove(places: Places, *, force: bool) -> str:
             " or add --force"
         )
     conflist = places.conf_dir / host_files.CONFLIST
-    executables = [places.bin_dir / name for name in host_files.EXECUTABLES]
     paths = [
         *([conflist] if host_files.is_our_conflist(conflist) else []),
-        *filter(host_files.is_our_executable, executables),
+        *host_files.our_executables(places.bin_dir),
         *(places.state_dir / name for name in host_files.STATE_FOLDERS),
         *_children(places.run_dir),
     ]

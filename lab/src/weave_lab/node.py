@@ -12,8 +12,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_cni_shim import kubelet
 from weave_lab import pods, processes, service_view, services
 from weave_lab.command import run
+from weave_lab.daemon_status import check_daemon
 from weave_lab.errors import LabError
 from weave_lab.host import Trait
 from weave_lab.layout import LabLayout
@@ -147,6 +149,8 @@ class Node(Machine):
         """Why an ADD would fail now, according to STATUS. None if it would succeed."""
         try:
             self.runtime().status(self.network())
+            if (self.layout.run_dir / kubelet.MARK).exists():
+                check_daemon(self.layout.run_dir)
         except LabError as error:
             return str(error)
         return None

@@ -28,12 +28,14 @@
 #define ADD_TIMEOUT_S 90
 #define DEL_TIMEOUT_S 30
 #define STATUS_TIMEOUT_S 5
-/* A STATUS waits so long for a daemon that restarts. If it failed, the kubelet would report the node as not ready. */
+/* A STATUS waits so long for a daemon that restarts. */
 #define RESTART_MS 3000
 #define RETRY_MS 50
 /* A daemon that stops as planned leaves this file. Its successor has more time then (planned_restart.py). */
 #define PLANNED "/run/weave/cni/restarting"
 #define PLANNED_S 60
+/* While this file exists, STATUS succeeds: a failure would make Kubernetes evict running pods (kubelet.py). */
+#define KUBERNETES "/run/weave/cni/kubernetes"
 
 enum { ERR_ENV = 4, ERR_IO = 5, ERR_NETNS = 8, ERR_TRY_AGAIN = 11, ERR_NOT_AVAILABLE = 50 };
 enum { HEADER = 16 };
@@ -239,6 +241,7 @@ int main(int argc, char **argv) {
     memcpy(frame, &head, HEADER);
     size_t length = HEADER + env + (size_t)input;
     int is_status = !strcmp(command, "STATUS"), is_del = !strcmp(command, "DEL");
+    if (is_status && !access(KUBERNETES, F_OK)) return 0;
     if (is_of_process) unmount_abandoned();
     if (is_shown && mount_sandbox(netns, path)) {
         fail(ERR_NETNS, "cannot open CNI_NETNS", strerror(errno));

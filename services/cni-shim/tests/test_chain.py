@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from weave_cni_shim.chain import AUTO, NONE, Chain
+from weave_cni_shim.install import remove_executable
 from weave_model.errors import NotReady
 
 
@@ -117,3 +118,45 @@ async def test_chain_is_not_ready_when_a_plugin_answer_is_invalid(
 
     with pytest.raises(NotReady, match="portmap does not report its versions"):
         await Chain(("portmap",), tmp_path, offers.append).why_not_ready()
+
+
+@pytest.fixture
+def bundled(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("bundled")
+    for name in ("portmap", "loopback"):
+        put(folder / name, speaking("1.0.0", "1.1.0"))
+    return folder
+
+
+@pytest.mark.parametrize(
+    "prepare",
+    [
+        lambda path: None,
+        lambda path: path.symlink_to("/only/on/the/host/portmap"),
+        lambda path: put(path, "no JSON"),
+        lambda path: put(path, speaking("0.2.0")),
+    ],
+    ids=["absent", "absolute link", "broken", "too old"],
+)
+async def test_chain_brings_a_plugin_that_the_host_lacks(tmp_path, bundled, offers, prepare):
+    prepare(tmp_path / "portmap")
+    before = {path: path.lstat().st_ino for path in tmp_path.iterdir()}
+    chain = Chain(("portmap",), tmp_path, offers.append, bundled=bundled)
+
+    assert await chain.why_not_ready() == ""
+
+    assert (chain.types, offers) == ({"portmap": "weave-portmap"}, [["1.0.0", "1.1.0"]])
+    assert (tmp_path / "loopback").read_text() == (bundled / "loopback").read_text()
+    assert remove_executable(tmp_path) == [tmp_path / "weave-portmap"]
+    assert {path: path.lstat().st_ino for path in before} == before
+
+
+async def test_chain_prefers_the_plugins_of_the_host(tmp_path, bundled, offers):
+    put(tmp_path / "portmap", speaking("1.0.0"))
+    (tmp_path / "loopback").symlink_to("/only/on/the/host/loopback")
+    chain = Chain(("portmap",), tmp_path, offers.append, bundled=bundled)
+
+    assert await chain.why_not_ready() == ""
+
+    assert chain.types == {"portmap": "portmap"}
+    assert (tmp_path / "loopback").is_symlink()

@@ -101,13 +101,12 @@ def test_publish_replaces_the_conflist_of_weave_net_and_restores_it(
 ) -> None:
     conflist = Conflist(tmp_path / "10-weave.conflist", render(mtu=0, chain=()))
     conflist.path.write_text(THEIRS)
-    conflist.withdraw()
+    conflist.leave()
     assert not conflist.is_present
     assert conflist.path.read_text() == THEIRS
 
     conflist.publish()
-    conflist.withdraw()
-    assert not conflist.path.exists()
+    assert conflist.is_present
     conflist.leave()
 
     assert conflist.path.read_text() == THEIRS
@@ -178,8 +177,8 @@ def test_conflist_can_be_published_and_withdrawn(tmp_path: Path) -> None:
     assert conflist.path.read_text() == "{}"
     assert stat.S_IMODE(conflist.path.stat().st_mode) == 0o644
 
-    conflist.withdraw()
-    conflist.withdraw()
+    conflist.leave()
+    conflist.leave()
     assert not conflist.path.exists()
 
 

@@ -131,7 +131,7 @@ async def test_process_serves_without_other_services_and_reports_them(daemon: Da
 
 
 @pytest.mark.slow
-async def test_conflist_follows_the_services_and_survives_the_process(daemon: Daemon) -> None:
+async def test_conflist_survives_the_services_and_the_process(daemon: Daemon) -> None:
     (daemon.folder / "bin").mkdir()
     for plugin in ("portmap", "bandwidth"):
         (daemon.folder / "bin" / plugin).symlink_to(f"/usr/lib/cni/{plugin}")
@@ -139,10 +139,8 @@ async def test_conflist_follows_the_services_and_survives_the_process(daemon: Da
     async with services(daemon.folder):
         await eventually(daemon.conflist.exists)
         assert await daemon.call("STATUS") == {}
-    await eventually(lambda: not daemon.conflist.exists())
-    async with services(daemon.folder):
-        await eventually(daemon.conflist.exists)
-        status, _ = await daemon.stop()
+    assert (await daemon.call("STATUS"))["code"] == 50
+    status, _ = await daemon.stop()
 
     assert status == 0
     assert not daemon.exec_socket.exists()

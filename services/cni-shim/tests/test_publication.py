@@ -1,4 +1,4 @@
-"""The conflist is on the host while an ADD would succeed. After short outages it stays."""
+"""The conflist appears when an ADD would succeed, and stays."""
 
 from __future__ import annotations
 
@@ -29,92 +29,33 @@ async def test_conflist_appears_when_an_add_would_succeed(
     assert readiness.last == []
 
 
-async def test_readiness_continues_when_the_conflist_cannot_be_removed(
-    services: Services,
-    readiness: Readiness,
-    monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    def refuse(*_: object, **__: object) -> None:
-        raise OSError(30, "Read-only file system")
-
-    services.reason = ""
-    await services.judged(readiness)
-    monkeypatch.setattr(Path, "unlink", refuse)
-
-    services.reason = "ipam: the state cannot be written"
-    await services.judged(readiness)
-    services.now += 3.0
-    await services.judged(readiness, times=3)
-
-    assert readiness.last == [services.reason]
-    assert caplog.text.count("Read-only file system") == 1
-
-
-async def test_conflist_stays_while_a_service_restarts(
-    services: Services, readiness: Readiness, conflist: Conflist
-) -> None:
+async def test_conflist_stays_when_adds_keep_failing(services, readiness, conflist):
     services.reason = ""
     await services.judged(readiness)
 
     services.error = "ipam does not answer"
-    services.now += 2.9
     await services.judged(readiness)
+    services.now += 3600
+    await services.judged(readiness)
+
     assert readiness.last == ["ipam does not answer"]
     assert conflist.path.exists()
 
-    services.error = ""
-    await services.judged(readiness)
-    services.error = "ipam does not answer"
-    services.now += 2.9
-    await services.judged(readiness)
-    assert conflist.path.exists()
 
-
-async def test_conflist_disappears_when_adds_keep_failing(
-    services: Services, readiness: Readiness, conflist: Conflist
-) -> None:
-    services.reason = ""
-    await services.judged(readiness)
-
-    services.error = "ipam does not answer"
-    services.now += 100.0
-    await services.judged(readiness)
-    assert conflist.path.exists()
-
-    services.now += 3.0
-    await services.judged(readiness)
-    assert not conflist.path.exists()
-
-
-async def test_conflist_of_an_earlier_process_disappears_too(
-    services: Services, conflist: Conflist
-) -> None:
+async def test_removed_conflist_of_an_earlier_process_returns(services, conflist):
     conflist.publish()
-    services.error = "router does not answer"
     made = Readiness(Needs([services.why_not_ready]), conflist, patience_s=0.0)
     async with running(made):
+        conflist.path.unlink()
         await services.judged(made)
 
-        assert not conflist.path.exists()
+        assert conflist.path.exists()
 
 
-async def test_node_is_not_ready_before_the_conflist_is_there(
-    services: Services, conflist: Conflist
-) -> None:
-    """A check can come before the first publication, and before one that follows a withdrawal."""
+async def test_node_is_not_ready_before_the_conflist_is_there(services, conflist):
     services.reason = ""
     made = Readiness(Needs([services.why_not_ready]), conflist, patience_s=0.0)
-    first = await made.reasons()
-    async with running(made):
-        await eventually(lambda: not made.last)
-        present = await made.reasons()
-        services.reason = "npc does not answer"
-        made.request_check()
-        await eventually(lambda: not conflist.path.exists())
-    services.reason = ""
 
-    assert (first, present) == ([NOT_WRITTEN], [])
     assert await made.reasons() == [NOT_WRITTEN]
 
 
@@ -129,7 +70,7 @@ async def test_node_is_not_ready_when_the_conflist_cannot_be_written(
         # The services are ready. The reason follows when the write has failed in its thread.
         await eventually(lambda: made.last)
 
-        assert "x.conflist cannot be written: Not a directory" in made.last[0]
+        assert "x.conflist cannot be written: File exists" in made.last[0]
 
 
 async def test_conflist_stays_when_addresses_run_out(

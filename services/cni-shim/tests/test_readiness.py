@@ -35,7 +35,6 @@ async def test_node_stays_ready_during_a_planned_restart(
     # The probe of the container shows it nevertheless, so a faulty update stops.
     assert readiness.last == ["ipam does not answer"]
     assert await readiness.lasting_reasons() == ["ipam does not answer"]
-    await eventually(lambda: not conflist.path.exists())
 
 
 async def test_status_waits_for_a_service_that_restarts(

@@ -178,3 +178,15 @@ async def test_failed_status_calls_are_not_logged_as_warnings(
     await run(node, "STATUS")
 
     assert caplog.text == ""
+
+
+async def test_add_has_the_reason_while_packets_of_a_new_pod_would_not_pass(node):
+    node.router.not_ready = "router: packets are not encrypted"
+    await run(node, "STATUS")
+
+    refused = await run(node, "ADD")
+    assert (refused.code, refused.body["msg"]) == (11, node.router.not_ready)
+    assert node.is_empty
+
+    node.router.not_ready = ""
+    assert (await run(node, "ADD")).body["ips"]

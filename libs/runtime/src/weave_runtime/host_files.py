@@ -12,6 +12,8 @@ from pathlib import Path
 
 CONFLIST = "10-weave.conflist"
 EXECUTABLES = ("weave-net", "weave-ipam")
+# Our copies of reference plugins, for hosts without a usable one.
+PLUGIN_COPIES = {"portmap": "weave-portmap", "bandwidth": "weave-bandwidth"}
 # Runtimes read only *.conf, *.conflist and *.json.
 ASIDE = ".disabled-by-weave-net"
 # The directories of our services in /var/lib/weave. Weave Net keeps weave-netdata.db there.
@@ -27,6 +29,12 @@ def is_our_executable(path: Path) -> bool:
         return not path.is_symlink() and _SOCKET in path.read_bytes()
     except OSError:
         return False
+
+
+def our_executables(bin_dir: Path) -> list[Path]:
+    """What an uninstall removes from the directory of the plugins."""
+    own = filter(is_our_executable, (bin_dir / name for name in EXECUTABLES))
+    return [*own, *filter(Path.exists, (bin_dir / name for name in PLUGIN_COPIES.values()))]
 
 
 def is_our_conflist(path: Path) -> bool:

@@ -10,13 +10,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from weave_cni_shim.core.conflist import OFFERED
 from weave_cni_shim.executable import call
+from weave_cni_shim.install import install_plugin
 from weave_model.errors import NotReady
+from weave_runtime.host_files import PLUGIN_COPIES
 
 # An executable that only prints its versions takes milliseconds.
 _VERSION_S = 5.0
@@ -25,7 +29,14 @@ _REQUEST = json.dumps({"cniVersion": OFFERED[-1]}).encode()
 AUTO, NONE = "auto", "none"
 _PORTMAP = "portmap"
 _PATH = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
-_Identity = tuple[int, int, int]
+# containerd calls it for each pod, although no conflist names it.
+_LOOPBACK = "loopback"
+
+
+class _Plugin(NamedTuple):
+    path: Path
+    identity: tuple[int, int, int]
+    versions: frozenset[str]
 
 
 class Chain:
@@ -34,6 +45,9 @@ class Chain:
     An executable is called once, and again after it was replaced. AUTO stands for portmap if the
     host has a working one and iptables. Without iptables its DEL would fail for each pod. Published
     ports then work without any configuration.
+
+    `bundled`: a folder with plugins for hosts that lack them. A link that leads out of the
+    container counts as a missing plugin. The files of the host stay as they are.
     """
 
     def __init__(
@@ -42,6 +56,7 @@ class Chain:
         bin_dir: Path,
         offer: Callable[[Sequence[str]], None],
         has_iptables: Callable[[], bool] = lambda: bool(shutil.which("iptables", path=_PATH)),
+        bundled: Path | None = None,
     ) -> None:
         self._wanted = names
         # The plugins in the current chain.
@@ -49,46 +64,74 @@ class Chain:
         self._bin_dir = bin_dir
         self._offer = offer
         self._has_iptables = has_iptables
-        self._known: dict[str, tuple[_Identity, frozenset[str]]] = {}
+        self._bundled = bundled if bundled and bundled.is_dir() else None
+        self._known: dict[str, _Plugin] = {}
+        self._offered: dict[str, _Plugin] = {}
+
+    @property
+    def types(self) -> dict[str, str]:
+        """The name of each plugin's executable."""
+        return {name: plugin.path.name for name, plugin in self._known.items()}
 
     async def why_not_ready(self) -> str:
         """The reason why the chain would fail an ADD. Empty: it would not.
         May also raise NotReady."""
-        before = self.names, dict(self._known)
+        self._provide_loopback()
         self.names = await self._chosen()
         self._known = {name: self._known[name] for name in self.names}
         shared = [
             version
             for version in OFFERED
-            if all(version in versions for _, versions in self._known.values())
+            if all(version in plugin.versions for plugin in self._known.values())
         ]
         if not shared:
-            spoken = "; ".join(f"{name} {sorted(self._known[name][1])}" for name in self.names)
+            spoken = "; ".join(
+                f"{name} {sorted(self._known[name].versions)}" for name in self.names
+            )
             return f"chained plugins share none of {', '.join(OFFERED)}: {spoken}"
-        if (self.names, self._known) != before:
+        if self._known != self._offered:
+            self._offered = dict(self._known)
             self._offer(shared)
         return ""
+
+    def _provide_loopback(self) -> None:
+        if self._bundled and not os.path.lexists(target := self._bin_dir / _LOOPBACK):
+            install_plugin(self._bundled / _LOOPBACK, target)
 
     async def _chosen(self) -> tuple[str, ...]:
         names = [name for name in self._wanted if name not in (AUTO, NONE)]
         for name in names:
-            await self._ask_if_new(name)
+            await self._find(name)
         if AUTO in self._wanted and _PORTMAP not in names and self._has_iptables():
             with contextlib.suppress(NotReady):
-                await self._ask_if_new(_PORTMAP)
+                await self._find(_PORTMAP)
                 names.insert(0, _PORTMAP)
         return tuple(names)
 
-    async def _ask_if_new(self, name: str) -> None:
-        path = self._bin_dir / name
+    async def _find(self, name: str) -> None:
+        if self._bundled is None:
+            await self._ask_if_new(name, self._bin_dir / name)
+            return
+        copy = self._bin_dir / PLUGIN_COPIES[name]
+        # A node keeps its copy, so that the same plugin removes the rules that it has made.
+        if not copy.exists():
+            with contextlib.suppress(NotReady):
+                await self._ask_if_new(name, self._bin_dir / name)
+                if self._known[name].versions.intersection(OFFERED):
+                    return
+        # Not in a thread: several checks run at once, and must not write the same file.
+        install_plugin(self._bundled / name, copy)
+        await self._ask_if_new(name, copy)
+
+    async def _ask_if_new(self, name: str, path: Path) -> None:
         try:
-            facts = path.stat()
+            facts = path.stat()  # noqa: ASYNC240 - a local file
         except OSError as error:
             raise NotReady(f"chained plugin {path}: {error.strerror}") from error
         identity = facts.st_ino, facts.st_size, facts.st_mtime_ns
         known = self._known.get(name)
-        if known is None or known[0] != identity:
-            self._known[name] = identity, await _versions(path)
+        if known is None or known.identity != identity:
+            self._known[name] = _Plugin(path, identity, await _versions(path))
 
 
 async def _versions(path: Path) -> frozenset[str]:

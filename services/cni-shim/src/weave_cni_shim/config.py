@@ -83,6 +83,10 @@ class Config(CommonOptions):
     executable: Path = option(
         Path("/usr/libexec/weave/weave-net"), help="the host executable to install in --bin-dir"
     )
+    plugin_dir: Path = option(
+        Path("/usr/libexec/weave/plugins"),
+        help="reference plugins to install in --bin-dir if the host has no usable ones",
+    )
     exclusive: bool = option(
         False,
         help="rename other configurations that a runtime would use instead of weave-net",
@@ -101,7 +105,9 @@ class Config(CommonOptions):
         help="how often to remove attachments whose network namespace is gone",
     )
     kube_node: str = option(
-        "", help="name of this Kubernetes Node; enables the uninstall through Coordination"
+        "",
+        help="name of this Kubernetes Node; enables the uninstall through Coordination, "
+        "and STATUS never fails",
     )
     add_timeout: timedelta = option(
         timedelta(seconds=60),

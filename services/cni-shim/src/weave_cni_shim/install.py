@@ -39,16 +39,23 @@ def install_executable(source: Path, bin_dir: Path, *, replaces_others: bool = T
             raise NotReady(f"--bin-dir {bin_dir}: {name}: {error.strerror}") from error
 
 
+def install_plugin(source: Path, target: Path) -> None:
+    """Copies a reference plugin to the host. Idempotent. Raises NotReady with the path."""
+    try:
+        if not _is_copy(target, source):
+            replace_file(target, source.read_bytes(), 0o755)
+    except OSError as error:
+        raise NotReady(f"{target} cannot be written: {error.strerror}") from error
+
+
 def remove_executable(bin_dir: Path) -> list[Path]:
     """Removes our executables and returns their paths. Idempotent.
 
     Files that were renamed for them get their names back.
     """
-    removed = []
-    for name in host_files.EXECUTABLES:
-        if host_files.is_our_executable(bin_dir / name):
-            (bin_dir / name).unlink()
-            removed.append(bin_dir / name)
+    removed = host_files.our_executables(bin_dir)
+    for path in removed:
+        path.unlink()
     host_files.put_back(bin_dir)
     return removed
 
@@ -91,14 +98,10 @@ class Conflist:
         except OSError as error:
             raise Invalid(f"conflist {self.path} cannot be written: {error.strerror}") from error
 
-    def withdraw(self) -> None:
-        """Removes our conflist. Idempotent."""
-        if self._is_ours():
-            self.path.unlink(missing_ok=True)
-
     def leave(self) -> None:
         """Removes our conflist permanently, and restores renamed files. Idempotent."""
-        self.withdraw()
+        if self._is_ours():
+            self.path.unlink(missing_ok=True)
         host_files.put_back(self.path.parent)
 
     def _is_ours(self) -> bool:
@@ -134,5 +137,5 @@ def _is(path: Path, content: bytes, mode: int) -> bool:
             and path.stat().st_mode & 0o777 == mode
             and path.read_bytes() == content
         )
-    except FileNotFoundError:
+    except OSError:
         return False

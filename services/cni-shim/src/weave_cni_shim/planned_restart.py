@@ -1,7 +1,7 @@
 """Marks the planned stop of the services, for example for an update of the agent.
 
-New services follow it, but perhaps not before their image is pulled. For this time the node stays
-ready, and its pods stay in their Services. The host executable reads the mark, too (weave-net.c).
+New services follow it, and STATUS succeeds until then. The host executable reads the mark, too
+(weave-net.c).
 """
 
 from __future__ import annotations

@@ -1,16 +1,13 @@
-"""Publishes and withdraws the conflist, one step after the other."""
+"""Publishes the conflist, and keeps it there until an uninstall."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
 
 from weave_cni_shim.install import Conflist
 from weave_model.errors import DomainError
 
 NOT_WRITTEN = "the CNI configuration is not written yet"
-
-log = logging.getLogger(__name__)
 
 
 class Publication:
@@ -20,8 +17,7 @@ class Publication:
         self.problem = NOT_WRITTEN
         self._conflist = conflist
         self._has_ended = False
-        # The failure that the last withdrawal logged.
-        self._failure = ""
+        self._was_there = conflist.is_present
         # A publication in progress must not come after the end.
         self._lock = asyncio.Lock()
 
@@ -30,19 +26,12 @@ class Publication:
         async with self._lock:
             if not self._has_ended:
                 self.problem = await asyncio.to_thread(self._published)
+                self._was_there |= not self.problem
 
-    async def withdraw(self) -> None:
-        """Removes the conflist until the next publication. Idempotent. A disk error is only
-        logged."""
-        self.problem = NOT_WRITTEN
-        failure = ""
-        try:
-            await asyncio.to_thread(self._conflist.withdraw)
-        except OSError as error:
-            failure = str(error)
-        if failure and failure != self._failure:
-            log.warning("the CNI configuration stays, although no pod can be added: %s", failure)
-        self._failure = failure
+    async def keep(self) -> None:
+        """Writes the conflist again if it was there, and another program has removed it."""
+        if self._was_there and not self._conflist.is_present:
+            await self.publish()
 
     async def end(self) -> None:
         """Removes the conflist permanently. It is gone when this returns."""

@@ -21,20 +21,18 @@ PERIOD_READY_S = 5.0
 PERIODS_PER_QUESTION = 6
 # Operators wait for a node to become ready.
 PERIOD_NOT_READY_S = 0.25
-# A kubelet declares the node not ready if there is no conflist, or if STATUS fails. Then every pod
-# on it leaves its Services, although its packets still pass. A service restarts in less than this
-# time.
+# STATUS waits so long before it fails. A service restarts in less than this time.
 PATIENCE_S = 3.0
+_STARTING = "starting"
 
 
 class Readiness:
-    """Asks the services that an ADD needs, and creates or removes the conflist accordingly.
+    """Asks the services that an ADD needs, and writes the conflist when an ADD would succeed.
 
-    The conflist appears when an ADD would succeed. It disappears when no ADD was possible for
-    `patience_s`. It stays when the process exits, and the next process decides again. `on_ready` is
-    called each time an ADD becomes possible.
+    The conflist then stays until `end`. Without it a kubelet is not ready, or gives new pods to
+    another network. `on_ready` is called each time an ADD becomes possible.
 
-    During a planned restart (`await_services`) nothing changes for the runtime.
+    During a planned restart (`await_services`) STATUS succeeds.
 
     `precedence`: a configuration that runtimes read before ours is also a reason for not being
     ready. The conflist stays, because an ADD that reaches us succeeds.
@@ -60,7 +58,7 @@ class Readiness:
         self._patience_s = patience_s
         self._clock = clock
         self._check_requested = asyncio.Event()
-        self._last = ["starting"]
+        self._last = [_STARTING]
         # The time since which there are reasons, or since which there are none.
         self._since = clock()
         # The end of the time for a planned restart.
@@ -79,11 +77,17 @@ class Readiness:
 
     @property
     def is_published(self) -> bool:
-        """Whether runtimes use this network, perhaps although a service is down."""
-        return not self._ended and not self._publication.problem
+        """Whether runtimes use this network, perhaps although a service has just stopped."""
+        return not self._ended and not self._publication.problem and not self.has_lasting_fault
+
+    @property
+    def has_lasting_fault(self) -> bool:
+        """Whether the node was not ready for longer than a restart takes, as of the last check."""
+        has_fault = self._last not in ([], [_STARTING])
+        return has_fault and self._clock() - self._since >= self._patience_s
 
     def await_services(self, for_s: float) -> None:
-        """Allows a planned restart for this time: the conflist stays, and STATUS succeeds."""
+        """Allows a planned restart for this time: STATUS succeeds."""
         self._restart_until = self._clock() + for_s
 
     def request_check(self) -> None:
@@ -100,7 +104,7 @@ class Readiness:
         while (reasons := await self.reasons()) and not self._ended:
             if self._is_restarting:
                 return []
-            if self._clock() - self._since >= self._patience_s:
+            if self.has_lasting_fault:
                 break
             await asyncio.sleep(PERIOD_NOT_READY_S)
         return reasons
@@ -114,7 +118,6 @@ class Readiness:
     async def run(self) -> None:
         """Keeps the conflist up to date forever."""
         changes = ReadinessLog(self._clock)
-        unready_since: float | None = None
         # The number of periods since the services were asked.
         periods = 0
         while True:
@@ -122,16 +125,8 @@ class Readiness:
             self._check_requested.clear()
             is_local = periods > 0 and changes.says_ready
             failures = await self._failures(is_local=is_local)
-            if not failures:
-                unready_since = None
-                await self._publication.publish()
-            elif unready_since is None:
-                unready_since = self._clock()
-            reasons = self._concluded(failures)
-            unready_s = 0.0 if unready_since is None else self._clock() - unready_since
-            if failures and unready_s >= self._patience_s and not self._is_restarting:
-                await self._publication.withdraw()
-            if changes.tell(reasons):
+            await (self._publication.keep() if failures else self._publication.publish())
+            if changes.tell(self._concluded(failures)):
                 self._on_ready()
             changes.tell_shortage(self.shortage, is_ready=not self._last)
             period_s = (

@@ -52,7 +52,7 @@ class Verbs:
         self._verbs: Mapping[
             Command, Callable[[Call, IpamPlugin | None], Awaitable[Mapping[str, Any] | None]]
         ] = {
-            Command.ADD: lifecycle.add,
+            Command.ADD: self._add,
             Command.DEL: lifecycle.delete,
             Command.CHECK: self._check,
             Command.GC: self._gc,
@@ -101,6 +101,14 @@ class Verbs:
     async def carry_out(self, call: Call) -> None:
         """Carries out a stored DEL. Raises DomainError or CniError if it must wait."""
         await self._lifecycle.remove(call, self._sources.plugin(call))
+
+    async def _add(self, call: Call, plugin: IpamPlugin | None) -> Mapping[str, Any] | None:
+        # ipam and npc refuse by themselves. The router also makes ports whose packets do not pass.
+        is_in_doubt = self._readiness.has_lasting_fault and not call.is_ipam
+        if is_in_doubt and (reason := await self._router.why_not_ready()):
+            reasons = dict.fromkeys([reason, *self._readiness.last])
+            raise CniError(Code.TRY_AGAIN, "; ".join(reasons))
+        return await self._lifecycle.add(call, plugin)
 
     async def _check(self, call: Call, plugin: IpamPlugin | None) -> None:
         previous = call.config.previous()

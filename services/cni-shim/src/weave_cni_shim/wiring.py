@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from weave.cni.v1.cni_pb2_grpc import add_CniServicer_to_server
-from weave_cni_shim import health, planned_restart
+from weave_cni_shim import health, kubelet, planned_restart
 from weave_cni_shim.address_adds import AddressAdds
 from weave_cni_shim.attach import Attacher
 from weave_cni_shim.backends import NoNpc, Npc
@@ -47,6 +47,7 @@ log = logging.getLogger(__name__)
 
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Serves until the process must stop."""
+    kubelet.tell_executable(config.run_dir, is_kubernetes=bool(config.kube_node))
     install = partial(install_executable, config.executable, config.bin_dir)
     try:
         # Another network may still be in use here until ours is ready.
@@ -59,8 +60,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         config.chain,
         config.bin_dir,
         lambda versions: conflist.rewrite(
-            render(mtu=config.mtu, chain=chain.names, versions=versions)
+            render(mtu=config.mtu, chain=chain.names, versions=versions, types=chain.types)
         ),
+        bundled=config.plugin_dir,
     )
     async with AsyncExitStack() as stack:
         needed: dict[str, grpc.aio.Channel] = {}

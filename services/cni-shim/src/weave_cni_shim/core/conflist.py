@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from weave_model.attachment import NETWORK
 
@@ -20,11 +20,17 @@ _CHAINED = {
 CHAINABLE = tuple(_CHAINED)
 
 
-def render(*, mtu: int, chain: Sequence[str], versions: Sequence[str] = OFFERED) -> str:
+def render(
+    *,
+    mtu: int,
+    chain: Sequence[str],
+    versions: Sequence[str] = OFFERED,
+    types: Mapping[str, str] | None = None,
+) -> str:
     """The text of the conflist. `mtu` 0: the router decides. `chain` names entries of CHAINABLE.
 
     `versions`: the versions from OFFERED that all plugins of the chain support, oldest first. There
-    is at least one.
+    is at least one. `types`: the executables of the plugins, if they have other names.
     """
     capabilities = {"ips": True, "mac": True}
     if "portmap" not in chain:
@@ -34,10 +40,11 @@ def render(*, mtu: int, chain: Sequence[str], versions: Sequence[str] = OFFERED)
     own: dict[str, object] = {"type": "weave-net", "capabilities": capabilities}
     if mtu:
         own["mtu"] = mtu
+    chained = [_CHAINED[name] | {"type": (types or {}).get(name, name)} for name in chain]
     body = {
         "cniVersion": _PREFERRED if _PREFERRED in versions else versions[-1],
         "cniVersions": list(versions),
         "name": NETWORK,
-        "plugins": [own, *(_CHAINED[name] for name in chain)],
+        "plugins": [own, *chained],
     }
     return json.dumps(body, indent=2) + "\n"
