@@ -1,0 +1,77 @@
+"""Runs the container `weave`: `python -m weave_cli.sidecar`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import signal
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from weave_cli.sidecar.observer import Observer
+from weave_cli.sidecar.scheduling import Scheduling
+from weave_client import Node
+from weave_kubernetes.api import ApiClient
+from weave_model.errors import DomainError
+from weave_model.version import VERSION
+from weave_runtime import logs
+from weave_runtime.addresses import parse_listener
+from weave_runtime.config import load_or_exit, option
+from weave_runtime.http import HttpServer
+from weave_runtime.options import LogFormat
+from weave_runtime.process import Supervisor
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Config:
+    """All options. `option` derives their flags and environment variables."""
+
+    kube_node: str = option(help="name of this Kubernetes Node")
+    kube_namespace: str = option("kube-system", help="namespace of the DaemonSet")
+    run_dir: Path = option(Path("/run/weave"), help="directory of all services' sockets")
+    http_addr: str = option(
+        "127.0.0.1:6780",
+        env="WEAVE_SIDECAR_HTTP_ADDR",
+        parse=parse_listener,
+        help="host:port for health and readiness",
+    )
+    log_format: LogFormat = option(LogFormat.TEXT, help="form of the log lines")
+
+
+async def run(config: Config) -> int:
+    """Runs until SIGTERM. Returns the exit status. Raises DomainError if it cannot start."""
+    supervisor = Supervisor()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, supervisor.stop)
+    api = ApiClient.in_cluster(os.environ)
+    scheduling = Scheduling(api, config.kube_node, config.kube_namespace)
+    with Node(config.run_dir) as node:
+        observer = Observer(node, config.run_dir, scheduling.keep_pods_away)
+        async with HttpServer(config.http_addr, ready=lambda: observer.why_not_ready):
+            supervisor.start("readiness", observer.follow_readiness())
+            supervisor.start("story", observer.tell_story())
+            supervisor.start("taint", scheduling.run())
+            await supervisor.stopped()
+            await supervisor.close()
+    if not supervisor.has_failed:
+        await scheduling.hand_over(is_uninstalled=observer.is_uninstalled)
+    return int(supervisor.has_failed)
+
+
+def main() -> int:
+    """Returns the exit status: 0 stopped on request, 1 failed, 2 bad options."""
+    config = load_or_exit(Config, sys.argv[1:], os.environ, prog="python -m weave_cli.sidecar")
+    logs.set_up("weave", logging.INFO, config.log_format.value)
+    log.info("weave-net, version %s", VERSION)
+    try:
+        return asyncio.run(run(config))
+    except DomainError as error:
+        log.critical("%s", error)
+        return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

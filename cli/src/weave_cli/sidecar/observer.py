@@ -1,0 +1,85 @@
+"""Asks the services of this node, and logs what changes."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from weave_cli.answers import ask
+from weave_cli.sidecar.story import Story
+from weave_client import Node
+from weave_runtime import removal
+from weave_runtime.http_client import HttpError, fetch
+from weave_runtime.waits import is_set_within
+
+# The pages that the kubelet's probes read. cni-shim includes ipam, the router and npc.
+_CNI_SHIM, _GOSSIP = ("cni-shim", 6788), ("gossip", 6786)
+_WARNING = "warning: "
+_TIMEOUT_S = 5.0
+_MAX_PAGE_BYTES = 65536
+_READY_S, _NOT_READY_S, _STORY_S = 2.0, 1.0, 10.0
+# A service that restarts at once does not change the Node.
+_PATIENCE_S = 3.0
+# The reasons of a usual start would fill the log.
+_START_S = 10.0
+
+log = logging.getLogger(__name__)
+
+
+class Observer:
+    """`keep_pods_away` is told whether ADDs fail."""
+
+    def __init__(self, node: Node, run_dir: Path, keep_pods_away: Callable[[bool], None]) -> None:
+        self.why_not_ready = "starting"
+        self._node = node
+        self._run_dir = run_dir
+        self._keep_pods_away = keep_pods_away
+        self._changed = asyncio.Event()
+
+    @property
+    def is_uninstalled(self) -> bool:
+        """Whether this node has removed its network for good."""
+        return removal.is_marked(self._run_dir)
+
+    async def follow_readiness(self) -> None:
+        """Runs until cancelled."""
+        now = asyncio.get_running_loop().time
+        start = patient_until = now()
+        while True:
+            (of_add, shortage), (of_mesh, _) = await asyncio.gather(
+                _readiness(*_CNI_SHIM), _readiness(*_GOSSIP)
+            )
+            no_add = of_add or shortage
+            if not no_add:
+                patient_until = now() + _READY_S + _PATIENCE_S
+            if not no_add or now() >= patient_until:
+                self._keep_pods_away(bool(no_add) and not self.is_uninstalled)
+            reason = "; ".join(filter(None, [no_add, of_mesh]))
+            if reason != self.why_not_ready and (not reason or now() - start > _START_S):
+                self._changed.set()
+            self.why_not_ready = reason
+            await asyncio.sleep(_NOT_READY_S if reason else _READY_S)
+
+    async def tell_story(self) -> None:
+        """Runs until cancelled."""
+        story = Story()
+        while True:
+            await is_set_within(self._changed, _STORY_S)
+            self._changed.clear()
+            answers = await asyncio.to_thread(ask, self._node, "gossip", "ipam", "router")
+            for line in story.news(answers, self.why_not_ready):
+                log.log(logging.WARNING if line.is_warning else logging.INFO, "%s", line.text)
+
+
+async def _readiness(service: str, port: int) -> tuple[str, str]:
+    """Why a service is not ready, and its warnings. That of cni-shim is a full range."""
+    try:
+        async with asyncio.timeout(_TIMEOUT_S), fetch("127.0.0.1", port, "/readyz") as response:
+            page = await response.read_all(_MAX_PAGE_BYTES)
+    except (OSError, TimeoutError, HttpError):
+        return f"{service} does not answer", ""
+    first, *others = page.decode(errors="replace").splitlines() or [f"{service} is not ready"]
+    warnings = [line.removeprefix(_WARNING) for line in others if line.startswith(_WARNING)]
+    return "" if response.status == 200 else first, "; ".join(warnings)

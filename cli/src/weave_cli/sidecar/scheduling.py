@@ -1,0 +1,74 @@
+"""Keeps new pods away from a Node that cannot add them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.taints import NOT_READY, set_taint
+from weave_runtime.logs import once_per
+from weave_runtime.waits import is_set_within
+
+RETRY_S = 3.0
+# Other programs change taints, too, and a Node that is registered again has none.
+_RECHECK_S = {True: 30.0, False: 600.0}
+# The next agent waits for the end of this one.
+_HAND_OVER_S = 5.0
+
+log = logging.getLogger(__name__)
+_failures = log.getChild("failures")
+_failures.addFilter(once_per(60))
+
+
+class Scheduling:
+    """Owns the taint `NOT_READY` of one Node."""
+
+    def __init__(self, api: ApiClient, node: str, namespace: str) -> None:
+        self._api = api
+        self._node = node
+        self._daemon_set = f"/apis/apps/v1/namespaces/{namespace}/daemonsets/weave-net"
+        self._is_wanted: bool | None = None
+        self._changed = asyncio.Event()
+
+    def keep_pods_away(self, is_wanted: bool) -> None:
+        """Asks for the taint, or for its removal. Never blocks."""
+        if is_wanted is not self._is_wanted:
+            self._is_wanted = is_wanted
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        await self._changed.wait()
+        while True:
+            self._changed.clear()
+            is_wanted = bool(self._is_wanted)
+            pause_s = _RECHECK_S[is_wanted]
+            try:
+                await self._set(is_wanted=is_wanted)
+            except (ApiAway, ApiRefused) as error:
+                _failures.warning("could not update the taint %s: %s", NOT_READY, error)
+                pause_s = RETRY_S
+            await is_set_within(self._changed, pause_s)
+
+    async def hand_over(self, *, is_uninstalled: bool) -> None:
+        """No pod can be added until the next agent runs, whose image may never arrive. So this one
+        leaves the taint, but only if the next one knows how to remove it."""
+        try:
+            async with asyncio.timeout(_HAND_OVER_S):
+                await self._set(is_wanted=not is_uninstalled and await self._has_successor())
+        except (ApiAway, ApiRefused, TimeoutError) as error:
+            log.warning("the taint %s stays as it is: %s", NOT_READY, str(error) or "no answer")
+
+    async def _has_successor(self) -> bool:
+        try:
+            agents = await self._api.request("GET", self._daemon_set)
+        except ApiRefused:
+            # It is deleted, or the Role is that of a release without this container.
+            return False
+        names = [each["name"] for each in agents["spec"]["template"]["spec"]["containers"]]
+        return "weave" in names and "deletionTimestamp" not in agents["metadata"]
+
+    async def _set(self, *, is_wanted: bool) -> None:
+        if await set_taint(self._api, self._node, NOT_READY, is_wanted=is_wanted):
+            log.info("%s the taint %s:NoSchedule", "added" if is_wanted else "removed", NOT_READY)

@@ -1,0 +1,85 @@
+"""Turns the status of a node into log lines, each once until it changes. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from weave.gossip.v1 import gossip_pb2
+from weave.ipam.v1 import ipam_pb2
+from weave.router.v1 import documents_pb2, router_pb2
+from weave_cli import text
+from weave_cli.answers import Answers, nicknames_of
+from weave_cli.states import LIVE, path_kind, path_state, takes_spare_port
+
+
+class Line(NamedTuple):
+    """One line of the log."""
+
+    text: str
+    is_warning: bool = False
+
+
+class Story:
+    """Remembers what the log has said. A service without an answer changes nothing of its part."""
+
+    def __init__(self) -> None:
+        self._told: dict[str, set[Line]] = {}
+        self._nicknames: Mapping[str, str] = {}
+
+    def news(self, answers: Answers, why_not_ready: str) -> list[Line]:
+        """The lines to log now."""
+        self._nicknames = nicknames_of(answers) or self._nicknames
+        parts: dict[str, list[Line]] = {}
+        if answers.gossip is not None:
+            parts["mesh"] = list(_mesh(answers.gossip))
+        if answers.ipam is not None:
+            parts["ranges"] = list(_ranges(answers.ipam))
+        if answers.router is not None:
+            parts["paths"] = list(_data_path(answers.router, self._nicknames))
+        verdict = f"not ready: {why_not_ready}" if why_not_ready else "ready: pods can be added"
+        parts["verdict"] = [Line(verdict, bool(why_not_ready))]
+        told = self._told
+        self._told = told | {part: set(lines) for part, lines in parts.items()}
+        return [line for part in parts for line in parts[part] if line not in told.get(part, ())]
+
+
+def _mesh(gossip: gossip_pb2.GetStatusResponse) -> Iterator[Line]:
+    yield Line(f"Our name is {text.peer(gossip.name, gossip.nickname)}")
+    yield Line(f"Links between peers are {'encrypted' if gossip.encrypted else 'unencrypted'}")
+    others = [peer for peer in gossip.peers if peer.name != gossip.name]
+    yield Line(f"Other peers: {sum(peer.reachable for peer in others)} of {len(others)} reachable")
+    for peer in others:
+        if not peer.reachable:
+            yield Line(f"{text.peer(peer.name, peer.nickname)} is unreachable", is_warning=True)
+    for link in gossip.connections:
+        if link.state not in LIVE and link.last_error:
+            yield Line(f"->[{link.address}] no mesh link: {link.last_error}", is_warning=True)
+
+
+def _ranges(ipam: ipam_pb2.GetStatusResponse) -> Iterator[Line]:
+    for family in ipam.families:
+        yield Line(f"Pods get addresses from the range {family.universe}")
+
+
+def _data_path(
+    router: router_pb2.GetStatusResponse, nicknames: Mapping[str, str]
+) -> Iterator[Line]:
+    mode = documents_pb2.Encryption.Name(router.encryption).removeprefix("ENCRYPTION_").lower()
+    yield Line(f"Encryption of pod traffic: {mode}")
+    if router.mtu:
+        yield Line(f"MTU of pods: {router.mtu}")
+    for path in router.paths:
+        words = [
+            f"->[{text.peer(path.peer, nicknames.get(path.peer, ''))}]: path {path_kind(path)}",
+            path_state(path),
+            "encrypted" if path.encrypted else "unencrypted",
+            f"MTU {path.mtu}" if path.mtu else "",
+            f"via {text.peer(path.via, nicknames.get(path.via, ''))}" if path.via else "",
+            f"port {path.udp_port}" if takes_spare_port(path) else "",
+            path.last_error,
+            path.not_encrypted_reason,
+        ]
+        yield Line(", ".join(filter(None, words)), path.state == router_pb2.PATH_STATE_FAILED)
+    for problem in router.problems:
+        yield Line(problem.text, is_warning=True)

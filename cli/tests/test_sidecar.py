@@ -1,0 +1,80 @@
+"""The container `weave`: its story, and the taint of its Node."""
+
+import asyncio
+
+import pytest
+
+from weave_cli.answers import Answers
+from weave_cli.sidecar.scheduling import Scheduling
+from weave_cli.sidecar.story import Line, Story
+from weave_client.testing.answers import UNIVERSE, gossip_status, ipam_status, router_status
+from weave_kubernetes.taints import NOT_READY
+from weave_kubernetes.testing.fixtures import server
+from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.testing.waiting import eventually
+
+__all__ = ["server"]
+
+NODE = "/api/v1/nodes/n1"
+OTHER, OURS = {"key": "other", "effect": "NoExecute"}, {"key": NOT_READY, "effect": "NoSchedule"}
+
+
+def answers():
+    return Answers(gossip_status(), ipam_status(), router_status())
+
+
+def test_story_has_the_facts_of_the_node():
+    told = "\n".join(line.text for line in Story().news(answers(), ""))
+
+    assert f"Our name is {gossip_status().name}" in told
+    assert UNIVERSE in told
+    assert "Encryption of pod traffic" in told
+    assert all(f"->[{path.peer}(" in told for path in router_status().paths)
+    assert f"MTU {router_status().paths[0].mtu}" in told
+    assert told.endswith("ready: pods can be added")
+
+
+def test_story_tells_only_what_changes():
+    story, later = Story(), answers()
+    story.news(answers(), "")
+    later.router.paths[0].rtt_s += 1
+
+    assert story.news(later, "") == []
+    assert story.news(Answers(), "npc is down") == [Line("not ready: npc is down", is_warning=True)]
+    later.router.paths[0].mtu = 1300
+    path, verdict = story.news(later, "")
+    assert "MTU 1300" in path.text
+    assert verdict == Line("ready: pods can be added")
+
+
+async def test_taint_comes_and_goes_beside_others(server):
+    await server.put(NODE, {"spec": {"taints": [OTHER]}})
+    scheduling = Scheduling(server.client(), "n1", "ns")
+    task = asyncio.create_task(scheduling.run())
+
+    scheduling.keep_pods_away(is_wanted=True)
+    await eventually(lambda: server.objects[NODE]["spec"]["taints"] == [OTHER, OURS])
+    scheduling.keep_pods_away(is_wanted=False)
+    await eventually(lambda: OURS not in server.objects[NODE]["spec"]["taints"])
+    await cancel_until_done(task)
+
+    assert server.objects[NODE]["spec"]["taints"] == [OTHER]
+
+
+@pytest.mark.parametrize("before", [[], [OURS]])
+@pytest.mark.parametrize(
+    ("container", "is_uninstalled", "left"),
+    [("weave", False, [OURS]), ("weave", True, []), ("cni-shim", False, []), (None, False, [])],
+    ids=["update", "uninstall", "rollback", "deleted"],
+)
+async def test_taint_stays_only_for_an_agent_that_removes_it(
+    server, before, container, is_uninstalled, left
+):
+    await server.put(NODE, {"spec": {"taints": before}})
+    if container:
+        spec = {"template": {"spec": {"containers": [{"name": container}]}}}
+        await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {"spec": spec})
+
+    await Scheduling(server.client(), "n1", "ns").hand_over(is_uninstalled=is_uninstalled)
+
+    assert server.objects[NODE]["spec"]["taints"] == left
