@@ -42,3 +42,26 @@ async def test_repeated_uninstall_is_a_new_request(
 
     assert is_gone
     assert first.value != second.value
+
+
+@pytest.mark.parametrize(
+    ("annotations", "writer", "is_meant"),
+    [
+        ({"helm.sh/hook": "pre-delete"}, "helm", True),
+        ({"helm.sh/hook": "pre-delete"}, "helm-controller", True),
+        ({"helm.sh/hook": "pre-delete"}, "kubectl-client-side-apply", False),
+        ({"helm.sh/hook": "pre-delete"}, "kustomize-controller", False),
+        ({}, "kubectl-client-side-apply", True),
+    ],
+)
+async def test_hook_uninstalls_only_for_helm(server, annotations, writer, is_meant):
+    metadata = {"annotations": annotations, "managedFields": [{"manager": writer}]}
+    await server.put("/apis/batch/v1/namespaces/ns/jobs/job", {"metadata": metadata})
+    await server.put(f"{FOLDER}/configmaps/weave-net", {"data": {}})
+    taints = [{"key": "other"}, {"key": uninstall.NOT_READY}]
+    await server.put("/api/v1/nodes/n1", {"metadata": {"name": "n1"}, "spec": {"taints": taints}})
+
+    assert await uninstall.uninstall(server.client(), "ns", "weave-net", "a=b", "job") == 0
+
+    assert (f"{FOLDER}/configmaps/weave-net" not in server.objects) is is_meant
+    assert server.objects["/api/v1/nodes/n1"]["spec"]["taints"] == taints[: 1 if is_meant else 2]

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 
 from weave_gossip.kubernetes.nodes import WORKS
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
+from weave_kubernetes.taints import set_taint
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.logs import once_per
 
@@ -45,6 +46,7 @@ class NodeStatus:
         ready_port: int,
     ) -> None:
         self._api = api
+        self._node = node
         self._node_uid = node_uid
         self._path = f"/api/v1/nodes/{node}"
         self._startup_taint = startup_taint
@@ -75,20 +77,8 @@ class NodeStatus:
             {"status": {"conditions": [_condition(now)]}},
             kind="application/strategic-merge-patch+json",
         )
-        if not self._startup_taint:
-            return
-        node = await self._api.request("GET", self._path)
-        present = (node.get("spec") or {}).get("taints") or []
-        kept = [taint for taint in present if taint.get("key") != self._startup_taint]
-        if len(kept) < len(present):
-            # With the version the server refuses the patch if the taints have changed since.
-            version = node["metadata"]["resourceVersion"]
-            await self._api.request(
-                "PATCH",
-                self._path,
-                {"metadata": {"resourceVersion": version}, "spec": {"taints": kept}},
-                kind="application/merge-patch+json",
-            )
+        if self._startup_taint:
+            await set_taint(self._api, self._node, self._startup_taint, is_wanted=False)
 
 
 def _condition(now: str) -> Object:

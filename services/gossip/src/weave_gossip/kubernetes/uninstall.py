@@ -4,6 +4,8 @@
 
 Helm runs this as a hook before it deletes the release, while the agents still run. At the end it
 deletes the ConfigMap, so that the next installation starts without old state.
+
+WEAVE_UNINSTALL_JOB names the Job that runs this. A hook that Helm has not created does nothing.
 """
 
 from __future__ import annotations
@@ -19,7 +21,8 @@ from urllib.parse import quote
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
 from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-from weave_kubernetes.api import ApiClient, ApiRefused
+from weave_kubernetes.api import ApiClient, ApiRefused, Object
+from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_model.errors import DomainError
 from weave_runtime import logs
 
@@ -33,8 +36,14 @@ _POLL_S = 0.5
 _NOT_FOUND = 404
 
 
-async def uninstall(api: ApiClient, namespace: str, name: str, selector: str) -> int:
+async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, job: str = "") -> int:
     """Returns the exit status. It is 0 even if some nodes did not answer; the log names them."""
+    if job and await _is_stray_hook(api, namespace, job):
+        log.warning(
+            "nothing is uninstalled, because Helm has not started this hook; "
+            "to clean the nodes without Helm, apply weave-net-uninstall.yaml"
+        )
+        return 0
     coordination = ConfigMapCoordination(api, namespace, name)
     await _demand(coordination)
     nodes = await _nodes_with_agents(api, namespace, selector)
@@ -48,9 +57,34 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str) ->
         log.warning(
             "node has not cleaned up: see the chart's README, Uninstall", extra={"node": node}
         )
+    await _remove_taints(api)
     with suppress(ApiRefused):
         await api.request("DELETE", f"/api/v1/namespaces/{namespace}/configmaps/{name}")
     return 0
+
+
+async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
+    """kubectl ignores the annotations of hooks. The API server records who has created the Job."""
+    found = await api.request("GET", f"/apis/batch/v1/namespaces/{namespace}/jobs/{job}")
+    metadata = found["metadata"]
+    writers = [each.get("manager", "") for each in metadata.get("managedFields") or ()]
+    is_hook = "helm.sh/hook" in (metadata.get("annotations") or {})
+    return is_hook and not any("helm" in writer.lower() for writer in writers)
+
+
+async def _remove_taints(api: ApiClient) -> None:
+    """Also those of nodes whose agent is down, so that the next pod network can use them."""
+
+    def name_if_tainted(node: Object) -> str:
+        keys = [taint.get("key") for taint in (node.get("spec") or {}).get("taints") or ()]
+        return node["metadata"]["name"] if NOT_READY in keys else ""
+
+    try:
+        names, _ = await api.list_as("/api/v1/nodes", name_if_tainted)
+        for name in filter(None, names):
+            await set_taint(api, name, NOT_READY, is_wanted=False)
+    except ApiRefused as error:
+        log.warning("%s: run `kubectl taint nodes --all %s-`", error, NOT_READY)
 
 
 async def _demand(coordination: Coordination) -> None:
@@ -81,7 +115,9 @@ def main() -> int:
         return 2
     logs.set_up("uninstall", logging.INFO)
     try:
-        return asyncio.run(uninstall(ApiClient.in_cluster(os.environ), *sys.argv[1:]))
+        namespace, name, selector = sys.argv[1:]
+        api, job = ApiClient.in_cluster(os.environ), os.environ.get("WEAVE_UNINSTALL_JOB", "")
+        return asyncio.run(uninstall(api, namespace, name, selector, job))
     except DomainError as error:
         log.critical("%s", error)
         return 1
