@@ -122,7 +122,7 @@ class Router:
 
     def not_ready(self) -> str:
         """The reason why a new pod would have no network. Empty: it would have one."""
-        return self.node.not_ready()
+        return self.node.not_ready() or self.encryptor.modes.why_not_followed()
 
     def _stop_watching(self) -> None:
         self.events.close()

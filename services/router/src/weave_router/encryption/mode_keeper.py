@@ -43,6 +43,15 @@ class ModeKeeper:
         """What the next process needs."""
         return StoredMode(self._facts.mode, self._followed, self._facts.choice)
 
+    def why_not_followed(self) -> str:
+        """Not empty while the option `on` counts, and this node has no key yet. A rollout waits for
+        this. The mode itself becomes `on` only when all nodes can encrypt."""
+        facts = self._facts
+        counts = self._option is not self._followed or facts.chosen is Mode.ON
+        has_key = facts.mode is not Mode.OFF and bool(facts.keys.public)
+        is_open = self._option is Mode.ON and counts and not has_key
+        return "encryption is on: waiting for a WireGuard device, or for sleeve" if is_open else ""
+
     def choose(self, mode: Mode) -> None:
         """Chooses a mode for all nodes. Raises Conflict or NotReady."""
         if mode is not Mode.OFF:
