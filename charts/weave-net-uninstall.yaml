@@ -1,7 +1,7 @@
 # Rendered from charts/weave-net by scripts/render-chart: tells all nodes to clean up, and waits.
 #   kubectl apply -f weave-net-uninstall.yaml
 #   kubectl -n kube-system wait --for=condition=complete --timeout=240s job/weave-net-uninstall
-#   kubectl delete -f weave-net-uninstall.yaml -f weave-net.yaml
+#   kubectl delete --ignore-not-found -f weave-net-uninstall.yaml -f weave-net.yaml
 #   kubectl -n kube-system delete secret weave-net-mesh
 ---
 # Source: weave-net/templates/uninstall.yaml
@@ -39,6 +39,11 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
+  # Finds out whether Helm has started the Job.
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [weave-net-uninstall]
+    verbs: [get]
 ---
 # Source: weave-net/templates/uninstall.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -89,6 +94,7 @@ spec:
         - {key: node.kubernetes.io/pid-pressure, operator: Exists}
         - {key: node-role.kubernetes.io/control-plane, operator: Exists}
         - {key: CriticalAddonsOnly, operator: Exists}
+        - {key: weave-net.io/not-ready, operator: Exists}
       securityContext:
         seccompProfile: {type: RuntimeDefault}
         runAsUser: 56786
@@ -101,6 +107,8 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip.kubernetes.uninstall]
           args: [kube-system, weave-net, "name=weave-net"]
+          env:
+            - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
           resources: {requests: {cpu: 10m, memory: 32Mi}}
           securityContext:
             allowPrivilegeEscalation: false

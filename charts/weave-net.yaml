@@ -1,8 +1,19 @@
-# Rendered from charts/weave-net by scripts/render-chart. The links between nodes need a secret:
-#   kubectl -n kube-system create secret generic weave-net-mesh \
-#     --from-literal=password="$(openssl rand -hex 24)"
+# Rendered from charts/weave-net by scripts/render-chart. Install or update with:
 #   kubectl apply -f weave-net.yaml
 # To uninstall, see weave-net-uninstall.yaml.
+---
+# Source: weave-net/templates/secret.yaml
+# Rendered manifests hold no secret, so they can be published, and applied again. This Job creates it once.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weave-secret
+  namespace: kube-system
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+automountServiceAccountToken: false
 ---
 # Source: weave-net/templates/serviceaccount.yaml
 apiVersion: v1
@@ -18,7 +29,7 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: weave-net/templates/rbac.yaml
-# Used by the containers gossip and npc.
+# Used by the containers gossip, npc and weave.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -36,10 +47,21 @@ rules:
   - apiGroups: [""]
     resources: [nodes/status]
     verbs: [patch]
-  # Policies, and the objects that policies select.
+  # The pod CIDR and the Service CIDRs of the cluster. Services also give names to `weave flows`.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+  - apiGroups: [networking.k8s.io]
+    resources: [servicecidrs]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [kube-proxy, kubeadm-config]
+    verbs: [get]
+  # Policies, and the objects that policies select.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
@@ -49,14 +71,29 @@ rules:
   - apiGroups: [policy.networking.k8s.io]
     resources: [clusternetworkpolicies]
     verbs: [list, watch]
-  # Names for `weave flows`.
-  - apiGroups: [""]
-    resources: [services]
+  # Policies that are not enforced, and are reported for that.
+  - apiGroups: [policy.networking.k8s.io]
+    resources: [adminnetworkpolicies, baselineadminnetworkpolicies]
     verbs: [list]
   # An Event at a policy is in the namespace of the policy.
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
+---
+# Source: weave-net/templates/rbac.yaml
+# Keeps the taint weave-net.io/not-ready, and removes kubernetes.startupTaint.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weave-net-taints
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get, list, patch]
 ---
 # Source: weave-net/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -70,6 +107,20 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net}
 subjects:
   - {kind: ServiceAccount, name: weave-net, namespace: kube-system}
+---
+# Source: weave-net/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: weave-net-taints
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net-taints}
+subjects:
+  - {kind: ServiceAccount, name: weave-net, namespace: kube-system}
+  - {kind: ServiceAccount, name: weave-net-uninstall, namespace: kube-system}
 ---
 # Source: weave-net/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -87,6 +138,11 @@ rules:
     resources: [configmaps]
     resourceNames: [weave-net]
     verbs: [get, list, watch, update]
+  # An agent that stops looks whether another one follows.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weave-net]
+    verbs: [get]
   # RBAC cannot limit `create` to a name.
   - apiGroups: [""]
     resources: [configmaps]
@@ -107,6 +163,20 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
+---
+# Source: weave-net/templates/secret.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weave-secret
+  namespace: kube-system
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
 ---
 # Source: weave-net/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -136,6 +206,20 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-event
 subjects:
   - {kind: ServiceAccount, name: weave-net, namespace: kube-system}
 ---
+# Source: weave-net/templates/secret.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weave-secret
+  namespace: kube-system
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-secret}
+subjects:
+  - {kind: ServiceAccount, name: weave-secret, namespace: kube-system}
+---
 # Source: weave-net/templates/daemonset.yaml
 apiVersion: apps/v1
 kind: DaemonSet
@@ -158,12 +242,12 @@ spec:
   template:
     metadata:
       labels:
-        name: weave-net
-        app.kubernetes.io/version: "0.2.0-dev"
         app.kubernetes.io/managed-by: kubectl
+        app.kubernetes.io/version: 0.2.0-dev
+        name: weave-net
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
-        kubectl.kubernetes.io/default-container: cni-shim
+        kubectl.kubernetes.io/default-container: weave
     spec:
       hostNetwork: true
       # The DNS of the nodes: that of the cluster needs the pod network, which does not run yet.
@@ -176,10 +260,13 @@ spec:
         kubernetes.io/os: linux
       tolerations:
         - operator: Exists
+      # fsGroup lets gossip read its token and the mesh secret. The group file of the image defines the users of each socket.
       securityContext:
-        seccompProfile: {type: RuntimeDefault}
-        # Lets gossip read its token and the mesh secret. The group file of the image defines the users of each socket.
         fsGroup: 56780
+        seLinuxOptions:
+          type: spc_t
+        seccompProfile:
+          type: RuntimeDefault
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
@@ -187,13 +274,17 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [/usr/libexec/weave/make-folders]
           resources: {requests: {cpu: 10m, memory: 16Mi}}
+          # CHOWN: gives each folder to its service. FOWNER: sets the mode of existing folders. MKNOD: makes /dev/net/tun.
           securityContext:
-            runAsUser: 0
-            runAsGroup: 0
             allowPrivilegeEscalation: false
+            capabilities:
+              add:
+              - CHOWN
+              - FOWNER
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            # CHOWN: gives each folder to its service. FOWNER: sets the mode of existing folders.
-            capabilities: {drop: [ALL], add: [CHOWN, FOWNER]}
+            runAsUser: 0
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
@@ -239,12 +330,13 @@ spec:
               cpu: 20m
               memory: 48Mi
           securityContext:
-            runAsUser: 56786
-            runAsGroup: 56786
-            runAsNonRoot: true
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            runAsNonRoot: true
+            runAsUser: 56786
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
@@ -280,12 +372,13 @@ spec:
               cpu: 20m
               memory: 48Mi
           securityContext:
-            runAsUser: 56787
-            runAsGroup: 56787
-            runAsNonRoot: true
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            runAsNonRoot: true
+            runAsUser: 56787
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
@@ -327,14 +420,17 @@ spec:
             requests:
               cpu: 20m
               memory: 48Mi
+          # NET_ADMIN: devices, routes, nftables. SYS_ADMIN: enter the network namespace of a pod.
           securityContext:
-            runAsUser: 56784
-            runAsGroup: 56784
-            runAsNonRoot: true
+            capabilities:
+              add:
+              - NET_ADMIN
+              - SYS_ADMIN
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            # NET_ADMIN: devices, routes, nftables. SYS_ADMIN: enter the network namespace of a pod.
-            # Kubernetes refuses allowPrivilegeEscalation=false together with SYS_ADMIN. start-router prevents escalation instead.
-            capabilities: {drop: [ALL], add: [NET_ADMIN, SYS_ADMIN]}
+            runAsNonRoot: true
+            runAsUser: 56784
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
@@ -351,6 +447,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: retry}
             - {name: WEAVE_POD_SOURCE, value: api}
+            - {name: WEAVE_STRICT_NODE_EGRESS, value: "false"}
             - {name: WEAVE_STAGING, value: "false"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
@@ -374,13 +471,16 @@ spec:
             requests:
               cpu: 20m
               memory: 48Mi
+          # NET_ADMIN: the nftables table of npc, and marks on tracked connections.
           securityContext:
-            runAsUser: 56781
-            runAsGroup: 56781
-            runAsNonRoot: true
+            capabilities:
+              add:
+              - NET_ADMIN
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            # NET_ADMIN: the nftables table of npc, and marks on tracked connections.
-            capabilities: {drop: [ALL], add: [NET_ADMIN]}
+            runAsNonRoot: true
+            runAsUser: 56781
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
@@ -394,6 +494,7 @@ spec:
             - {name: WEAVE_MTU, value: "0"}
             - {name: EXPECT_NPC, value: "true"}
             - {name: WEAVE_CHAIN, value: "portmap"}
+            - {name: WEAVE_SOCKET_GROUP, value: "56788"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           # Ready while pods can be added.
@@ -417,18 +518,61 @@ spec:
             requests:
               cpu: 20m
               memory: 48Mi
+          # Root owns the socket of the host executable. DAC_OVERRIDE: the CNI folders may belong to any user.
           securityContext:
-            # Root, because it owns the CNI folders of the host and the socket for the host executable. It has no capability.
-            runAsUser: 0
-            runAsGroup: 56788
             allowPrivilegeEscalation: false
+            capabilities:
+              add:
+              - DAC_OVERRIDE
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            runAsUser: 0
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
             - {name: cni-conf, mountPath: /etc/cni/net.d}
             - {name: cni-bin, mountPath: /opt/cni/bin}
+        # Logs the story of the node, and keeps new pods away while none can be added.
+        - name: weave
+          image: "weave-net:0.2.0-dev"
+          imagePullPolicy: IfNotPresent
+          command: [python3, -m, weave_cli.sidecar]
+          env:
+            - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: WEAVE_LOG_LEVEL, value: info}
+            - {name: WEAVE_LOG_FORMAT, value: text}
+          startupProbe:
+            httpGet: {host: 127.0.0.1, port: 6780, path: /healthz}
+            # No service starts faster, and each failed probe would be a warning Event.
+            initialDelaySeconds: 3
+            periodSeconds: 1
+            failureThreshold: 120
+          readinessProbe:
+            httpGet: {host: 127.0.0.1, port: 6780, path: /readyz}
+            initialDelaySeconds: 5
+            periodSeconds: 2
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {host: 127.0.0.1, port: 6780, path: /healthz}
+            periodSeconds: 20
+            timeoutSeconds: 10
+            failureThreshold: 6
+          resources:
+            requests:
+              cpu: 5m
+              memory: 32Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsUser: 0
+          volumeMounts:
+            - {name: run, mountPath: /run/weave}
+            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       volumes:
         # Sockets of the services, and of the host executable.
         - {name: run, hostPath: {path: /run/weave, type: DirectoryOrCreate}}
@@ -436,7 +580,7 @@ spec:
         - {name: state, hostPath: {path: /var/lib/weave, type: DirectoryOrCreate}}
         - {name: proc-sys-net, hostPath: {path: /proc/sys/net, type: Directory}}
         - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
-        # Holds the CNI configuration while pods can be added.
+        # Holds the CNI configuration.
         - {name: cni-conf, hostPath: {path: "/etc/cni/net.d", type: DirectoryOrCreate}}
         # Holds the host executable.
         - {name: cni-bin, hostPath: {path: "/opt/cni/bin", type: DirectoryOrCreate}}
@@ -448,3 +592,67 @@ spec:
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
         - {name: mesh-secret, secret: {secretName: "weave-net-mesh", defaultMode: 0440}}
+---
+# Source: weave-net/templates/secret.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
+  name: weave-secret-7d551de3
+  namespace: kube-system
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+spec:
+  ttlSecondsAfterFinished: 60
+  template:
+    metadata:
+      labels: {app.kubernetes.io/component: secret}
+    spec:
+      restartPolicy: OnFailure
+      hostNetwork: true
+      dnsPolicy: Default
+      priorityClassName: "system-node-critical"
+      serviceAccountName: weave-secret
+      automountServiceAccountToken: false
+      nodeSelector:
+        kubernetes.io/os: linux
+      tolerations:
+        - {key: node.kubernetes.io/not-ready, operator: Exists}
+        - {key: node.kubernetes.io/unschedulable, operator: Exists}
+        - {key: node.kubernetes.io/network-unavailable, operator: Exists}
+        - {key: node.kubernetes.io/disk-pressure, operator: Exists}
+        - {key: node.kubernetes.io/memory-pressure, operator: Exists}
+        - {key: node.kubernetes.io/pid-pressure, operator: Exists}
+        - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+        - {key: CriticalAddonsOnly, operator: Exists}
+        - {key: weave-net.io/not-ready, operator: Exists}
+        # All nodes of a new cluster may have such a taint. A node that does not answer also has NoExecute.
+        - {operator: Exists, effect: NoSchedule}
+      securityContext: {fsGroup: 56780, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: secret
+          image: "weave-net:0.2.0-dev"
+          imagePullPolicy: IfNotPresent
+          command: [python3, -m, weave_gossip.kubernetes.first_secret]
+          args: ["kube-system", weave-net-mesh]
+          resources: {requests: {cpu: 10m, memory: 32Mi}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsNonRoot: true
+            runAsUser: 56786
+          volumeMounts:
+            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      volumes:
+        - name: api-access
+          projected:
+            defaultMode: 0440
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3607}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}

@@ -5,6 +5,8 @@ image:
   repository: weave-net
   # Tag of the image. Empty: the appVersion of the chart.
   tag: ""
+  # Digest of the image, such as `sha256:…`. Empty: a published chart names that of its own image.
+  digest: ""
   # When the kubelet pulls the image: Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
   # Names of Secrets with credentials for a registry.
@@ -20,6 +22,10 @@ ipam:
 mtu: 0
 # Keeps the source address of clients outside the cluster if they reach a pod through its own node.
 noMasqLocal: true
+# Networks outside the cluster that have a route to the pods. Packets to and from them keep their addresses. See docs/host.md.
+nonMasqueradeCidrs: []
+# Pods that may send from further networks: a list of `namespace`, `name` (`*` matches any text) and `networks`. See docs/network-policy.md.
+gatewayPods: []
 # Sends packets between nodes in the same layer 2 network without a tunnel if probes pass. Sets rp_filter to loose on the uplinks.
 direct: false
 # Fast path for known connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Experimental.
@@ -33,7 +39,7 @@ mesh:
   secret:
     # Protects the mesh links with a secret that all nodes share (mutual TLS).
     enabled: true
-    # An existing Secret with the key `password`, and `previous` during a rotation. Empty: Helm creates one and keeps it.
+    # An existing Secret with the key `password`, and `previous` during a rotation. Empty: one is created, and kept.
     existingSecret: ""
     # `false` also accepts nodes without the secret, while you introduce or remove it.
     required: true
@@ -57,6 +63,8 @@ networkPolicy:
   podSource: api
   # Whether a policy with the annotation `policy.weave-net.io/stage: "true"` only reports what it would block: `false`, `true`, or `admin` for the Admin tier, too.
   staging: false
+  # Egress policies also judge the connections of a pod to its own node.
+  strictNodeEgress: false
 
 store:
   # Where the services keep their state: sqlite (one file for each service on the node) or redis.
@@ -66,6 +74,8 @@ store:
     url: ""
     # For a Redis with a password: an existing Secret with its address in the key `url`. Empty: the value `url` is used.
     existingSecret: ""
+    # For rediss:// with a private CA: an existing Secret with the key `ca.crt`.
+    caSecret: ""
     # Image of the Redis that runs on each node.
     image: redis:7.2-bookworm
 
@@ -80,9 +90,9 @@ cni:
   confDir: /etc/cni/net.d
   # Folder where the container runtime looks for CNI executables.
   binDir: /opt/cni/bin
-  # Supports `hostPort`. The nodes need the reference plugin `portmap`.
+  # Supports `hostPort`. A node without the reference plugin `portmap` gets a copy.
   hostPort: true
-  # Supports the bandwidth annotations of pods. The nodes need the reference plugin `bandwidth`.
+  # Supports the bandwidth annotations of pods. A node without the reference plugin `bandwidth` gets a copy.
   bandwidth: false
   # Renames other CNI configurations that the runtime would use instead of weave-net. An uninstall restores them.
   exclusive: false
@@ -136,7 +146,7 @@ otlpSignals: [traces]
 
 # Additional environment variables of all services: a list of `name` with `value` or `valueFrom`.
 extraEnv: []
-# Resource requests and limits for each service: gossip, ipam, router, npc, cni-shim, remote, redis, web, sleeve.
+# Resource requests and limits for each service: weave, gossip, ipam, router, npc, cni-shim, remote, redis, web, sleeve.
 resources: {}
 # The agent runs on nodes with these labels.
 nodeSelector: {kubernetes.io/os: linux}
@@ -149,3 +159,19 @@ priorityClassName: system-node-critical
 maxUnavailable: 1
 # Annotations of the agent pods.
 podAnnotations: {}
+# Further labels of the pods of the agent and of sleeve.
+podLabels: {}
+# Affinity of the pods of the agent and of sleeve.
+affinity: {}
+# `{type: OnDelete}` updates a node only when you delete its pods. `rollingUpdate.maxUnavailable` overrides `maxUnavailable`.
+updateStrategy: {}
+# Fields that replace those of the security context of these pods. The default has the SELinux type `spc_t`.
+podSecurityContext: {}
+# The same for each container: init, weave, gossip, ipam, router, npc, cni-shim, remote, sleeve.
+securityContext: {}
+# Further volumes of the agent pods.
+extraVolumes: []
+# Further mounts of all services.
+extraVolumeMounts: []
+# `helm template` prints the hooks for uninstall and test, too. They are for Helm alone.
+alwaysRenderHooks: false

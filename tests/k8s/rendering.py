@@ -23,6 +23,8 @@ class Refused(Exception):
 def render(values: Object | None = None, *options: str, chart: Path = CHART) -> list[Object]:
     """All objects, including hooks. Raises Refused."""
     command = [str(find("helm")), "template", "weave-net", str(chart), "-n", "kube-system"]
+    if chart == CHART:
+        command.append("--set=alwaysRenderHooks=true")
     done = subprocess.run(
         [*command, "-f", "-", *options],
         input=yaml.safe_dump(values or {}),

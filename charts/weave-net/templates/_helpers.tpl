@@ -14,8 +14,77 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 name: weave-net
 {{- end }}
 
+{{/*
+`make publish` writes name and digest of its image into annotations of the chart. In the values,
+`helm upgrade --reuse-values` would keep those of the former release.
+*/}}
 {{- define "weave-net.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := .Values.image }}
+{{- $published := index .Chart.Annotations "weave-net.io/image-repository" | default "weave-net" }}
+{{- $repository := eq $image.repository "weave-net" | ternary $published $image.repository }}
+{{- $digest := $image.digest }}
+{{- if and (eq $repository $published) (not $image.tag) (not $digest) }}
+{{- $digest = index .Chart.Annotations "weave-net.io/image-digest" }}
+{{- end }}
+{{- $repository }}:{{ $image.tag | default .Chart.AppVersion }}{{ with $digest }}@{{ . }}{{ end }}
+{{- end }}
+
+{{/* Not empty if Helm itself installs the chart. `helm template` sees no cluster. */}}
+{{- define "weave-net.seesCluster" -}}
+{{- if lookup "v1" "Namespace" "" "kube-system" }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the output has hooks. kubectl would run them at once. */}}
+{{- define "weave-net.hasHooks" -}}
+{{- if or .Values.alwaysRenderHooks (include "weave-net.seesCluster" .) }}true{{ end }}
+{{- end }}
+
+{{/* The nodes of the agent and of sleeve. Both must also run where no other pod can be added. */}}
+{{- define "weave-net.placement" -}}
+{{- $tolerations := .Values.tolerations | default list -}}
+{{- if not (has (dict "operator" "Exists") $tolerations) }}
+{{- $tolerations = append $tolerations (dict "key" "weave-net.io/not-ready" "operator" "Exists") }}
+{{- end -}}
+nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
+tolerations: {{- toYaml $tolerations | nindent 2 }}
+{{- with .Values.affinity }}
+affinity: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The argument is a list: the root context, and further defaults. With SELinux, `container_t` may not write to the host. */}}
+{{- define "weave-net.podSecurityContext" -}}
+{{- $context := merge (dict "seccompProfile" (dict "type" "RuntimeDefault") "seLinuxOptions" (dict "type" "spc_t")) (index . 1) }}
+{{- range $key, $value := (index . 0).Values.podSecurityContext }}{{ $_ := set $context $key $value }}{{ end }}
+{{- toYaml $context }}
+{{- end }}
+
+{{/*
+The argument is a list: the root context, the name of the container, its user, and its capabilities.
+There is no runAsGroup: with it, Docker leaves out the groups of the image, which open the sockets of other services.
+A user other than root gets its capabilities from a file, which allowPrivilegeEscalation=false would forbid.
+*/}}
+{{- define "weave-net.securityContext" -}}
+{{- $user := index . 2 }}
+{{- $added := slice . 3 }}
+{{- $context := dict "runAsUser" $user "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+{{- if $user }}{{ $_ := set $context "runAsNonRoot" true }}{{ end }}
+{{- if $added }}{{ $_ := set $context.capabilities "add" $added }}{{ end }}
+{{- if not (and $user $added) }}{{ $_ := set $context "allowPrivilegeEscalation" false }}{{ end }}
+{{- range $key, $value := get (index . 0).Values.securityContext (index . 1) | default dict }}{{ $_ := set $context $key $value }}{{ end }}
+{{- if $context.privileged }}{{ $_ := unset $context "allowPrivilegeEscalation" }}{{ end }}
+{{- toYaml $context }}
+{{- end }}
+
+{{/* Mounts of every service. */}}
+{{- define "weave-net.commonMounts" -}}
+- {name: run, mountPath: /run/weave}
+{{- if .Values.store.redis.caSecret }}
+- {name: redis-ca, mountPath: /etc/weave/redis, readOnly: true}
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{- define "weave-net.pullSecrets" -}}
@@ -36,6 +105,7 @@ does not answer. Such a node is often the emptiest, so the scheduler would prefe
 {{- end }}
 - {key: node-role.kubernetes.io/control-plane, operator: Exists}
 - {key: CriticalAddonsOnly, operator: Exists}
+- {key: weave-net.io/not-ready, operator: Exists}
 {{- with .Values.kubernetes.startupTaint }}
 - {key: {{ . | quote }}, operator: Exists}
 {{- end }}
@@ -60,6 +130,9 @@ true
 {{/* Environment of services with state: the address of the store. */}}
 {{- define "weave-net.storeEnv" -}}
 {{- if eq .Values.store.type "redis" }}
+{{- if .Values.store.redis.caSecret }}
+- {name: SSL_CERT_FILE, value: /etc/weave/redis/ca.crt}
+{{- end }}
 {{- if .Values.store.redis.existingSecret }}
 - name: WEAVE_STORE_URL
   valueFrom: {secretKeyRef: {name: {{ .Values.store.redis.existingSecret | quote }}, key: url}}
@@ -138,6 +211,9 @@ livenessProbe:
 {{- if eq (index . 1) "remote" }}
 {{- /* Other hosts decide how much it needs. It must not take the memory of the node. */}}
 {{- $default = set $default "limits" (dict "memory" "512Mi") }}
+{{- end }}
+{{- if eq (index . 1) "weave" }}
+{{- $default = dict "requests" (dict "cpu" "5m" "memory" "32Mi") }}
 {{- end }}
 {{- if eq (index . 1) "sleeve" }}
 {{- /* Packets wait for this process. */}}

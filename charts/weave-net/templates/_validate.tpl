@@ -8,6 +8,14 @@
 {{- fail (printf "encryption=%s with direct=true: packets without a tunnel cannot be encrypted; set direct=false." $encryption) }}
 {{- end }}
 {{- range .Values.trustedSubnets }}{{ $_ := include "weave-net.range" (list "trustedSubnets" .) }}{{ end }}
+{{- range .Values.nonMasqueradeCidrs }}{{ $_ := include "weave-net.range" (list "nonMasqueradeCidrs" .) }}{{ end }}
+{{- range .Values.gatewayPods }}{{ range .networks }}{{ $_ := include "weave-net.range" (list "gatewayPods" .) }}{{ end }}{{ end }}
+{{- if and .Values.image.digest (contains "@" (print .Values.image.repository .Values.image.tag)) }}
+{{- fail "image.digest is set, and image.repository or image.tag has a digest, too; give it once." }}
+{{- end }}
+{{- if hasKey .Values.podLabels "name" }}
+{{- fail "podLabels.name: the DaemonSet selects its pods by this label; choose another key." }}
+{{- end }}
 {{- include "weave-net.onePerFamily" (list "ipam.ranges" .Values.ipam.ranges) }}
 {{- include "weave-net.onePerFamily" (list "ipam.defaultSubnets" .Values.ipam.defaultSubnets) }}
 {{- range .Values.ipam.ranges }}{{ include "weave-net.usable" (list "ipam.ranges" .) }}{{ end }}
@@ -80,7 +88,9 @@
   "WEAVE_METRICS_OF" "metrics.enabled"
   "WEAVE_KUBE_API_SERVER" "kubernetes.apiServer" "WEAVE_KUBE_STARTUP_TAINT" "kubernetes.startupTaint"
   "WEAVE_REMOTE_ADMINISTRATORS" "api.remote.administrators"
-  "WEAVE_KUBE_NODE" "" "WEAVE_NICKNAME" "" "WEAVE_COORDINATION" "" "WEAVE_PROC_SYS" "" }}
+  "WEAVE_NON_MASQUERADE_CIDRS" "nonMasqueradeCidrs" "WEAVE_GATEWAY_PODS" "gatewayPods"
+  "WEAVE_STRICT_NODE_EGRESS" "networkPolicy.strictNodeEgress" "WEAVE_RANGE_FROM_CLUSTER" "ipam.ranges"
+  "WEAVE_KUBE_NAMESPACE" "" "WEAVE_KUBE_NODE" "" "WEAVE_NICKNAME" "" "WEAVE_COORDINATION" "" "WEAVE_PROC_SYS" "" }}
 {{- $given := list }}
 {{- range .Values.extraEnv }}
 {{- if has .name $given }}{{ fail (printf "extraEnv: %s is there twice; give it once." .name) }}{{ end }}

@@ -11,16 +11,21 @@ spec:
   # A faulty update stops at the first nodes.
   minReadySeconds: 5
   updateStrategy:
+    {{- if eq (.Values.updateStrategy.type | default "") "OnDelete" }}
+    type: OnDelete
+    {{- else }}
     type: RollingUpdate
-    rollingUpdate: {maxUnavailable: {{ if include "weave-net.restartsTogether" . }}100%{{ else }}{{ .Values.maxUnavailable }}{{ end }}}
+    {{- $atOnce := dig "rollingUpdate" "maxUnavailable" .Values.maxUnavailable .Values.updateStrategy }}
+    rollingUpdate: {maxUnavailable: {{ if include "weave-net.restartsTogether" . }}100%{{ else }}{{ $atOnce }}{{ end }}}
+    {{- end }}
   selector:
     matchLabels: {{- include "weave-net.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "weave-net.labels" . | nindent 8 }}
+      labels: {{- merge (include "weave-net.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
-        kubectl.kubernetes.io/default-container: cni-shim
+        kubectl.kubernetes.io/default-container: weave
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -35,12 +40,9 @@ spec:
       {{- with include "weave-net.pullSecrets" . }}
       {{- . | trim | nindent 6 }}
       {{- end }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
-      securityContext:
-        seccompProfile: {type: RuntimeDefault}
-        # Lets gossip read its token and the mesh secret. The group file of the image defines the users of each socket.
-        fsGroup: 56780
+      {{- include "weave-net.placement" . | nindent 6 }}
+      # fsGroup lets gossip read its token and the mesh secret. The group file of the image defines the users of each socket.
+      securityContext: {{- include "weave-net.podSecurityContext" (list . (dict "fsGroup" 56780)) | nindent 8 }}
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
@@ -52,16 +54,8 @@ spec:
           args: {{ toJson . }}
           {{- end }}
           resources: {requests: {cpu: 10m, memory: 16Mi}}
-          securityContext:
-            runAsUser: 0
-            runAsGroup: 0
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            # CHOWN: gives each folder to its service. FOWNER: sets the mode of existing folders.
-            {{- if $encrypts }}
-            # MKNOD: makes /dev/net/tun for the router.
-            {{- end }}
-            capabilities: {drop: [ALL], add: [CHOWN, FOWNER{{ if $encrypts }}, MKNOD{{ end }}]}
+          # CHOWN: gives each folder to its service. FOWNER: sets the mode of existing folders. MKNOD: makes /dev/net/tun.
+          securityContext: {{- include "weave-net.securityContext" (concat (list . "init" 0 "CHOWN" "FOWNER") ($encrypts | ternary (list "MKNOD") list)) | nindent 12 }}
           volumeMounts:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
@@ -122,15 +116,10 @@ spec:
             {{- end }}
             {{- include "weave-net.commonEnv" . | nindent 12 }}
           resources: {requests: {cpu: 10m, memory: 32Mi}}
-          securityContext:
-            runAsUser: 56781
-            runAsGroup: 56781
-            runAsNonRoot: true
-            readOnlyRootFilesystem: true
-            # NET_ADMIN: the nftables table of npc.
-            capabilities: {drop: [ALL], add: [NET_ADMIN]}
+          # NET_ADMIN: the nftables table of npc.
+          securityContext: {{- include "weave-net.securityContext" (list . "npc" 56781 "NET_ADMIN") | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
         {{- end }}
       containers:
@@ -181,15 +170,9 @@ spec:
             {{- end }}
           {{- include "weave-net.probes" 6786 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "gossip") | nindent 12 }}
-          securityContext:
-            runAsUser: 56786
-            runAsGroup: 56786
-            runAsNonRoot: true
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{- include "weave-net.securityContext" (list . "gossip" 56786) | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             {{- if .Values.mesh.secret.enabled }}
@@ -214,15 +197,9 @@ spec:
             {{- include "weave-net.commonEnv" . | nindent 12 }}
           {{- include "weave-net.probes" 6787 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "ipam") | nindent 12 }}
-          securityContext:
-            runAsUser: 56787
-            runAsGroup: 56787
-            runAsNonRoot: true
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{- include "weave-net.securityContext" (list . "ipam" 56787) | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
         - name: router
           image: {{ include "weave-net.image" . | quote }}
@@ -234,6 +211,16 @@ spec:
             - {name: IPALLOC_RANGE, value: {{ join "," .Values.ipam.ranges | quote }}}
             - {name: WEAVE_MTU, value: {{ .Values.mtu | quote }}}
             - {name: NO_MASQ_LOCAL, value: {{ .Values.noMasqLocal | quote }}}
+            {{- with .Values.nonMasqueradeCidrs }}
+            - {name: WEAVE_NON_MASQUERADE_CIDRS, value: {{ join "," . | quote }}}
+            {{- end }}
+            {{- $gateways := list }}
+            {{- range $pod := .Values.gatewayPods }}
+            {{- range $pod.networks }}{{ $gateways = append $gateways (printf "%s/%s=%s" $pod.namespace $pod.name .) }}{{ end }}
+            {{- end }}
+            {{- with $gateways }}
+            - {name: WEAVE_GATEWAY_PODS, value: {{ join "," . | quote }}}
+            {{- end }}
             - {name: WEAVE_DIRECT, value: {{ .Values.direct | quote }}}
             # YAML reads an unquoted `off` as false.
             - {name: WEAVE_FAST_PATH, value: {{ .Values.fastPath | default "off" | quote }}}
@@ -253,16 +240,10 @@ spec:
             {{- include "weave-net.commonEnv" . | nindent 12 }}
           {{- include "weave-net.probes" 6784 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "router") | nindent 12 }}
-          securityContext:
-            runAsUser: 56784
-            runAsGroup: 56784
-            runAsNonRoot: true
-            readOnlyRootFilesystem: true
-            # NET_ADMIN: devices, routes, nftables. SYS_ADMIN: enter the network namespace of a pod.
-            # Kubernetes refuses allowPrivilegeEscalation=false together with SYS_ADMIN. start-router prevents escalation instead.
-            capabilities: {drop: [ALL], add: [NET_ADMIN, SYS_ADMIN]}
+          # NET_ADMIN: devices, routes, nftables. SYS_ADMIN: enter the network namespace of a pod.
+          securityContext: {{- include "weave-net.securityContext" (list . "router" 56784 "NET_ADMIN" "SYS_ADMIN") | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
             # For forwarding and the reverse path filter of the node. The container's own /proc/sys is read-only.
             - {name: proc-sys-net, mountPath: /host/proc/sys/net}
@@ -281,6 +262,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: {{ .Values.networkPolicy.unknownPods }}}
             - {name: WEAVE_POD_SOURCE, value: {{ .Values.networkPolicy.podSource }}}
+            - {name: WEAVE_STRICT_NODE_EGRESS, value: {{ .Values.networkPolicy.strictNodeEgress | quote }}}
             - {name: WEAVE_STAGING, value: {{ .Values.networkPolicy.staging | quote }}}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
@@ -291,15 +273,10 @@ spec:
             {{- include "weave-net.commonEnv" . | nindent 12 }}
           {{- include "weave-net.probes" 6781 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "npc") | nindent 12 }}
-          securityContext:
-            runAsUser: 56781
-            runAsGroup: 56781
-            runAsNonRoot: true
-            readOnlyRootFilesystem: true
-            # NET_ADMIN: the nftables table of npc, and marks on tracked connections.
-            capabilities: {drop: [ALL], add: [NET_ADMIN]}
+          # NET_ADMIN: the nftables table of npc, and marks on tracked connections.
+          securityContext: {{- include "weave-net.securityContext" (list . "npc" 56781 "NET_ADMIN") | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- end }}
@@ -317,15 +294,9 @@ spec:
             - {name: api, containerPort: 6790, hostPort: 6790, protocol: TCP}
           {{- include "weave-net.probes" 6791 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "remote") | nindent 12 }}
-          securityContext:
-            runAsUser: 56791
-            runAsGroup: 56791
-            runAsNonRoot: true
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{- include "weave-net.securityContext" (list . "remote" 56791) | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: remote-certificates, mountPath: /etc/weave/remote, readOnly: true}
         {{- end }}
         - name: cni-shim
@@ -340,6 +311,7 @@ spec:
             - {name: EXPECT_NPC, value: "true"}
             {{- end }}
             - {name: WEAVE_CHAIN, value: {{ join "," $chained | default "none" | quote }}}
+            - {name: WEAVE_SOCKET_GROUP, value: "56788"}
             {{- if .Values.cni.exclusive }}
             - {name: WEAVE_EXCLUSIVE, value: "true"}
             {{- end }}
@@ -347,18 +319,31 @@ spec:
           # Ready while pods can be added.
           {{- include "weave-net.probes" 6788 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "cni-shim") | nindent 12 }}
-          securityContext:
-            # Root, because it owns the CNI folders of the host and the socket for the host executable. It has no capability.
-            runAsUser: 0
-            runAsGroup: 56788
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          # Root owns the socket of the host executable. DAC_OVERRIDE: the CNI folders may belong to any user.
+          securityContext: {{- include "weave-net.securityContext" (list . "cni-shim" 0 "DAC_OVERRIDE") | nindent 12 }}
           volumeMounts:
-            - {name: run, mountPath: /run/weave}
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
             - {name: cni-conf, mountPath: /etc/cni/net.d}
             - {name: cni-bin, mountPath: /opt/cni/bin}
+        # Logs the story of the node, and keeps new pods away while none can be added.
+        - name: weave
+          image: {{ include "weave-net.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [python3, -m, weave_cli.sidecar]
+          env:
+            - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- with include "weave-net.apiServerEnv" . }}
+            {{- . | trim | nindent 12 }}
+            {{- end }}
+            {{- include "weave-net.commonEnv" . | nindent 12 }}
+          {{- include "weave-net.probes" 6780 | nindent 10 }}
+          resources: {{- include "weave-net.resources" (list . "weave") | nindent 12 }}
+          securityContext: {{- include "weave-net.securityContext" (list . "weave" 0) | nindent 12 }}
+          volumeMounts:
+            {{- include "weave-net.commonMounts" . | nindent 12 }}
+            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       volumes:
         # Sockets of the services, and of the host executable.
         - {name: run, hostPath: {path: /run/weave, type: DirectoryOrCreate}}
@@ -370,7 +355,7 @@ spec:
         # Holds the device file /dev/net/tun.
         - {name: tun, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
         {{- end }}
-        # Holds the CNI configuration while pods can be added.
+        # Holds the CNI configuration.
         - {name: cni-conf, hostPath: {path: {{ .Values.cni.confDir | quote }}, type: DirectoryOrCreate}}
         # Holds the host executable.
         - {name: cni-bin, hostPath: {path: {{ .Values.cni.binDir | quote }}, type: DirectoryOrCreate}}
@@ -382,4 +367,10 @@ spec:
         {{- end }}
         {{- if .Values.mesh.secret.enabled }}
         - {name: mesh-secret, secret: {secretName: {{ include "weave-net.secretName" . | quote }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with .Values.store.redis.caSecret }}
+        - {name: redis-ca, secret: {secretName: {{ . | quote }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}

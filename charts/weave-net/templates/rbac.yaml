@@ -1,5 +1,5 @@
 {{- include "weave-net.defaults" . -}}
-# Used by the containers gossip and npc.
+# Used by the containers gossip, npc and weave.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9,16 +9,27 @@ rules:
   # The addresses of the Nodes are the peers of the mesh.
   - apiGroups: [""]
     resources: [nodes]
-    verbs: [get, list, watch{{ if .Values.kubernetes.startupTaint }}, patch{{ end }}]
+    verbs: [get, list, watch]
   # Sets the condition NetworkUnavailable.
   - apiGroups: [""]
     resources: [nodes/status]
     verbs: [patch]
-  {{- if .Values.networkPolicy.enabled }}
-  # Policies, and the objects that policies select.
+  # The pod CIDR and the Service CIDRs of the cluster. Services also give names to `weave flows`.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch]
+    verbs: [list{{ if .Values.networkPolicy.enabled }}, watch{{ end }}]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+  - apiGroups: [networking.k8s.io]
+    resources: [servicecidrs]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [kube-proxy, kubeadm-config]
+    verbs: [get]
+  {{- if .Values.networkPolicy.enabled }}
+  # Policies, and the objects that policies select.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
@@ -28,9 +39,9 @@ rules:
   - apiGroups: [policy.networking.k8s.io]
     resources: [clusternetworkpolicies]
     verbs: [list, watch]
-  # Names for `weave flows`.
-  - apiGroups: [""]
-    resources: [services]
+  # Policies that are not enforced, and are reported for that.
+  - apiGroups: [policy.networking.k8s.io]
+    resources: [adminnetworkpolicies, baselineadminnetworkpolicies]
     verbs: [list]
   # An Event at a policy is in the namespace of the policy.
   - apiGroups: [""]
@@ -59,6 +70,11 @@ rules:
     resources: [configmaps]
     resourceNames: [weave-net]
     verbs: [get, list, watch, update]
+  # An agent that stops looks whether another one follows.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weave-net]
+    verbs: [get]
   # RBAC cannot limit `create` to a name.
   - apiGroups: [""]
     resources: [configmaps]
@@ -95,3 +111,26 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "weave-net.name" . }}-events}
 subjects:
   - {kind: ServiceAccount, name: {{ include "weave-net.name" . }}, namespace: {{ .Release.Namespace }}}
+---
+# Keeps the taint weave-net.io/not-ready, and removes kubernetes.startupTaint.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ include "weave-net.name" . }}-taints
+  labels: {{- include "weave-net.labels" . | nindent 4 }}
+  {{- include "weave-net.outlivesRollback" . }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get, list, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ include "weave-net.name" . }}-taints
+  labels: {{- include "weave-net.labels" . | nindent 4 }}
+  {{- include "weave-net.outlivesRollback" . }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "weave-net.name" . }}-taints}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "weave-net.name" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: weave-net-uninstall, namespace: {{ .Release.Namespace }}}

@@ -8,15 +8,21 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 spec:
+  # The old process stays if the new one ends at its start.
+  minReadySeconds: 10
   updateStrategy:
+    {{- if eq (.Values.updateStrategy.type | default "") "OnDelete" }}
+    type: OnDelete
+    {{- else }}
     type: RollingUpdate
     # The new process waits next to the old one, and takes its place at once.
     rollingUpdate: {maxSurge: 100%, maxUnavailable: 0}
+    {{- end }}
   selector:
     matchLabels: {app: weave-net-sleeve}
   template:
     metadata:
-      labels: {app: weave-net-sleeve}
+      labels: {{- merge (dict "app" "weave-net-sleeve") .Values.podLabels | toYaml | nindent 8 }}
     spec:
       # Without it the pod would need the network that it carries.
       hostNetwork: true
@@ -28,23 +34,15 @@ spec:
       {{- with include "weave-net.pullSecrets" . }}
       {{- . | trim | nindent 6 }}
       {{- end }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
-      securityContext:
-        seccompProfile: {type: RuntimeDefault}
+      {{- include "weave-net.placement" . | nindent 6 }}
+      securityContext: {{- include "weave-net.podSecurityContext" (list . dict) | nindent 8 }}
       containers:
         - name: sleeve
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/usr/libexec/weave/start-sleeve]
           resources: {{- include "weave-net.resources" (list . "sleeve") | nindent 12 }}
-          securityContext:
-            runAsUser: 56793
-            runAsGroup: 56793
-            runAsNonRoot: true
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{- include "weave-net.securityContext" (list . "sleeve" 56793) | nindent 12 }}
           volumeMounts:
             - {name: router, mountPath: /run/weave/sleeve}
       volumes:

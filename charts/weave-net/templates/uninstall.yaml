@@ -1,4 +1,5 @@
 {{- include "weave-net.defaults" . -}}
+{{- if include "weave-net.hasHooks" . }}
 # Tells all nodes to clean up before the release is deleted, and waits until they have confirmed it.
 {{- $hook := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 apiVersion: v1
@@ -29,6 +30,11 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
+  # Finds out whether Helm has started the Job.
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [weave-net-uninstall]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -79,9 +85,11 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [python3, -m, weave_gossip.kubernetes.uninstall]
           args: [{{ .Release.Namespace }}, weave-net, "name=weave-net"]
-          {{- with include "weave-net.apiServerEnv" . }}
-          env: {{- . | trim | nindent 12 }}
-          {{- end }}
+          env:
+            - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
+            {{- with include "weave-net.apiServerEnv" . }}
+            {{- . | trim | nindent 12 }}
+            {{- end }}
           resources: {requests: {cpu: 10m, memory: 32Mi}}
           securityContext:
             allowPrivilegeEscalation: false
@@ -91,3 +99,4 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       volumes:
         {{- include "weave-net.tokenVolume" . | nindent 8 }}
+{{- end }}

@@ -1,4 +1,5 @@
 {{- include "weave-net.defaults" . -}}
+{{- if include "weave-net.hasHooks" . }}
 # `helm test`: starts a web server pod on every node. Another pod fetches a page from each, by its pod address.
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $restricted := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
@@ -44,8 +45,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 1
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      {{- include "weave-net.placement" . | nindent 6 }}
       {{- with include "weave-net.pullSecrets" . }}
       {{- . | trim | nindent 6 }}
       {{- end }}
@@ -55,7 +55,7 @@ spec:
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           # A node without IPv6 refuses `::`, which also means all IPv4 addresses.
-          command: [python3, -m, http.server, "8080", --bind, {{ contains ":" (join "," .Values.ipam.ranges) | ternary "::" "0.0.0.0" | quote }}, --directory, /usr/libexec/weave]
+          command: [sh, -c, "for all in :: 0.0.0.0; do python3 -m http.server 8080 --bind $all --directory /usr/libexec/weave; done"]
           securityContext: {{- toYaml $restricted | nindent 12 }}
 ---
 apiVersion: v1
@@ -97,3 +97,4 @@ spec:
         - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
   volumes:
     {{- include "weave-net.tokenVolume" . | nindent 4 }}
+{{- end }}
