@@ -19,7 +19,7 @@ compiled = $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) &&
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
-E2E := $(addprefix tests/k8s/suite/,install.py policies.py services.py disruption.py api_server.py nodes.py uninstall.py upgrade.py variants.py encryption.py)
+E2E := $(addprefix tests/k8s/suite/,install.py policies.py services.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
 
 # Stamps bear the hash of what they stand for: a checkout or a rebase that only touches files costs nothing.
 LOCKED := .venv/.locked-$(shell sha256sum < $(LOCK) | cut -c1-16)
@@ -31,7 +31,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -209,7 +209,7 @@ docs: setup $(DOCS_TOOLS)/.installed ## Build the site of the documentation in b
 	@# A page loads nothing from other sites.
 	! grep -rE '<(script|img|link|iframe)[^>]* (src|href)="?(https?:)?//' --include='*.html' build/docs/html
 
-images: setup ## Build the image (Docker or buildah) and write its archive, chart and manifests to build/images
+images: setup ## Build the image (Go, and Docker or buildah) and write its archive, chart and manifests to build/images
 	scripts/build-images
 
 structure: setup ## Measure size and dependencies of the code: BEFORE='COMMIT...' adds columns
@@ -220,9 +220,13 @@ sentences: setup ## Compare 20 random sentences of an earlier commit with those 
 
 version: setup ## Write the version of the file VERSION to all files that repeat it
 	$(BIN)/python -m scripts.release.versions
+	$(BIN)/python scripts/render-chart
 
 release: setup ## Build all files of a release in build/release; needs root and syft
 	$(BIN)/python -m scripts.release $(ARGS)
+
+publish: setup ## Push the image for amd64 and arm64, and the chart, to REGISTRY=example.com/network; needs root and Go
+	$(BIN)/python -m scripts.release.publish '$(REGISTRY)' $(ARGS)
 
 e2e: setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR
 	scripts/install-debian-packages cluster

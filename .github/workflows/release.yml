@@ -1,4 +1,4 @@
-# Publishes a tag such as v0.2.0 with the files of `make release`. CONTRIBUTING.md lists the steps before the tag.
+# Publishes a tag such as v0.2.0 with the files of `make release`, and pushes image and chart. CONTRIBUTING.md lists the steps before the tag.
 name: release
 on:
   push:
@@ -8,7 +8,10 @@ permissions:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
+    permissions:
+      contents: read
+      packages: write
     container:
       image: debian:bookworm
       # Images need a file system that is not an overlay.
@@ -24,6 +27,15 @@ jobs:
           cache: false
       - run: GOBIN=/usr/local/bin go install github.com/anchore/syft/cmd/syft@v1.44.0
       - run: make release ARGS="--tag $GITHUB_REF_NAME"
+      - shell: bash
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
+          "$(.venv/bin/python -m tests.k8s.binaries helm)" registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
+          make publish REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+          cp build/publish/*.yaml build/release
+          (cd build/publish && sha256sum -- *.yaml) >>build/release/SHA256SUMS
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release

@@ -2,17 +2,31 @@
 
 from __future__ import annotations
 
+import hashlib
+import re
 import shutil
 import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import NamedTuple
+
+import yaml
 
 from scripts.release.archives import pack_chart
 from scripts.release.versions import ROOT, stale_files
 
 
-def write_charts(version: str, folder: Path, unix_s: int) -> None:
+class PublishedImage(NamedTuple):
+    """An image in a registry."""
+
+    repository: str
+    digest: str
+
+
+def write_charts(
+    version: str, folder: Path, unix_s: int, published: PublishedImage | None = None
+) -> None:
     """Writes the chart's package and the plain manifests. All name the image of this version."""
     with tempfile.TemporaryDirectory() as temporary:
         root = Path(temporary)
@@ -20,9 +34,30 @@ def write_charts(version: str, folder: Path, unix_s: int) -> None:
         (root / "VERSION").write_text(version)
         for path, text in stale_files(root):
             path.write_text(text)
+        local = image = f"weave-net:{version}"
+        if published:
+            image = f"{published.repository}:{version}@{published.digest}"
+            _name_image(charts / "weave-net", published)
         (folder / f"weave-net-{version}.tgz").write_bytes(pack_chart(charts / "weave-net", unix_s))
         for manifest in charts.glob("*.yaml"):
-            shutil.copy(manifest, folder / f"{manifest.stem}-{version}.yaml")
+            text = manifest.read_text().replace(f'"{local}"', f'"{image}"')
+            # A Job with another image needs another name (templates/secret.yaml).
+            job = f"weave-secret-{hashlib.sha256(text.encode()).hexdigest()[:8]}"
+            text = re.sub(r"weave-secret-[0-9a-f]{8}", job, text)
+            (folder / f"{manifest.stem}-{version}.yaml").write_text(text)
+
+
+def _name_image(chart: Path, image: PublishedImage) -> None:
+    """templates/_helpers.tpl reads the annotations."""
+    facts = yaml.safe_load((chart / "Chart.yaml").read_text())
+    facts["annotations"] = facts.get("annotations", {}) | {
+        "weave-net.io/image-repository": image.repository,
+        "weave-net.io/image-digest": image.digest,
+    }
+    (chart / "Chart.yaml").write_text(yaml.safe_dump(facts, sort_keys=False))
+    values = chart / "values.yaml"
+    named = values.read_text().replace("repository: weave-net", f"repository: {image.repository}")
+    values.write_text(named)
 
 
 if __name__ == "__main__":

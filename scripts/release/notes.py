@@ -11,6 +11,8 @@ def release_notes(changelog: str, version: str, *, final: bool = False) -> str:
     `final` refuses that. Raises ValueError.
     """
     sections = dict(re.findall(r"^## \[(.+?)\].*\n((?:(?!## ).*\n?)*)", changelog, re.MULTILINE))
+    if final and sections.get(version, "").strip() and sections.get("Unreleased", "").strip():
+        raise ValueError(f"CHANGELOG.md has text under Unreleased; move it to {version}")
     names = [version] if final else [version, "Unreleased"]
     for name in names:
         if text := sections.get(name, "").strip():
