@@ -299,7 +299,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_COORDINATION, value: configmap:kube-system/weave-net}
-            - {name: IPALLOC_RANGE, value: "10.32.0.0/12"}
+            - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
             # The old secret is accepted during a rotation.
             - name: WEAVE_PASSWORD_PREVIOUS
               valueFrom: {secretKeyRef: {name: "weave-net-mesh", key: previous, optional: true}}
@@ -348,7 +348,7 @@ spec:
           command: [python3, -m, weave_ipam]
           env:
             - {name: IPALLOC_INIT, value: coordination}
-            - {name: IPALLOC_RANGE, value: "10.32.0.0/12"}
+            - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           startupProbe:
@@ -389,7 +389,7 @@ spec:
           command: [/usr/libexec/weave/start-router]
           env:
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: IPALLOC_RANGE, value: "10.32.0.0/12"}
+            - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
             - {name: WEAVE_MTU, value: "0"}
             - {name: NO_MASQ_LOCAL, value: "true"}
             - {name: WEAVE_DIRECT, value: "false"}

@@ -14,7 +14,8 @@ image:
 
 ipam:
   # Address ranges for pods, at most one IPv4 and one IPv6 range. They must not overlap other networks of the nodes.
-  ranges: [10.32.0.0/12]
+  # Empty: a first install takes the pod CIDR of the cluster, and an existing one keeps its range. See docs/address-range.md.
+  ranges: []
   # Parts of the ranges that pods get addresses from by default, at most one for each family. Empty: the whole ranges.
   defaultSubnets: []
 

@@ -138,7 +138,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_COORDINATION, value: configmap:{{ .Release.Namespace }}/weave-net}
-            - {name: IPALLOC_RANGE, value: {{ join "," .Values.ipam.ranges | quote }}}
+            {{- include "weave-net.rangeEnv" . | nindent 12 }}
             {{- if .Values.mesh.secret.enabled }}
             # The old secret is accepted during a rotation.
             - name: WEAVE_PASSWORD_PREVIOUS
@@ -184,7 +184,7 @@ spec:
           command: [python3, -m, weave_ipam]
           env:
             - {name: IPALLOC_INIT, value: coordination}
-            - {name: IPALLOC_RANGE, value: {{ join "," .Values.ipam.ranges | quote }}}
+            {{- include "weave-net.rangeEnv" . | nindent 12 }}
             {{- with .Values.ipam.defaultSubnets }}
             - {name: IPALLOC_DEFAULT_SUBNET, value: {{ join "," . | quote }}}
             {{- end }}
@@ -208,7 +208,7 @@ spec:
           command: [/usr/libexec/weave/start-router]
           env:
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: IPALLOC_RANGE, value: {{ join "," .Values.ipam.ranges | quote }}}
+            {{- include "weave-net.rangeEnv" . | nindent 12 }}
             - {name: WEAVE_MTU, value: {{ .Values.mtu | quote }}}
             - {name: NO_MASQ_LOCAL, value: {{ .Values.noMasqLocal | quote }}}
             {{- with .Values.nonMasqueradeCidrs }}
