@@ -75,6 +75,13 @@ def test_published_version_needs_its_own_section() -> None:
         release_notes(CHANGELOG, "0.3.0", final=True)
 
 
+def test_tag_is_refused_while_changes_are_unreleased():
+    changelog = "## [Unreleased]\n- A security fix\n## [1.0.0]\n- The first release\n"
+
+    with pytest.raises(ValueError, match="has text under Unreleased"):
+        release_notes(changelog, "1.0.0", final=True)
+
+
 def test_changelog_has_notes_for_the_version_of_the_project() -> None:
     assert len(release_notes((ROOT / "CHANGELOG.md").read_text(), project_version())) > 100
 

@@ -25,6 +25,23 @@ def ready_nodes(cluster: Cluster) -> set[str]:
     }
 
 
+def ready_since(cluster):
+    """When each Node became Ready."""
+    return {
+        node["metadata"]["name"]: (condition["status"], condition["lastTransitionTime"])
+        for node in cluster.get("nodes")["items"]
+        for condition in node["status"]["conditions"]
+        if condition["type"] == "Ready"
+    }
+
+
+def tainted_nodes(cluster):
+    """Names of the Nodes that weave-net keeps new pods away from."""
+    taint = {"key": "weave-net.io/not-ready", "effect": "NoSchedule"}
+    nodes = cluster.get("nodes")["items"]
+    return {node["metadata"]["name"] for node in nodes if taint in node["spec"].get("taints", [])}
+
+
 def agents(cluster: Cluster) -> list[Object]:
     """The pods of the DaemonSet."""
     pods: list[Object] = cluster.get("pods", *_NAMESPACE, "-l", "name=weave-net")["items"]
@@ -53,7 +70,7 @@ def wait_ready(cluster: Cluster, nodes: int = 3, timeout_s: float = 120) -> floa
     """Waits until all Nodes and agents are ready. Returns the seconds."""
     return wait(
         f"{nodes} nodes and their agents are ready",
-        lambda: len(ready_nodes(cluster)) == nodes and all_ready(cluster),
+        lambda: all_ready(cluster) and len(ready_nodes(cluster) - tainted_nodes(cluster)) == nodes,
         timeout_s,
     )
 
@@ -75,7 +92,7 @@ def kill_processes(cluster: Cluster, module: str) -> int:
 def weave(cluster: Cluster, node: KubeNode, *arguments: str) -> str:
     """Runs the `weave` command in the agent of a node."""
     name = _agent_name(cluster, node)
-    return cluster.kubectl("exec", *_NAMESPACE, name, "-c", "cni-shim", "--", "weave", *arguments)
+    return cluster.kubectl("exec", *_NAMESPACE, name, "--", "weave", *arguments)
 
 
 def log(cluster: Cluster, node: KubeNode, service: str) -> str:

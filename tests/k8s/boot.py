@@ -71,7 +71,15 @@ table ip wk {{
 """
 
 
-def script(name: str, address: str, folder: Path, images: Sequence[Path]) -> str:
+def plain_registry(registry: str, folder: Path) -> str:
+    """Writes the settings of a registry without TLS. Returns the lines for containerd."""
+    (folder / registry).mkdir(parents=True)
+    url = f"http://{registry}"
+    (folder / registry / "hosts.toml").write_text(f'server = "{url}"\n[host."{url}"]\n')
+    return f'[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "{folder}"\n'
+
+
+def script(name: str, address: str, folder: Path, images: Sequence[Path], runtime: str) -> str:
     """The script of a node's first process. All its mounts belong to the node."""
     shown = "\n".join(
         f"mkdir -p {target}; mount --bind {folder / source} {target}"
@@ -86,7 +94,7 @@ mount -t tmpfs tmpfs /run
 mkdir -p /run/netns /run/containerd /run/lock
 {shown}
 sysctl -qw net.ipv4.ip_forward=1
-containerd -c {folder}/containerd.toml >{folder}/containerd.log 2>&1 &
+PATH={runtime}:$PATH containerd -c {folder}/containerd.toml >{folder}/containerd.log 2>&1 &
 for try in $(seq 100); do [ -S /run/containerd/containerd.sock ] && break; sleep 0.1; done
 {imports}
 while :; do

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.k8s import boot, certificates
+from tests.k8s import boot, certificates, ordinary_hosts
 from tests.k8s.binaries import PACKAGES, find, find_all
 from tests.k8s.control_plane import ControlPlane, spawn
 from tests.k8s.processor_time import share_with_containers
@@ -34,8 +34,12 @@ FOLDER = Path("/var/tmp/weave-kube")
 BRIDGE = "wk0"
 UNDERLAY = "10.98.0"
 HOST = f"{UNDERLAY}.254"
-SERVICES = "10.96.0.0/16"
-API_SERVICE = "10.96.0.1"
+# The pod CIDR of many guides, and the Services of k3s. These are inside of Weave Net's range.
+PODS = "10.244.0.0/16"
+SERVICES = "10.43.0.0/16"
+API_SERVICE = "10.43.0.1"
+# A test starts it on the first node. It has no TLS.
+REGISTRY = f"{UNDERLAY}.1:5000"
 TOKEN = "admin-of-a-test-cluster"
 
 
@@ -137,7 +141,7 @@ class Cluster:
     # Start and end of the cluster
 
     def up(self, images: Sequence[Path]) -> None:
-        """Creates everything. The nodes are registered, but not ready without a network."""
+        """Creates everything. The nodes are registered, and have no weave-net yet."""
         find_all(list(PACKAGES))
         self.down()
         FOLDER.mkdir(mode=0o755)
@@ -152,7 +156,7 @@ class Cluster:
         run("ip", "link", "set", BRIDGE, "up")
         self._control_plane.start_store()
         self.start_api_server()
-        self._control_plane.start_controllers()
+        self._control_plane.start_controllers(PODS)
         share_with_containers(len(self.nodes))
         for node in self.nodes:
             self.start_node(node)
@@ -180,23 +184,25 @@ class Cluster:
             run("umount", "--lazy", mounts, check=False)
         shutil.rmtree(FOLDER, ignore_errors=True)
 
-    def start_node(self, node: KubeNode, copy_of: KubeNode | None = None) -> None:
+    def start_node(
+        self, node: KubeNode, copy_of: KubeNode | None = None, images: str = "*.tar"
+    ) -> None:
         """Creates a new machine and boots it. It may get a copy of another one's /var/lib/weave."""
         node.folder.mkdir()
         for folder in (*boot.FOLDERS.values(), "manifests"):
             (node.folder / folder).mkdir()
-        for plugin in Path("/usr/lib/cni").iterdir():
-            shutil.copy(plugin, node.folder / "cni-bin")
+        ordinary_hosts.furnish(node)
         (node.folder / "containerd.toml").write_text(
             containerd.configuration(Path("/var/lib/containerd"))
+            + boot.plain_registry(REGISTRY, node.folder / "hosts")
         )
         kubelet = f"{boot.KUBELET}staticPodPath: {node.folder / 'manifests'}\n"
         (node.folder / "kubelet.yaml").write_text(kubelet)
         if copy_of is not None:
             run("cp", "--archive", str(copy_of.folder / "weave"), str(node.folder))
-        self.power_on(node)
+        self.power_on(node, images)
 
-    def power_on(self, node: KubeNode) -> None:
+    def power_on(self, node: KubeNode, images: str = "*.tar") -> None:
         """Boots a machine from its disk: namespaces, containerd with the images, and a kubelet."""
         netns, veth = node.netns, f"wku{node.number}"
         run("ip", "netns", "add", netns)
@@ -209,8 +215,10 @@ class Cluster:
         enter = ["nsenter", f"--net=/run/netns/{netns}"]
         run(*enter, "nft", "-f", "-", stdin=boot.api_service_rules(API_SERVICE, HOST))
         script = node.folder / "boot.sh"
-        images = sorted(self.images.glob("*.tar"))
-        script.write_text(boot.script(node.name, node.address, node.folder, images))
+        run(*enter, "sh", "-ec", ordinary_hosts.FIREWALL)
+        archives = sorted(self.images.glob(images))
+        runtime = ordinary_hosts.containerd_folder(node)
+        script.write_text(boot.script(node.name, node.address, node.folder, archives, runtime))
         private = [
             "unshare",
             "--mount",
@@ -249,7 +257,8 @@ class Cluster:
 
     def start_program(self, node: KubeNode, name: str, *argv: str) -> None:
         """Starts a program in the node's namespaces. It ends with the node."""
-        log, pid = node.folder / f"{name}.log", node.folder / f"pid.{name}"
+        # `down` must not find this id: it may belong to another process by then.
+        log, pid = node.folder / f"{name}.log", node.folder / f"{name}.started"
         spawn(log, pid, *node.enter(), *argv)
 
     def start_api_server(self) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from tests.k8s import figures, redis_image
 from tests.k8s.cluster import ROOT, Cluster
+from tests.k8s.workload import deploy, remove, running
 
 # Those that tests create.
 SECRETS = ("nodes", "page", "state")
@@ -26,6 +27,15 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     yield made
     if not os.environ.get("KEEP"):
         made.down()
+
+
+@pytest.fixture(scope="module")
+def impatient(cluster):
+    """One pod on each node. Kubernetes evicts it if its node is NotReady for 10 s."""
+    tolerations = [{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 10}]
+    deploy(cluster, "impatient", 3, tolerations=tolerations)
+    yield running(cluster, "impatient")
+    remove(cluster, "impatient")
 
 
 @pytest.fixture

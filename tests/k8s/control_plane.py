@@ -38,7 +38,7 @@ class ControlPlane:
             *("--advertise-client-urls", _ETCD, "--listen-peer-urls", peer, "--unsafe-no-fsync"),
         )
 
-    def start_controllers(self) -> None:
+    def start_controllers(self, pods: str) -> None:
         """Starts the controllers and the scheduler. The API server must answer."""
         common = [f"--kubeconfig={self._folder}/kubeconfig", "--leader-elect=false"]
         spawn(
@@ -49,6 +49,8 @@ class ControlPlane:
             f"--service-account-private-key-file={self._folder}/sa.key",
             f"--root-ca-file={self._folder}/ca.crt",
             "--use-service-account-credentials=true",
+            "--allocate-node-cidrs=true",
+            f"--cluster-cidr={pods}",
         )
         spawn(
             self._folder / "scheduler.log",

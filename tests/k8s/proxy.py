@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from tests.k8s.binaries import find
-from tests.k8s.cluster import FOLDER, Cluster, KubeNode, wait
+from tests.k8s.cluster import FOLDER, PODS, Cluster, KubeNode, wait
 from tests.k8s.monitoring import FETCH
 
 MODES = ("nftables", "iptables")
@@ -30,6 +30,7 @@ def start(cluster: Cluster, mode: str) -> None:
             str(program),
             f"--kubeconfig={FOLDER}/kubeconfig",
             f"--proxy-mode={mode}",
+            f"--cluster-cidr={PODS}",
             f"--hostname-override={node.name}",
             *_LEAVE_CONNECTION_TRACKING,
         )

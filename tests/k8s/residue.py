@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from tests.k8s.agents import ready_nodes
+from tests.k8s.agents import tainted_nodes
 from tests.k8s.cluster import Cluster, ClusterError, KubeNode, wait
+from tests.k8s.ordinary_hosts import LEFTOVER
 
 KINDS = (
     "daemonsets,jobs,pods,serviceaccounts,roles,rolebindings,configmaps,secrets,"
@@ -17,11 +18,12 @@ KINDS = (
 KEPT = ("job.batch/weave-net-uninstall", "pod/weave-net-uninstall-", "pod/weave-net-test")
 # The parts that a pod network leaves on a node. All must be empty after an uninstall.
 LOOKS = {
-    "conflist": ("sh", "-c", "ls /etc/cni/net.d"),
+    "conflist": ("sh", "-c", f"ls /etc/cni/net.d | grep -vx {LEFTOVER} || true"),
     "executables": ("sh", "-c", "ls /opt/cni/bin | grep weave || true"),
     "state": ("find", "/var/lib/weave", "-mindepth", "1"),
     "links": ("sh", "-c", "ip -o link | grep -E 'weave|vxlan|vethwe' || true"),
     "tables": ("sh", "-c", "nft list tables | grep weave || true"),
+    "firewall": ("sh", "-c", "nft list ruleset 2>&1 | grep -i weave | grep -v CNI- || true"),
     "rules": ("sh", "-c", "ip rule list pref 6784; ip -6 rule list pref 6784"),
     "routes": ("sh", "-c", "ip route show table all proto 84; ip -6 route show table all proto 84"),
     "pod namespaces": ("sh", "-c", "ls /run/netns"),
@@ -31,6 +33,7 @@ LOOKS = {
 def found(cluster: Cluster) -> list[str]:
     """One line for each object that is left."""
     left = [f"{n.name}: {what}: {text}" for n in cluster.nodes for what, text in _left_on(n)]
+    left += [f"{name}: the taint" for name in tainted_nodes(cluster)]
     return left + _objects(cluster, KINDS)
 
 
@@ -54,7 +57,6 @@ def clean_uninstall(cluster: Cluster, command: Callable[[], object]) -> float:
     wait("all pods of weave-net are gone", lambda: not _objects(cluster, "pods"))
     if left := found(cluster):
         raise ClusterError(f"left: {left}")
-    wait("nodes are not Ready any more", lambda: ready_nodes(cluster) == set(), 60)
     return seconds
 
 

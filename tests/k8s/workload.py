@@ -31,14 +31,19 @@ def server_pod(*, host_network: bool = False) -> Object:
     return spec
 
 
-def deploy(
-    cluster: Cluster, name: str, replicas: int, *, host_network: bool = False, probed: bool = False
-) -> float:
-    """Creates servers, spread evenly over the nodes. Returns the seconds until all run.
+def deploy(cluster: Cluster, name: str, replicas: int, **options: Any) -> float:
+    """Like `create`, but waits. Returns the seconds until all pods run."""
+    create(cluster, name, replicas, **options)
+    what = f"{replicas} pods of {name} run"
+    return wait(what, lambda: len(running(cluster, name)) == replicas, 120)
+
+
+def create(cluster, name, replicas, *, host_network=False, probed=False, **spec):
+    """Creates servers, spread evenly over the nodes. `spec`: further fields of each pod.
 
     With `probed`, a pod is ready only while the kubelet gets its page.
     """
-    pod = server_pod(host_network=host_network)
+    pod = server_pod(host_network=host_network) | spec
     if probed:
         probe = {"httpGet": {"port": PORT}, "periodSeconds": 1, "timeoutSeconds": 5}
         pod["containers"][0]["readinessProbe"] = probe
@@ -61,8 +66,6 @@ def deploy(
         },
     }
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(deployment))
-    what = f"{replicas} pods of {name} run"
-    return wait(what, lambda: len(running(cluster, name)) == replicas, 120)
 
 
 def remove(cluster: Cluster, name: str) -> None:

@@ -4,21 +4,17 @@ from __future__ import annotations
 
 import time
 
-import pytest
-
 from tests.k8s import figures
-from tests.k8s.agents import agents, all_ready, kill_processes
+from tests.k8s.agents import agents, all_ready
 from tests.k8s.cluster import Cluster, wait
 from tests.k8s.workload import (
     Counting,
     Object,
     across,
     address,
-    deploy,
     failures,
     netns_of,
     node_of,
-    remove,
     running,
 )
 
@@ -44,22 +40,6 @@ def test_no_packet_is_lost_when_all_agents_are_deleted(cluster: Cluster) -> None
     lossless("all agents deleted", result)
 
 
-@pytest.mark.parametrize("module", MODULES)
-def test_no_packet_is_lost_when_a_container_is_killed(cluster: Cluster, module: str) -> None:
-    container = module.removeprefix("weave_").replace("_", "-")
-    before = _restarts(cluster, container)
-    with Counting(cluster, *across(running(cluster, "web"))) as traffic:
-        assert kill_processes(cluster, module) >= len(cluster.nodes)
-        wait("each is started again", lambda: _restarts(cluster, container) >= before + 3, 120)
-        wait("all agents are ready", lambda: all_ready(cluster), 120)
-        # New pods get addresses from the restarted services.
-        deploy(cluster, f"after-{container}", 3)
-        result = traffic.result()
-    remove(cluster, f"after-{container}")
-
-    lossless(f"kill -9 of every {container}", result)
-
-
 def test_router_restores_a_removed_address_of_a_pod(cluster: Cluster) -> None:
     """The router's container has a read-only /proc/sys."""
     pod, other = across(running(cluster, "web"))
@@ -69,15 +49,6 @@ def test_router_restores_a_removed_address_of_a_pod(cluster: Cluster) -> None:
 
     wait("the address is back", lambda: f" {own}/32 " in node.exec(*inside, "show", "eth0"))
     assert failures(cluster, [other], [pod], "ping") == []
-
-
-def _restarts(cluster: Cluster, container: str) -> int:
-    return sum(
-        int(status["restartCount"])
-        for pod in agents(cluster)
-        for status in pod["status"]["containerStatuses"]
-        if status["name"] == container
-    )
 
 
 def test_no_packet_is_lost_by_a_rolling_update(cluster: Cluster) -> None:

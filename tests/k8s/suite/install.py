@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 import json
+import socket
 import time
 from pathlib import Path
 
 import pytest
 
 from tests.k8s import figures
-from tests.k8s.agents import CHART, agents, all_ready, network_reason, ready_nodes
-from tests.k8s.cluster import ROOT, Cluster, KubeNode, wait
+from tests.k8s.agents import (
+    CHART,
+    agents,
+    network_reason,
+    ready_nodes,
+    wait_ready,
+    weave,
+)
+from tests.k8s.cluster import HOST, PODS, ROOT, Cluster, KubeNode, wait
 from tests.k8s.monitoring import operator_kinds
+from tests.k8s.ordinary_hosts import FORBIDDEN_PORT
 from tests.k8s.traffic import PORT
 from tests.k8s.workload import (
     address,
@@ -29,14 +38,18 @@ MATRIX_PODS = 12
 HOST_PORT = 18080
 
 
-def test_nodes_wait_for_a_network(cluster: Cluster) -> None:
-    assert ready_nodes(cluster) == set()
+def test_cluster_has_both_major_versions_of_containerd(cluster):
+    facts = [node["status"]["nodeInfo"] for node in cluster.get("nodes")["items"]]
+
+    runtimes = {each["containerRuntimeVersion"].partition(".")[0] for each in facts}
+
+    assert runtimes == {"containerd://1", "containerd://2"}
 
 
 @pytest.mark.parametrize("path", SUPPORTED, ids=lambda path: path.stem)
 def test_api_server_accepts_all_objects_of_the_chart(cluster: Cluster, path: Path) -> None:
     # The API server refuses the pod of `helm test` until its account exists.
-    options = ["-f", str(path), "--skip-tests"]
+    options = ["-f", str(path), "--skip-tests", "--set=alwaysRenderHooks=true"]
     rendered = cluster.helm("template", "weave-net", str(ROOT / CHART), *options)
     apply = ["apply", "--dry-run=server", "--validate=strict", "-f", "-"]
 
@@ -52,7 +65,7 @@ def test_install_makes_all_nodes_ready(cluster: Cluster) -> None:
     cluster.helm("upgrade", "--install", "weave-net", str(ROOT / CHART))
     wait("all nodes are Ready", lambda: len(ready_nodes(cluster)) == 3, 120)
     seconds = time.monotonic() - start
-    wait("all agents are ready", lambda: all_ready(cluster))
+    wait_ready(cluster)
 
     figures.note("helm install to all nodes Ready", f"{seconds:.1f} s (aim: {READY_S} s)")
     print(cluster.kubectl("get", "pods,nodes", "-A", "-o", "wide"))
@@ -110,9 +123,24 @@ def test_pods_and_host_network_reach_each_other(cluster: Cluster) -> None:
     assert failed == []
 
 
-def test_host_port_leads_to_its_pod(cluster: Cluster) -> None:
+def test_named_rule_of_the_host_stays_in_force(cluster):
+    ports = [FORBIDDEN_PORT, FORBIDDEN_PORT + 1]
+    script = (
+        "import socket; socket.setdefaulttimeout(3)\n"
+        f"print([p for p in {ports} if not socket.socket().connect_ex(({HOST!r}, p))])"
+    )
+    pod = running(cluster, "web")[0]["metadata"]["name"]
+
+    with socket.create_server((HOST, ports[0])), socket.create_server((HOST, ports[1])):
+        reached = cluster.kubectl("exec", pod, "--", "python3", "-c", script)
+
+    assert json.loads(reached) == ports[1:]
+
+
+@pytest.mark.parametrize("place", ["node1", "node2", "node3"])
+def test_host_port_leads_to_its_pod(cluster: Cluster, place: str) -> None:
     name = "with-host-port"
-    spec = server_pod()
+    spec = server_pod() | {"nodeName": place}
     spec["containers"][0]["ports"] = [{"containerPort": PORT, "hostPort": HOST_PORT}]
     metadata = {"name": name, "labels": {"app": name}}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
@@ -144,6 +172,25 @@ def test_known_lines_are_in_the_logs(cluster: Cluster) -> None:
     assert "Our name is" in cluster.kubectl(*command, "gossip")
     assert "connection fully established" in cluster.kubectl(*command, "gossip")
     assert "ready: ADD succeeds from now on" in cluster.kubectl(*command, "cni-shim")
+
+
+def test_default_container_tells_the_story_of_its_node(cluster):
+    command = ["logs", "-n", "kube-system", agents(cluster)[0]["metadata"]["name"]]
+
+    story = cluster.kubectl(*command, "weave")
+
+    print(story, weave(cluster, cluster.nodes[0], "status"))
+    assert cluster.kubectl(*command).startswith(story)
+    assert story.count("path vxlan, established, unencrypted, MTU 1390") >= 2
+    facts = ["version", "Our name is", "2 of 2", PODS, "traffic: off", "ready: pods can be added"]
+    assert [fact for fact in facts if fact not in story] == []
+
+
+def test_runtime_that_calls_status_is_offered_it(cluster):
+    """Otherwise no later test would show what STATUS does to a kubelet."""
+    conflist = json.loads((cluster.nodes[1].folder / "cni-conf/10-weave.conflist").read_text())
+
+    assert "1.1.0" in conflist["cniVersions"]
 
 
 def test_image_has_no_compiler(cluster: Cluster) -> None:

@@ -13,7 +13,7 @@ from tests.k8s.workload import Counting, address, deploy, failures, remove, runn
 from weave.ipam.v1 import ring_pb2
 from weave_gossip.kubernetes.configmap import decode_key
 
-UNIVERSE = 1 << 20
+UNIVERSE = 1 << 16
 RETURNED_S = 60
 # The key `ipam/returns` of Coordination.
 REGISTRATIONS = "ipam_2freturns"

@@ -25,24 +25,39 @@ def test_uninstall_leaves_nothing(cluster: Cluster) -> None:
 
 def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
     secret = ["secret", "-n", "kube-system", "weave-net-mesh"]
-    cluster.kubectl(
-        "create", "secret", "generic", *secret[1:], "--from-literal=password=quick-sphinx-of-onyx"
-    )
     cluster.kubectl("apply", "-f", str(MANIFEST))
     wait_ready(cluster)
     deploy(cluster, "plain", 6)
     pods = running(cluster, "plain")
+    before = cluster.get(*secret)["data"]
+
+    _apply_rendered_chart_again(cluster)
+
+    assert cluster.get(*secret)["data"] == before
+    assert running(cluster, "plain") == pods
     assert failures(cluster, pods, pods, "ping", "fetch") == []
     remove(cluster, "plain")
 
     def uninstall() -> None:
-        # `helm uninstall` leaves its finished Job for the logs. The same Job would not run again.
-        former = ["job", "weave-net-uninstall", "-n", "kube-system", "--ignore-not-found"]
-        cluster.kubectl("delete", *former)
+        # A finished Job of this name would not run again.
+        cluster.kubectl("delete", "job", "weave-net-uninstall", "-n", "kube-system")
         cluster.kubectl("apply", "-f", str(UNINSTALL))
         job = ["-n", "kube-system", "job/weave-net-uninstall", "--timeout=110s"]
         cluster.kubectl("wait", "--for=condition=complete", *job)
-        cluster.kubectl("delete", "-f", str(UNINSTALL), "-f", str(MANIFEST))
+        cluster.kubectl("delete", "--ignore-not-found", "-f", str(UNINSTALL), "-f", str(MANIFEST))
         cluster.kubectl("delete", *secret)
 
     clean_uninstall(cluster, uninstall)
+
+
+def _apply_rendered_chart_again(cluster):
+    """The second time even with the hook that uninstalls."""
+    for options in ([], ["--set=alwaysRenderHooks=true", "--skip-tests"]):
+        cluster.kubectl("delete", "jobs", "-n", "kube-system", "-l", "name=weave-net")
+        rendered = cluster.helm("template", "weave-net", str(ROOT / CHART), *options)
+        cluster.kubectl("apply", "-f", "-", stdin=rendered)
+        jobs = ["jobs", "--all", "-n", "kube-system", "--timeout=110s"]
+        cluster.kubectl("wait", "--for=condition=complete", *jobs)
+    told = cluster.kubectl("logs", "-n", "kube-system", "job/weave-net-uninstall")
+    assert "nothing is uninstalled" in told
+    wait_ready(cluster)

@@ -1,11 +1,14 @@
 """Helm upgrades from the real image and chart of the last release, while pods talk."""
 
+import shutil
+
 import pytest
 import yaml
 
 from tests.k8s import former_release
-from tests.k8s.agents import agents, log, report, wait_ready, weave
-from tests.k8s.cluster import ROOT, wait
+from tests.k8s.agents import agents, log, report, tainted_nodes, wait_ready, weave
+from tests.k8s.cluster import HOST, ROOT, wait
+from tests.k8s.ordinary_hosts import OWNER, PLUGINS, give_folders
 from tests.k8s.residue import clean_helm_uninstall
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.suite.policies import SPEC, put_policy
@@ -24,11 +27,17 @@ def former_version(cluster):
     release = former_release.built()
     for node in cluster.nodes:
         node.exec("ctr", "-n", "k8s.io", "images", "import", str(release.archive), timeout_s=240)
-    cluster.helm("install", "weave-net", str(release.chart))
+        give_folders(node, 0)
+    # It needs folders of root, has no portmap, and loses the Services inside its default range.
+    limits = f"cni.hostPort=false,kubernetes.apiServer={HOST}:6443"
+    shutil.copy(PLUGINS / "loopback", cluster.nodes[1].folder / "cni-bin")
+    cluster.helm("install", "weave-net", str(release.chart), "--set", limits)
     wait_ready(cluster)
     put_policy(cluster, SPEC)
     yield yaml.safe_load((release.chart / "Chart.yaml").read_text())["appVersion"]
     cluster.kubectl("delete", "networkpolicy", "db")
+    for node in cluster.nodes:
+        give_folders(node, OWNER)
 
 
 @pytest.mark.timeout(900)
@@ -40,9 +49,10 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
     steps = {
         "upgrade --reuse-values": (["upgrade", "weave-net", CHART, "--reuse-values"], VERSION),
         "rollback": (["rollback", "weave-net", "1"], former_version),
-        "upgrade": (["upgrade", "weave-net", CHART], VERSION),
+        "upgrade": (["upgrade", "weave-net", CHART, "--reset-values"], VERSION),
     }
 
+    _roll_back_a_failed_upgrade(cluster, former_version)
     for step, (command, version) in steps.items():
         # Together they pass all three nodes.
         with Counting(cluster, *kept[:2]) as one, Counting(cluster, *kept[1:]) as other:
@@ -62,9 +72,20 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
 
     assert all(VERSION in text.splitlines()[0] for text in _logs(cluster))
     assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"
+    # The range has stayed, so it does not fit to the cluster.
+    assert "10.244.0.0/16" in weave(cluster, cluster.nodes[0], "status")
     remove(cluster, "kept")
     remove(cluster, "db")
     clean_helm_uninstall(cluster)
+
+
+def _roll_back_a_failed_upgrade(cluster, version):
+    """The former agent does not know the taint, so the failed one must take it along."""
+    absent = "store.type=redis,store.redis.url=unix:///run/absent.sock"
+    cluster.helm("upgrade", "weave-net", CHART, "--reuse-values", "--set", absent)
+    wait("the first node keeps new pods away", lambda: tainted_nodes(cluster), 120)
+    cluster.helm("rollback", "weave-net", "1")
+    _wait_for_version(cluster, version)
 
 
 def _wait_for_version(cluster, version):
@@ -77,11 +98,12 @@ def _wait_for_version(cluster, version):
 
 
 def _lasting(cluster):
-    """What no upgrade may change: the pods with their addresses, the peers, and the secret."""
+    """What no upgrade may change: the pods with their addresses, peers, range, and the secret."""
     pods = running(cluster, "kept") + running(cluster, "db")
     return (
         {pod["metadata"]["uid"]: address(pod) for pod in pods},
         [report(cluster, node)["Router"]["Name"] for node in cluster.nodes],
+        report(cluster, cluster.nodes[0])["IPAM"]["Range"],
         cluster.get("secret", "-n", "kube-system", "weave-net-mesh")["data"],
     )
 

@@ -13,7 +13,7 @@ import weave_client
 from tests.authority import Authority
 from tests.k8s import fast_path, proxy, redis_image
 from tests.k8s.agents import agents, all_ready, install, wait_ready
-from tests.k8s.cluster import HOST, Cluster, wait
+from tests.k8s.cluster import HOST, PODS, Cluster, wait
 from tests.k8s.elsewhere import RedisElsewhere
 from tests.k8s.monitoring import FETCH, operator_kinds, scraped
 from tests.k8s.residue import clean_helm_uninstall
@@ -31,7 +31,7 @@ def test_install_with_two_address_families_and_a_startup_taint(cluster: Cluster)
     for node in cluster.nodes:
         cluster.kubectl("taint", "node", node.name, f"{taint}=:NoSchedule", "--overwrite")
     values = {
-        "ipam": {"ranges": ["10.32.0.0/12", "fd00:6784::/48"]},
+        "ipam": {"ranges": [PODS, "fd00:6784::/48"]},
         "kubernetes": {"startupTaint": taint},
         "log": {"format": "json"},
         "fastPath": "auto",
