@@ -94,6 +94,10 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, patch]
+  # The uninstall takes back the reason WeaveIsUp.
+  - apiGroups: [""]
+    resources: [nodes/status]
+    verbs: [patch]
 ---
 # Source: weave-net/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

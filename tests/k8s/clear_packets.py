@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from weave_router.core.rules.spare_port import IS_VXLAN
 
-_PODS = "10.244.0.0/16"
+_PODS = "{ 10.32.0.0/12, 10.244.0.0/16 }"
 _TABLE = "bridge", "weave-e2e"
 # The bridge forwards what nodes send to each other. It takes in what they send to their gateway.
 # A node sends packets for pods there if it has lost a route. Packets of pods to hosts outside the

@@ -30,7 +30,7 @@ if WireguardDevices.is_possible():
 
 @pytest.fixture(scope="module")
 def healthy(cluster):
-    """The agents before the updates. Each update finds the node that the last one has stopped at."""
+    """The agents before the updates. Each update begins where the last one has stopped."""
     password = "--from-literal=password=the-secret-of-another-cluster"
     cluster.kubectl("create", "secret", "generic", "another", password, *SYSTEM)
     revision = json.loads(cluster.helm("status", "weave-net", "-o", "json"))["version"]

@@ -9,6 +9,7 @@ from dataclasses import replace
 from weave_gossip.config import Config
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes.events import EventWriter, Observer
+from weave_gossip.kubernetes.joining import Joining
 from weave_gossip.kubernetes.membership import Membership, Start, check_entry
 from weave_gossip.kubernetes.node_status import READY_PORT, NodeStatus
 from weave_gossip.views import Views
@@ -34,6 +35,7 @@ class Cluster:
         self._observer = observer
         self._start = start
         self._underlay_address = underlay_address
+        self._joining = Joining()
 
     @classmethod
     async def find(cls, config: Config, port: int, store: Store) -> Cluster:
@@ -58,6 +60,14 @@ class Cluster:
     async def deleted(self, names: Iterable[str], views: Views) -> list[str]:
         """The names of those Nodes that were deleted. See `Membership.deleted`."""
         return await self._membership.deleted(names, views)
+
+    def why_not_joined(self, views: Views) -> str:
+        """Why this process is not in the mesh of its cluster yet. Empty: it is, or was."""
+        if self._joining.has_joined:
+            return ""
+        peers = list(views.peers.items.values())
+        unreached = [node.name for node in self._membership.unreached(peers)]
+        return self._joining.why_not(max(1, sum(peer.reachable for peer in peers)), unreached)
 
     def own_uid(self) -> str:
         """The UID of this Node. Empty while it is not known."""

@@ -21,6 +21,7 @@ from urllib.parse import quote
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
 from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
+from weave_gossip.kubernetes.nodes import NODES, WORKS
 from weave_kubernetes.api import ApiClient, ApiRefused, Object
 from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_model.errors import DomainError
@@ -57,9 +58,9 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
         log.warning(
             "node has not cleaned up: see the chart's README, Uninstall", extra={"node": node}
         )
-    await _remove_taints(api)
     with suppress(ApiRefused):
         await api.request("DELETE", f"/api/v1/namespaces/{namespace}/configmaps/{name}")
+    await _clean_node_objects(api)
     return 0
 
 
@@ -72,17 +73,23 @@ async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
     return is_hook and not any("helm" in writer.lower() for writer in writers)
 
 
-async def _remove_taints(api: ApiClient) -> None:
-    """Also those of nodes whose agent is down, so that the next pod network can use them."""
+async def _clean_node_objects(api: ApiClient) -> None:
+    """Removes our taint, also where the agent is down, and the word that weave-net is up."""
 
-    def name_if_tainted(node: Object) -> str:
-        keys = [taint.get("key") for taint in (node.get("spec") or {}).get("taints") or ()]
-        return node["metadata"]["name"] if NOT_READY in keys else ""
+    def marks(node: Object) -> tuple[str, bool, bool]:
+        keys = [each.get("key") for each in (node.get("spec") or {}).get("taints") or ()]
+        said = [each.get("reason") for each in (node.get("status") or {}).get("conditions") or ()]
+        return node["metadata"]["name"], NOT_READY in keys, WORKS in said
 
+    patch = {"status": {"conditions": [{"type": "NetworkUnavailable", "reason": "WeaveIsRemoved"}]}}
     try:
-        names, _ = await api.list_as("/api/v1/nodes", name_if_tainted)
-        for name in filter(None, names):
-            await set_taint(api, name, NOT_READY, is_wanted=False)
+        nodes, _ = await api.list_as(NODES, marks)
+        for name, is_tainted, is_up in nodes:
+            if is_tainted:
+                await set_taint(api, name, NOT_READY, is_wanted=False)
+            if is_up:
+                kind = "application/strategic-merge-patch+json"
+                await api.request("PATCH", f"{NODES}/{name}/status", patch, kind=kind)
     except ApiRefused as error:
         log.warning("%s: run `kubectl taint nodes --all %s-`", error, NOT_READY)
 
