@@ -498,7 +498,6 @@ spec:
             - {name: WEAVE_MTU, value: "0"}
             - {name: EXPECT_NPC, value: "true"}
             - {name: WEAVE_CHAIN, value: "portmap"}
-            - {name: WEAVE_SOCKET_GROUP, value: "56788"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           # Ready while pods can be added.
@@ -531,6 +530,7 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
+            runAsGroup: 56788
             runAsUser: 0
           volumeMounts:
             - {name: run, mountPath: /run/weave}

@@ -311,7 +311,6 @@ spec:
             - {name: EXPECT_NPC, value: "true"}
             {{- end }}
             - {name: WEAVE_CHAIN, value: {{ join "," $chained | default "none" | quote }}}
-            - {name: WEAVE_SOCKET_GROUP, value: "56788"}
             {{- if .Values.cni.exclusive }}
             - {name: WEAVE_EXCLUSIVE, value: "true"}
             {{- end }}

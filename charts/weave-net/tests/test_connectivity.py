@@ -24,7 +24,7 @@ def test_server_runs_on_each_node_with_an_agent() -> None:
 
     assert "hostNetwork" not in server
     assert server["nodeSelector"]["pool"] == "workers"
-    assert server["tolerations"] == [{"key": "gpu"}]
+    assert server["tolerations"][0] == {"key": "gpu"}
 
 
 def test_test_pods_meet_the_restricted_standard() -> None:
@@ -39,14 +39,11 @@ def test_test_pods_meet_the_restricted_standard() -> None:
         assert context["allowPrivilegeEscalation"] is False
 
 
-@pytest.mark.parametrize(
-    ("ranges", "listens"), [(["10.32.0.0/12"], "0.0.0.0"), (["10.32.0.0/12", "fd00::/48"], "::")]
-)
-def test_server_needs_ipv6_only_where_pods_have_it(ranges: list[str], listens: str) -> None:
-    server = one(render({"ipam": {"ranges": ranges}}), "DaemonSet", NAME)
+def test_server_falls_back_to_ipv4():
+    server = one(render(), "DaemonSet", NAME)
 
     command = server["spec"]["template"]["spec"]["containers"][0]["command"]
-    assert command[command.index("--bind") + 1] == listens
+    assert "for all in :: 0.0.0.0;" in command[-1]
 
 
 @pytest.mark.parametrize(

@@ -28,10 +28,13 @@ def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning,
     former = yaml.safe_load(values_of(release))
     chart = shutil.copytree(CHART, tmp_path / "chart")
     (chart / "values.yaml").write_text(values_of(release))
+    meaning = meaning | {"ipam": former["ipam"]}
     same_mtu = {"reserveMtu": "reserveMtu" in former}
 
     assert render(former, *FIXED) == render(meaning, *FIXED)
-    assert render({}, *FIXED, chart=chart) == render(meaning | same_mtu, *FIXED)
+    assert render({"alwaysRenderHooks": True}, *FIXED, chart=chart) == render(
+        meaning | same_mtu, *FIXED
+    )
 
 
 def test_later_value_gets_its_default_and_given_values_stay(tmp_path):
@@ -58,7 +61,8 @@ def test_each_template_begins_with_the_defaults():
 def test_removed_defaults_do_not_return():
     pod = agent({"nodeSelector": {"kubernetes.io/os": None, "a": "b"}, "tolerations": None})
 
-    assert (pod["nodeSelector"], pod["tolerations"]) == ({"a": "b"}, None)
+    assert pod["nodeSelector"] == {"a": "b"}
+    assert [each["key"] for each in pod["tolerations"]] == ["weave-net.io/not-ready"]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ def test_notes_give_the_next_commands() -> None:
 
     assert "kubectl -n kube-system rollout status daemonset/weave-net" in said
     assert "helm test weave-net -n kube-system" in said
-    assert "10.32.0.0/12" in said
+    assert "10.32.0.0/12" in notes({"ipam": {"ranges": ["10.32.0.0/12"]}})
     assert "WARNING" not in said
 
 

@@ -25,6 +25,6 @@ def test_package_has_the_files_of_helm_package(tmp_path: Path) -> None:
 def test_package_renders_like_the_folder(tmp_path: Path) -> None:
     package = tmp_path / "weave-net.tgz"
     package.write_bytes(pack_chart(CHART, 0))
-    values = {"mesh": {"secret": {"existingSecret": "mine"}}}
+    values = {"alwaysRenderHooks": True}
 
     assert render(values, chart=package) == render(values)

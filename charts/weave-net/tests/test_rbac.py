@@ -4,50 +4,53 @@ from __future__ import annotations
 
 from tests.k8s.rendering import one, render
 
-NODES = [
-    {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list", "watch"]},
-    {"apiGroups": [""], "resources": ["nodes/status"], "verbs": ["patch"]},
-]
-POLICIES = [
-    {"apiGroups": [""], "resources": ["pods"], "verbs": ["list", "watch"]},
-    {"apiGroups": [""], "resources": ["namespaces"], "verbs": ["list", "watch"]},
-    {
-        "apiGroups": ["networking.k8s.io"],
-        "resources": ["networkpolicies"],
-        "verbs": ["list", "watch"],
-    },
-    {
-        "apiGroups": ["policy.networking.k8s.io"],
-        "resources": ["clusternetworkpolicies"],
-        "verbs": ["list", "watch"],
-    },
-    {"apiGroups": [""], "resources": ["services"], "verbs": ["list"]},
-    {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]},
-]
+ALWAYS = {
+    "nodes": "get list watch",
+    "nodes/status": "patch",
+    "pods": "list",
+    "services": "list",
+    "servicecidrs": "list",
+    "configmaps kube-proxy kubeadm-config": "get",
+}
+POLICIES = {
+    "pods": "list watch",
+    "namespaces": "list watch",
+    "networkpolicies": "list watch",
+    "clusternetworkpolicies": "list watch",
+    "adminnetworkpolicies baselineadminnetworkpolicies": "list",
+    "events": "create",
+}
+
+
+def rights(role):
+    return {
+        " ".join(rule["resources"] + rule.get("resourceNames", [])): " ".join(rule["verbs"])
+        for rule in role["rules"]
+    }
 
 
 def test_cluster_role_has_only_the_necessary_verbs() -> None:
-    assert one(render(), "ClusterRole")["rules"] == NODES + POLICIES
+    assert rights(one(render(), "ClusterRole")) == ALWAYS | POLICIES
 
 
-def test_account_reads_only_nodes_without_network_policy() -> None:
+def test_account_watches_only_nodes_without_network_policy() -> None:
     items = render({"networkPolicy": {"enabled": False}})
 
-    assert one(items, "ClusterRole")["rules"] == NODES
+    assert rights(one(items, "ClusterRole")) == ALWAYS
 
 
-def test_account_can_patch_nodes_only_with_a_startup_taint() -> None:
-    items = render({"kubernetes": {"startupTaint": "example/wait"}})
+def test_right_to_taint_concerns_only_nodes():
+    role = one(render(), "ClusterRole", "weave-net-taints")
 
-    assert "patch" in one(items, "ClusterRole")["rules"][0]["verbs"]
+    assert rights(role) == {"nodes": "get list patch", "nodes/status": "patch"}
 
 
 def test_account_can_change_only_one_configmap() -> None:
-    first, second = one(render(), "Role")["rules"]
-
-    assert first["resourceNames"] == ["weave-net"]
-    assert "delete" not in first["verbs"]
-    assert second["verbs"] == ["create"]
+    assert rights(one(render(), "Role")) == {
+        "configmaps weave-net": "get list watch update",
+        "configmaps": "create",
+        "daemonsets weave-net": "get",
+    }
 
 
 def test_account_can_create_events_of_nodes_without_network_policy() -> None:

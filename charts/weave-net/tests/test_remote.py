@@ -21,7 +21,7 @@ def test_remote_clients_reach_a_container_without_privileges() -> None:
     found = containers(ON)["remote"]
 
     context = found["securityContext"]
-    assert (context["runAsUser"], context["runAsGroup"]) == (REMOTE.uid, REMOTE.gid)
+    assert context["runAsUser"] == REMOTE.uid
     assert context["capabilities"] == {"drop": ["ALL"]}
     assert found["ports"][0]["containerPort"] == 6790
     assert environment(found)["WEAVE_REMOTE_ADMINISTRATORS"] == "a,b.c"

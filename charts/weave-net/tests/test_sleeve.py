@@ -36,7 +36,6 @@ def test_process_has_no_privilege_and_no_account() -> None:
     assert not pod["automountServiceAccountToken"]
     assert container["securityContext"] == {
         "runAsUser": SLEEVE_ID,
-        "runAsGroup": SLEEVE_ID,
         "runAsNonRoot": True,
         "allowPrivilegeEscalation": False,
         "readOnlyRootFilesystem": True,

@@ -52,6 +52,7 @@ def test_job_has_only_the_necessary_verbs() -> None:
         ("configmaps", "weave-net"): ["get", "update", "delete"],
         ("configmaps",): ["create"],
         ("pods",): ["list"],
+        ("jobs", NAME): ["get"],
     }
 
 

@@ -51,7 +51,10 @@ def test_defaults_fit_selinux_and_docker():
     pod = agent()
 
     assert pod["securityContext"]["seLinuxOptions"] == {"type": "spc_t"}
-    assert "runAsGroup" not in str(pod)
+    with_group = [each for each in pod["containers"] if "runAsGroup" in each["securityContext"]]
+    assert [each["securityContext"]["capabilities"]["add"] for each in with_group] == [
+        ["DAC_OVERRIDE"]
+    ]
 
 
 def test_router_gets_the_networks_of_the_administrator():

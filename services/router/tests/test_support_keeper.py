@@ -153,3 +153,17 @@ async def test_search_stays_where_a_path_that_is_down_answers_again(world: World
         router.node.paths.verdicts = {PEER: Verdict(State.DOWN)}
         router.encryptor.refresh()
         await eventually(lambda: not tunnels["weave-wg"][KEY].is_silent)
+
+
+async def test_new_option_on_is_not_ready_before_the_node_has_a_key(world):
+    """A rollout would go on to the next node."""
+    async with world.router(encryption=Mode.OFF) as router:
+        tell_endpoint(router)
+        await eventually(lambda: not router.not_ready())
+
+    async with world.router(encryption=Mode.ON) as router:
+        assert "waiting for a WireGuard device" in router.not_ready()
+        tell_endpoint(router)
+        await eventually(lambda: not router.not_ready())
+
+        assert router.node.encryption.keys.public
