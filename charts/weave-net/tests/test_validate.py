@@ -100,7 +100,7 @@ def _redis(url: str, **more: str) -> Object:
             )
         ),
         (
-            {"ipam": {"defaultSubnets": ["10.64.0.0/16"]}},
+            {"ipam": {"ranges": ["10.32.0.0/12"], "defaultSubnets": ["10.64.0.0/16"]}},
             "ipam.defaultSubnets: 10.64.0.0/16 is outside of ipam.ranges (10.32.0.0/12)",
         ),
         (

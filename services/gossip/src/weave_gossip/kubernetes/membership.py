@@ -176,12 +176,13 @@ class Membership:
     async def _first_list(self) -> None:
         while True:
             try:
-                found, _ = await self._api.list_as(NODES, nodes.parse_node)
+                found, _ = await self._api.list_as(NODES, nodes.see)
             except (ApiAway, ApiRefused) as error:
                 log.warning("Failed to get peers: %s", error)
                 await asyncio.sleep(_RETRY_S)
             else:
-                self._nodes = {node.name: node for node in found}
+                self._nodes = {node.facts.name: node.facts for node in found}
+                self._serving = frozenset(node.facts.name for node in found if node.serves)
                 return
 
     def _mirrored(self, seen: Mapping[str, NodeSeen]) -> None:
