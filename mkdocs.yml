@@ -17,7 +17,8 @@ nav:
       - security.md
       - Services: [services/*]
   - Tasks:
-      - Install with Helm: chart.md
+      - install.md
+      - The chart: chart.md
       - plain-host.md
       - upgrade.md
       - operations.md
