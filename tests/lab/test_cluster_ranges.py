@@ -5,6 +5,9 @@ The tests follow each other in one lab.
 
 from __future__ import annotations
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from ipaddress import ip_address, ip_network
 
 import pytest
@@ -16,6 +19,7 @@ from weave_lab import Lab, LabSpec
 pytestmark = pytest.mark.lab
 
 PODS = ("10.244.0.16/28", "fd00:244::10/124")
+WIDER = ("10.244.0.0/24", "fd00:244::/120")
 # Each of two seeds would begin to allocate in one of them.
 SERVICES = ("10.244.0.16/30", "10.244.0.24/30", "fd00:244::10/126", "fd00:244::18/126")
 CONFIGMAPS = "/api/v1/namespaces/kube-system/configmaps"
@@ -95,3 +99,54 @@ def test_restart_keeps_the_range_and_names_a_mismatch(lab):
     node.wait_ready()
     assert is_in(node.add_pod("second").address, PODS)
     wait_until(lambda: f"Set kube-proxy's clusterCIDR to {','.join(PODS)}" in status(node))
+
+
+@contextmanager
+def no_loss(lab):
+    one, other = (node.pod("first") for node in lab.nodes())
+    is_over = threading.Event()
+
+    def ping(address):
+        while not is_over.is_set():
+            done = one.exec(["ping", "-nq", "-c100", "-i0.01", "-W5", address])
+            assert " 0% packet loss" in done.stdout, done.stdout
+
+    with ThreadPoolExecutor() as pool:
+        results = pool.map(ping, other.addresses)
+        try:
+            yield
+        finally:
+            is_over.set()
+        list(results)
+
+
+def restart(node, ranges):
+    node.stop()
+    node.start(environment={"IPALLOC_RANGE": ",".join(ranges)})
+
+
+def test_another_range_is_refused_and_pods_go_on(lab):
+    node = lab.node("n2")
+
+    with no_loss(lab):
+        restart(node, ("10.245.0.0/24", "fd00:245::/120"))
+        wait_until(lambda: "cannot change to" in status(node), state=lambda: status(node))
+        assert node.not_ready_reason()
+        restart(node, ())
+        node.wait_ready()
+
+
+def test_range_is_widened_while_pods_run(lab):
+    one, other = lab.nodes()
+
+    with no_loss(lab):
+        for node in (one, other):
+            restart(node, WIDER)
+            node.wait_ready()
+            wait_until(lambda: "(1 established" in status(one), state=lambda: status(one))
+        wait_until(lambda: (one.log("ipam") + other.log("ipam")).count("owner taken over") >= 2)
+        pods = [other.add_pod(f"new-{number}") for number in range(5)]
+
+    added = [address for pod in pods for address in pod.addresses if not is_in(address, PODS)]
+    assert {ip_address(address).version for address in added} == {4, 6}
+    assert all(reaches(one.pod("first"), address) for address in added)

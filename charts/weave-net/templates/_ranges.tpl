@@ -107,20 +107,29 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- end }}
 {{- end }}
 
-{{/* Stops an upgrade that changes the range of a running cluster. A second address family may come or go. */}}
+{{/* Stops an upgrade that changes the range of a running cluster, unless it widens it. A second address family may come or go. */}}
 {{- define "weave-net.rangesStay" -}}
 {{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace (include "weave-net.name" .) }}
 {{- $present := list }}
-{{- if gt (int (dig "status" "numberReady" 0 $agents)) 0 }}
+{{- $record := "" }}
+{{- $isEarlier := eq (dig "metadata" "labels" "app.kubernetes.io/version" "" $agents) "0.1.0" }}
+{{- if and .Values.ipam.ranges (gt (int (dig "status" "numberReady" 0 $agents)) 0) }}
 {{- range dig "spec" "template" "spec" "containers" list $agents }}
 {{- range .env }}{{ if eq .name "IPALLOC_RANGE" }}{{ $present = splitList "," .value }}{{ end }}{{ end }}
 {{- end }}
+{{- /* Agents that can widen a range record it as "revision:base64". */}}
+{{- $record = dig "data" "ranges" "" (lookup "v1" "ConfigMap" .Release.Namespace "weave-net") }}
+{{- if and $record (not $present) }}{{ $present = splitList ":" $record | last | b64dec | splitList "," }}{{ end }}
 {{- end }}
 {{- range $old := $present }}
 {{- range $new := $.Values.ipam.ranges }}
-{{- $isSame := eq (include "weave-net.range" (list "ipam.ranges" $old)) (include "weave-net.range" (list "ipam.ranges" $new)) }}
-{{- if and (eq (contains ":" $old) (contains ":" $new)) (not $isSame) }}
-{{- fail (printf "ipam.ranges: the running cluster uses %s and cannot change to %s; uninstall weave-net first." $old $new) }}
+{{- $from := include "weave-net.range" (list "ipam.ranges" $old) | fromJson }}
+{{- $to := include "weave-net.range" (list "ipam.ranges" $new) | fromJson }}
+{{- if ne (contains ":" $old) (contains ":" $new) }}
+{{- else if or (gt (int $to.length) (int $from.length)) (not (include "weave-net.beginAlike" (list $from $to $to.length))) }}
+{{- fail (printf "ipam.ranges: the running cluster uses %s and cannot change to %s; give a range that contains it, or uninstall weave-net first." $old $new) }}
+{{- else if and (lt (int $to.length) (int $from.length)) (not $record) $isEarlier }}
+{{- fail (printf "ipam.ranges: the running release cannot widen %s; upgrade with that range first, and then change it to %s." $old $new) }}
 {{- end }}
 {{- end }}
 {{- end }}

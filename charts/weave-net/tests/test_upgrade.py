@@ -28,6 +28,7 @@ SECRET: Object = {
 def present(server: FakeApiServer) -> Object:
     """The Secret that an installation has created."""
     server.objects["/api/v1"] = kinds("v1", "secrets", "Secret")
+    server.objects["/api/v1"]["resources"] += kinds("v1", "configmaps", "ConfigMap")["resources"]
     server.objects["/apis/apps/v1"] = kinds("apps/v1", "daemonsets", "DaemonSet")
     server.objects[f"/api/v1/namespaces/kube-system/secrets/{NAME}"] = made = dict(SECRET)
     return made
@@ -89,6 +90,8 @@ async def test_upgrade_that_turns_encryption_off_keeps_sleeve_until_the_next_one
         (3, ["10.32.0.0/12", "FD00::/48"], ""),
         (3, ["10.64.0.0/12"], "the running cluster uses 10.32.0.0/12 and cannot change to 10.64"),
         (3, ["10.32.0.0/12", "fd01::/48"], "the running cluster uses fd00::/48 and cannot change"),
+        (3, ["10.0.0.0/10", "fd00::/40"], ""),
+        (3, ["10.32.0.0/13"], "give a range that contains it"),
         # The first range did not fit to the nodes.
         (0, ["10.64.0.0/12"], ""),
     ],
@@ -107,6 +110,27 @@ async def test_upgrade_keeps_the_range_of_a_running_cluster(
 
     with pytest.raises(Refused, match=reason) if reason else nullcontext():
         assert await upgraded(server, tmp_path, {"ipam": {"ranges": ranges}})
+
+
+async def test_upgrade_keeps_the_range_that_agents_have_recorded(server, present, tmp_path):
+    agents = {"apiVersion": "apps/v1", "kind": "DaemonSet", "status": {"numberReady": 3}}
+    record = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"ranges": "1:MTAuMjQ0LjAuMC8xNg=="}}
+    server.objects["/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"] = agents
+    server.objects["/api/v1/namespaces/kube-system/configmaps/weave-net"] = record
+
+    assert await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.240.0.0/12"]}})
+    with pytest.raises(Refused, match=r"uses 10\.244\.0\.0/16 and cannot change"):
+        await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.32.0.0/12"]}})
+
+
+async def test_upgrade_does_not_widen_the_range_of_an_earlier_release(server, present, tmp_path):
+    agents = one(render({"ipam": {"ranges": ["10.32.0.0/12"]}}), "DaemonSet")
+    agents["metadata"]["labels"]["app.kubernetes.io/version"] = "0.1.0"
+    path = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
+    server.objects[path] = agents | {"status": {"numberReady": 3}}
+
+    with pytest.raises(Refused, match="upgrade with that range first"):
+        await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.32.0.0/11"]}})
 
 
 @pytest.mark.parametrize(

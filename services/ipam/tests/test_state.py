@@ -160,7 +160,8 @@ async def test_temporary_wrong_range_loses_nothing(stores: Stores) -> None:
         node.config = replace(right, ipalloc_range=(Prefix.parse("10.48.0.0/12"),))
         await node.start()
         assert await node.lookup("a") == [held]
-        assert (await node.status()).families[0].universe == "10.48.0.0/12"
+        assert "cannot change to 10.48.0.0/12" in (await node.status()).reason
+        assert await node.ring() == ring
         await node.stop()
 
         node.config = right

@@ -7,7 +7,7 @@ the view. See docs/adr/0002-ring-documents.md.
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NewType
 
 from weave_model.peer import PeerName
@@ -101,6 +101,12 @@ class RingDocument:
     received: tuple[Received, ...] = ()
     claim: Claim | None = None
     ended: tuple[Ended, ...] = ()
+    widened_from: Prefix | None = field(default=None, repr=False)
+
+    @property
+    def first_range(self) -> Prefix:
+        """The range that the seeds shared."""
+        return self.widened_from or self.universe
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,11 +49,14 @@ def choose_targets(config: Config, loaded: Loaded) -> list[Target]:
 
 
 def make_facts(
-    config: Config, settings: Settings, underlay_addresses: tuple[bytes, ...]
+    config: Config,
+    settings: Settings,
+    underlay_addresses: tuple[bytes, ...],
+    features: tuple[str, ...] = (),
 ) -> PeerFacts:
     """What this peer publishes about itself."""
     return PeerFacts(
-        features=(TCP_PATH_TLS,),
+        features=(TCP_PATH_TLS, *features),
         nickname=settings.nickname,
         instance=os.urandom(INSTANCE_BYTES),
         listen_port=settings.port,

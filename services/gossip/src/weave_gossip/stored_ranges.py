@@ -9,7 +9,9 @@ from google.protobuf.message import DecodeError
 
 from weave.ipam.v1 import ring_pb2
 from weave_gossip.codec.facts import FactsCodec
+from weave_gossip.codec.identity import MAX_UNIVERSES
 from weave_gossip.core.documents import TOPIC_PEERS
+from weave_gossip.core.facts import WIDENED
 from weave_gossip.state import Loaded
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
@@ -27,12 +29,19 @@ def last_ranges(loaded: Loaded) -> tuple[Prefix, ...]:
 
 def used_ranges(loaded: Loaded) -> tuple[Prefix, ...]:
     """The ranges in which ipam of this peer owns blocks, without a family that was taken out."""
-    own = {each.family: each for writer, each in rings(loaded) if writer == loaded.name}
+    own = {each.family: each for writer, each in _rings(loaded) if writer == loaded.name}
     last = last_ranges(loaded) or sorted(own.values())
     return tuple(own.get(each.family, each) for each in last) if own else ()
 
 
-def rings(loaded: Loaded) -> Iterator[tuple[PeerName, Prefix]]:
+def widened(loaded: Loaded, ranges: tuple[Prefix, ...]) -> tuple[str, ...]:
+    """The features that name narrower ranges, which other peers may still have."""
+    known = {each for _, each in _rings(loaded)}.difference(ranges)
+    inside = sorted(each for each in known if any(ours.contains(each) for ours in ranges))
+    return tuple(f"{WIDENED}{each}" for each in inside[:MAX_UNIVERSES])
+
+
+def _rings(loaded: Loaded) -> Iterator[tuple[PeerName, Prefix]]:
     """Writer and range of each ring document with blocks."""
     for document in loaded.documents:
         if document.id.topic == "ring":

@@ -37,7 +37,7 @@ from weave_gossip.settings import Settings
 from weave_gossip.signing import Ed25519Signer
 from weave_gossip.start import choose_targets, log_start, machine_of_state, make_facts, make_mesh
 from weave_gossip.state import STATE_FORMAT, SeenDocuments, load_state, prepare, targets_entry
-from weave_gossip.stored_ranges import last_ranges, used_ranges
+from weave_gossip.stored_ranges import last_ranges, used_ranges, widened
 from weave_gossip.tcp_path.paths import TcpPaths
 from weave_gossip.underlay import Underlay
 from weave_gossip.views import Views
@@ -128,7 +128,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         underlay = Underlay(
             cluster.underlay_addresses if cluster else lambda: config.underlay_address, targets
         )
-        facts = make_facts(config, settings, underlay.find())
+        facts = make_facts(config, settings, underlay.find(), widened(loaded, config.ipalloc_range))
         signer = Ed25519Signer(loaded.key, is_new=loaded.is_key_new)
         mesh = make_mesh(config, loaded, facts, targets, signer)
         now = asyncio.get_running_loop().time

@@ -30,6 +30,7 @@ from weave_ipam.effect_runner import EffectRunner
 from weave_ipam.errors import NameChanged, RangeUnfit, Starting
 from weave_ipam.gossip_client import GossipClient, Identity
 from weave_ipam.mesh_inputs import TOPICS, MeshInputs, seen_documents
+from weave_ipam.range_change import accepted, pod_addresses
 from weave_ipam.router_client import RouterClient
 from weave_ipam.unmet_peers import UnmetPeers
 from weave_model.peer import PeerName
@@ -71,6 +72,8 @@ class Node:
         self._auditor: Auditor | None = None
         # The reason why there is no owner yet, and later why the addresses in use are unknown.
         self._missing = "starting"
+        # Why the configured range is not used. It stops a rollout at this node.
+        self._refusal = ""
 
     @property
     def name(self) -> PeerName | None:
@@ -120,6 +123,8 @@ class Node:
         """The reason why an Allocate would fail. Empty: it would succeed, or the range is full."""
         if self._owner is None:
             return self._missing
+        if self._refusal:
+            return self._refusal
         if self._owner.store_failure:
             return self._owner.store_failure
         if self._owner.allocator.needs_adoption:
@@ -174,15 +179,18 @@ class Node:
         self, name: PeerName, known: Identity | None, entries: Mapping[str, bytes]
     ) -> None:
         assert self._store
-        state_of(entries, self.store_name)  # This finds damaged entries.
-        families = self._config.families
-        universes = {family.family: family.universe for family in families}
-        entries, aside = for_ranges(entries, universes)
         state = state_of(entries, self.store_name)
         is_shared, folder = bool(self._config.store_url), self._config.state_dir
         boot = identity.boot_of(entries, state.generation, current_boot_id())
         if is_shared:
             boot = identity.keep_boot(folder, boot)
+        families, pods = self._config.families, pod_addresses(state, boot.generation)
+        if state.name == name:
+            families, self._refusal = accepted(families, state, entries, pods)
+        if self._refusal:
+            log.error("%s", self._refusal)
+        entries, aside = for_ranges(entries, {f.family: f.universe for f in families}, pods)
+        state = state_of(entries, self.store_name)
         options = Options(
             name=name,
             families=families,

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18weave/ipam/v1/ring.proto\x12\rweave.ipam.v1\")\n\x06Prefix\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0c\x12\x0e\n\x06length\x18\x02 \x01(\r\"\xc6\x02\n\x0cRingDocument\x12\'\n\x08universe\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12$\n\x06\x62locks\x18\x02 \x03(\x0b\x32\x14.weave.ipam.v1.Block\x12$\n\x06grants\x18\x03 \x03(\x0b\x32\x14.weave.ipam.v1.Grant\x12\'\n\x07genesis\x18\x04 \x01(\x0b\x32\x16.weave.ipam.v1.Genesis\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x0f\n\x07granted\x18\x06 \x01(\x04\x12)\n\x08received\x18\x07 \x03(\x0b\x32\x17.weave.ipam.v1.Received\x12#\n\x05\x63laim\x18\x08 \x01(\x0b\x32\x14.weave.ipam.v1.Claim\x12(\n\x05\x65nded\x18\t \x03(\x0b\x32\x19.weave.ipam.v1.EndedLives\"B\n\x05\x42lock\x12%\n\x06prefix\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x12\n\ngeneration\x18\x02 \x01(\x04\"m\n\x05Grant\x12%\n\x06prefix\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\n\n\x02to\x18\x03 \x01(\x0c\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\x0e\n\x06number\x18\x05 \x01(\x04\"8\n\x08Received\x12\r\n\x05\x64onor\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x0e\n\x06number\x18\x03 \x01(\x04\")\n\nEndedLives\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\"@\n\x05\x43laim\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\'\n\x08prefixes\x18\x02 \x03(\x0b\x32\x15.weave.ipam.v1.Prefix\"\x18\n\x07Genesis\x12\r\n\x05seeds\x18\x01 \x03(\x0c\",\n\x0bSpaceAdvice\x12\x0c\n\x04\x66ree\x18\x01 \x01(\x04\x12\x0f\n\x07leaving\x18\x02 \x01(\x08\"\xb7\x01\n\nPaxosState\x12\'\n\x08promised\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Ballot\x12\'\n\x08\x61\x63\x63\x65pted\x18\x02 \x01(\x0b\x32\x15.weave.ipam.v1.Ballot\x12.\n\x0e\x61\x63\x63\x65pted_value\x18\x03 \x01(\x0b\x32\x16.weave.ipam.v1.Genesis\x12\'\n\x08universe\x18\x04 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\")\n\x06\x42\x61llot\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x10\n\x08proposer\x18\x02 \x01(\x0c\"\xf6\x01\n\x0cSpaceMessage\x12.\n\x07request\x18\x01 \x01(\x0b\x32\x1b.weave.ipam.v1.SpaceRequestH\x00\x12,\n\x06\x64\x65nied\x18\x02 \x01(\x0b\x32\x1a.weave.ipam.v1.SpaceDeniedH\x00\x12\x30\n\x08question\x18\x03 \x01(\x0b\x32\x1c.weave.ipam.v1.ClaimQuestionH\x00\x12\x39\n\x0f\x61\x63knowledgement\x18\x04 \x01(\x0b\x32\x1e.weave.ipam.v1.AcknowledgementH\x00\x12\x13\n\x0btraceparent\x18\x05 \x01(\tB\x06\n\x04\x62ody\"d\n\x0cSpaceRequest\x12\x0e\n\x06\x66\x61mily\x18\x01 \x01(\r\x12%\n\x06within\x18\x02 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x0e\n\x06in_use\x18\x04 \x01(\x08\"e\n\x0bSpaceDenied\x12\x0e\n\x06\x66\x61mily\x18\x01 \x01(\r\x12%\n\x06within\x18\x02 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07resting\x18\x04 \x01(\x08\"H\n\rClaimQuestion\x12\'\n\x08universe\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x0e\n\x06number\x18\x02 \x01(\x04\"\xa4\x01\n\x0f\x41\x63knowledgement\x12\'\n\x08universe\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x0e\n\x06number\x18\x02 \x01(\x04\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12$\n\x05owned\x18\x04 \x03(\x0b\x32\x15.weave.ipam.v1.Prefix\x12#\n\x04used\x18\x05 \x03(\x0b\x32\x15.weave.ipam.v1.Prefix\"6\n\x05\x46\x65nce\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x10\n\x08\x63laimant\x18\x03 \x01(\x0c\".\n\x06\x46\x65nces\x12$\n\x06\x66\x65nces\x18\x01 \x03(\x0b\x32\x14.weave.ipam.v1.Fence\"=\n\x0cRegistration\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x10\n\x08nickname\x18\x03 \x01(\t\"5\n\x07Returns\x12*\n\x05lives\x18\x01 \x03(\x0b\x32\x1b.weave.ipam.v1.Registrationb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18weave/ipam/v1/ring.proto\x12\rweave.ipam.v1\")\n\x06Prefix\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0c\x12\x0e\n\x06length\x18\x02 \x01(\r\"\xf3\x02\n\x0cRingDocument\x12\'\n\x08universe\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12$\n\x06\x62locks\x18\x02 \x03(\x0b\x32\x14.weave.ipam.v1.Block\x12$\n\x06grants\x18\x03 \x03(\x0b\x32\x14.weave.ipam.v1.Grant\x12\'\n\x07genesis\x18\x04 \x01(\x0b\x32\x16.weave.ipam.v1.Genesis\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x0f\n\x07granted\x18\x06 \x01(\x04\x12)\n\x08received\x18\x07 \x03(\x0b\x32\x17.weave.ipam.v1.Received\x12#\n\x05\x63laim\x18\x08 \x01(\x0b\x32\x14.weave.ipam.v1.Claim\x12(\n\x05\x65nded\x18\t \x03(\x0b\x32\x19.weave.ipam.v1.EndedLives\x12+\n\x0cwidened_from\x18\n \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\"B\n\x05\x42lock\x12%\n\x06prefix\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x12\n\ngeneration\x18\x02 \x01(\x04\"m\n\x05Grant\x12%\n\x06prefix\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\n\n\x02to\x18\x03 \x01(\x0c\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\x0e\n\x06number\x18\x05 \x01(\x04\"8\n\x08Received\x12\r\n\x05\x64onor\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x0e\n\x06number\x18\x03 \x01(\x04\")\n\nEndedLives\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\"@\n\x05\x43laim\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\'\n\x08prefixes\x18\x02 \x03(\x0b\x32\x15.weave.ipam.v1.Prefix\"\x18\n\x07Genesis\x12\r\n\x05seeds\x18\x01 \x03(\x0c\",\n\x0bSpaceAdvice\x12\x0c\n\x04\x66ree\x18\x01 \x01(\x04\x12\x0f\n\x07leaving\x18\x02 \x01(\x08\"\xb7\x01\n\nPaxosState\x12\'\n\x08promised\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Ballot\x12\'\n\x08\x61\x63\x63\x65pted\x18\x02 \x01(\x0b\x32\x15.weave.ipam.v1.Ballot\x12.\n\x0e\x61\x63\x63\x65pted_value\x18\x03 \x01(\x0b\x32\x16.weave.ipam.v1.Genesis\x12\'\n\x08universe\x18\x04 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\")\n\x06\x42\x61llot\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x10\n\x08proposer\x18\x02 \x01(\x0c\"\xf6\x01\n\x0cSpaceMessage\x12.\n\x07request\x18\x01 \x01(\x0b\x32\x1b.weave.ipam.v1.SpaceRequestH\x00\x12,\n\x06\x64\x65nied\x18\x02 \x01(\x0b\x32\x1a.weave.ipam.v1.SpaceDeniedH\x00\x12\x30\n\x08question\x18\x03 \x01(\x0b\x32\x1c.weave.ipam.v1.ClaimQuestionH\x00\x12\x39\n\x0f\x61\x63knowledgement\x18\x04 \x01(\x0b\x32\x1e.weave.ipam.v1.AcknowledgementH\x00\x12\x13\n\x0btraceparent\x18\x05 \x01(\tB\x06\n\x04\x62ody\"d\n\x0cSpaceRequest\x12\x0e\n\x06\x66\x61mily\x18\x01 \x01(\r\x12%\n\x06within\x18\x02 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x0e\n\x06in_use\x18\x04 \x01(\x08\"e\n\x0bSpaceDenied\x12\x0e\n\x06\x66\x61mily\x18\x01 \x01(\r\x12%\n\x06within\x18\x02 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07resting\x18\x04 \x01(\x08\"H\n\rClaimQuestion\x12\'\n\x08universe\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x0e\n\x06number\x18\x02 \x01(\x04\"\xa4\x01\n\x0f\x41\x63knowledgement\x12\'\n\x08universe\x18\x01 \x01(\x0b\x32\x15.weave.ipam.v1.Prefix\x12\x0e\n\x06number\x18\x02 \x01(\x04\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12$\n\x05owned\x18\x04 \x03(\x0b\x32\x15.weave.ipam.v1.Prefix\x12#\n\x04used\x18\x05 \x03(\x0b\x32\x15.weave.ipam.v1.Prefix\"6\n\x05\x46\x65nce\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x10\n\x08\x63laimant\x18\x03 \x01(\x0c\".\n\x06\x46\x65nces\x12$\n\x06\x66\x65nces\x18\x01 \x03(\x0b\x32\x14.weave.ipam.v1.Fence\"=\n\x0cRegistration\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x10\n\x08nickname\x18\x03 \x01(\t\"5\n\x07Returns\x12*\n\x05lives\x18\x01 \x03(\x0b\x32\x1b.weave.ipam.v1.Registrationb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,41 +34,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PREFIX']._serialized_start=43
   _globals['_PREFIX']._serialized_end=84
   _globals['_RINGDOCUMENT']._serialized_start=87
-  _globals['_RINGDOCUMENT']._serialized_end=413
-  _globals['_BLOCK']._serialized_start=415
-  _globals['_BLOCK']._serialized_end=481
-  _globals['_GRANT']._serialized_start=483
-  _globals['_GRANT']._serialized_end=592
-  _globals['_RECEIVED']._serialized_start=594
-  _globals['_RECEIVED']._serialized_end=650
-  _globals['_ENDEDLIVES']._serialized_start=652
-  _globals['_ENDEDLIVES']._serialized_end=693
-  _globals['_CLAIM']._serialized_start=695
-  _globals['_CLAIM']._serialized_end=759
-  _globals['_GENESIS']._serialized_start=761
-  _globals['_GENESIS']._serialized_end=785
-  _globals['_SPACEADVICE']._serialized_start=787
-  _globals['_SPACEADVICE']._serialized_end=831
-  _globals['_PAXOSSTATE']._serialized_start=834
-  _globals['_PAXOSSTATE']._serialized_end=1017
-  _globals['_BALLOT']._serialized_start=1019
-  _globals['_BALLOT']._serialized_end=1060
-  _globals['_SPACEMESSAGE']._serialized_start=1063
-  _globals['_SPACEMESSAGE']._serialized_end=1309
-  _globals['_SPACEREQUEST']._serialized_start=1311
-  _globals['_SPACEREQUEST']._serialized_end=1411
-  _globals['_SPACEDENIED']._serialized_start=1413
-  _globals['_SPACEDENIED']._serialized_end=1514
-  _globals['_CLAIMQUESTION']._serialized_start=1516
-  _globals['_CLAIMQUESTION']._serialized_end=1588
-  _globals['_ACKNOWLEDGEMENT']._serialized_start=1591
-  _globals['_ACKNOWLEDGEMENT']._serialized_end=1755
-  _globals['_FENCE']._serialized_start=1757
-  _globals['_FENCE']._serialized_end=1811
-  _globals['_FENCES']._serialized_start=1813
-  _globals['_FENCES']._serialized_end=1859
-  _globals['_REGISTRATION']._serialized_start=1861
-  _globals['_REGISTRATION']._serialized_end=1922
-  _globals['_RETURNS']._serialized_start=1924
-  _globals['_RETURNS']._serialized_end=1977
+  _globals['_RINGDOCUMENT']._serialized_end=458
+  _globals['_BLOCK']._serialized_start=460
+  _globals['_BLOCK']._serialized_end=526
+  _globals['_GRANT']._serialized_start=528
+  _globals['_GRANT']._serialized_end=637
+  _globals['_RECEIVED']._serialized_start=639
+  _globals['_RECEIVED']._serialized_end=695
+  _globals['_ENDEDLIVES']._serialized_start=697
+  _globals['_ENDEDLIVES']._serialized_end=738
+  _globals['_CLAIM']._serialized_start=740
+  _globals['_CLAIM']._serialized_end=804
+  _globals['_GENESIS']._serialized_start=806
+  _globals['_GENESIS']._serialized_end=830
+  _globals['_SPACEADVICE']._serialized_start=832
+  _globals['_SPACEADVICE']._serialized_end=876
+  _globals['_PAXOSSTATE']._serialized_start=879
+  _globals['_PAXOSSTATE']._serialized_end=1062
+  _globals['_BALLOT']._serialized_start=1064
+  _globals['_BALLOT']._serialized_end=1105
+  _globals['_SPACEMESSAGE']._serialized_start=1108
+  _globals['_SPACEMESSAGE']._serialized_end=1354
+  _globals['_SPACEREQUEST']._serialized_start=1356
+  _globals['_SPACEREQUEST']._serialized_end=1456
+  _globals['_SPACEDENIED']._serialized_start=1458
+  _globals['_SPACEDENIED']._serialized_end=1559
+  _globals['_CLAIMQUESTION']._serialized_start=1561
+  _globals['_CLAIMQUESTION']._serialized_end=1633
+  _globals['_ACKNOWLEDGEMENT']._serialized_start=1636
+  _globals['_ACKNOWLEDGEMENT']._serialized_end=1800
+  _globals['_FENCE']._serialized_start=1802
+  _globals['_FENCE']._serialized_end=1856
+  _globals['_FENCES']._serialized_start=1858
+  _globals['_FENCES']._serialized_end=1904
+  _globals['_REGISTRATION']._serialized_start=1906
+  _globals['_REGISTRATION']._serialized_end=1967
+  _globals['_RETURNS']._serialized_start=1969
+  _globals['_RETURNS']._serialized_end=2022
 # @@protoc_insertion_point(module_scope)

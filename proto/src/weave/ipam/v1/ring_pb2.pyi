@@ -58,6 +58,7 @@ class RingDocument(_message.Message):
     RECEIVED_FIELD_NUMBER: _builtins.int
     CLAIM_FIELD_NUMBER: _builtins.int
     ENDED_FIELD_NUMBER: _builtins.int
+    WIDENED_FROM_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """The life of the writer. A fence ends all lives before its epoch."""
     granted: _builtins.int
@@ -88,6 +89,10 @@ class RingDocument(_message.Message):
     def ended(self) -> _containers.RepeatedCompositeFieldContainer[Global___EndedLives]:
         """Ended lives that other peers must know, or the life of the writer itself after it has left."""
 
+    @_builtins.property
+    def widened_from(self) -> Global___Prefix:
+        """The range that the seeds shared. Absent if that is `universe`."""
+
     def __init__(
         self,
         *,
@@ -100,10 +105,11 @@ class RingDocument(_message.Message):
         received: _abc.Iterable[Global___Received] | None = ...,
         claim: Global___Claim | None = ...,
         ended: _abc.Iterable[Global___EndedLives] | None = ...,
+        widened_from: Global___Prefix | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "genesis", b"genesis", "universe", b"universe"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "genesis", b"genesis", "universe", b"universe", "widened_from", b"widened_from"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "claim", b"claim", "ended", b"ended", "epoch", b"epoch", "genesis", b"genesis", "granted", b"granted", "grants", b"grants", "received", b"received", "universe", b"universe"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "claim", b"claim", "ended", b"ended", "epoch", b"epoch", "genesis", b"genesis", "granted", b"granted", "grants", b"grants", "received", b"received", "universe", b"universe", "widened_from", b"widened_from"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,6 +12,8 @@ TAG_BYTES = 4
 
 # A feature: the peer uses TLS on its TCP paths for packets of pods.
 TCP_PATH_TLS = "tcp-path-tls"
+# A feature, followed by a range. The peer has widened that range, and accepts peers that have not.
+WIDENED = "widened:"
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,6 +83,8 @@ def encode_ring(document: RingDocument) -> bytes:
         ],
         ended=[_ended_to(each) for each in document.ended],
     )
+    if document.widened_from is not None:
+        message.widened_from.CopyFrom(prefix_to_proto(document.widened_from))
     if document.claim is not None:
         message.claim.number = document.claim.number
         message.claim.prefixes.extend(prefixes_to_proto(document.claim.prefixes))
@@ -117,6 +119,9 @@ def decode_ring(payload: bytes) -> RingDocument:
         ),
         claim=_claim_from(message.claim) if message.HasField("claim") else None,
         ended=tuple(map(_ended_from, message.ended)),
+        widened_from=(
+            prefix_from_proto(message.widened_from) if message.HasField("widened_from") else None
+        ),
     )
 
 

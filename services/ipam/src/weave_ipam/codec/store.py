@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
 from weave.ipam.v1 import state_pb2
@@ -12,6 +12,7 @@ from weave_ipam.codec.values import parse, prefix_from_proto, prefixes_to_proto
 from weave_ipam.core import records
 from weave_ipam.core.documents import AcceptorState, family_key, family_of_key
 from weave_ipam.core.records import Allocation, Record, State
+from weave_ipam.core.ring.widening import fits
 from weave_ipam.errors import StateDamaged
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid
@@ -61,13 +62,13 @@ def state_of(entries: Mapping[str, bytes], store: str) -> State:
 
 
 def for_ranges(
-    entries: Mapping[str, bytes], universes: Mapping[Family, Prefix]
+    entries: Mapping[str, bytes], universes: Mapping[Family, Prefix], pods: Collection[Prefix] = ()
 ) -> tuple[dict[str, bytes], dict[str, bytes]]:
     """Returns the entries that fit these ranges, and the changes that set the others aside.
 
     A wrong range by mistake must not cost the blocks that this peer owns in the right one. So the
     document of an unused range is kept under another key, and comes back with its range. All
-    entries must be readable (see `state_of`).
+    entries must be readable (see `state_of`). `pods` are the addresses of running pods.
     """
     chosen, aside = dict(entries), dict[str, bytes]()
     for family in Family:
@@ -75,6 +76,10 @@ def for_ranges(
         stored = decode_ring(entries[key]).universe if key in entries else None
         if stored == universe:
             continue
+        if stored and universe and fits(own := decode_ring(entries[key]), universe):
+            is_meant = own.widened_from is not None or any(map(stored.contains, pods))
+            if is_meant or _aside_key(universe) not in entries:
+                continue
         if stored is not None:
             aside[_aside_key(stored)] = entries[key]
         if universe is not None and _aside_key(universe) in entries:

@@ -20,7 +20,7 @@ from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.takeover.takeovers import Takeovers
-from weave_model.prefix import Family
+from weave_model.prefix import Family, subtract
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,12 +54,15 @@ def assemble(
         initial = Initial(
             family_options.universe, options.name, options.init, acceptor, rng, effects
         )
-        initial.remember(fit.geneses.get(family_options.universe))
+        former = filter(family_options.universe.contains, fit.geneses)
+        first = max(former, key=lambda each: each.length, default=family_options.universe)
+        initial.remember(fit.geneses.get(first))
         own = fit.documents.get(family)
         if own is not None:
             # If this peer left the cluster before, its document says that its own life is over.
             lives.learn(own.ended)
         ring = Ring(family_options.universe, own, initial, peers, lives, effects)
+        ring.replicas.remember(first)
         pools[family] = Pool(
             family_options, ring, peers, rng, effects, quarantine_s=options.quarantine_s
         )
@@ -69,5 +72,8 @@ def assemble(
     queue = RequestQueue(allocations, pools, effects, quarantine_s=options.quarantine_s)
     allocations.load(fit.quarantine, now, options.quarantine_s)
     takeovers = Takeovers(peers, lives, pools, rng, effects)
+    for family, document in fit.documents.items():
+        if added := subtract([document.universe], [state.documents[family].universe]):
+            takeovers.claimants[family].want(added)
     leaving = Leaving(peers, all_pools, takeovers.own_life, effects)
     return Parts(peers, lives, pools, allocations, queue, takeovers, leaving)

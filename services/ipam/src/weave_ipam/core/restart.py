@@ -6,12 +6,13 @@ from dataclasses import replace
 
 from weave_ipam.core.effects import Effect, Note, Persist, Severity
 from weave_ipam.core.options import Options
-from weave_ipam.core.records import DocumentGone, Record, State
+from weave_ipam.core.records import DocumentGone, DocumentRecord, Record, State
+from weave_ipam.core.ring.widening import fits, resized
 
 
 def fitting(state: State, options: Options, effects: list[Effect]) -> State:
     """Returns the state without the rings and votes of another peer name, and without the
-    documents of another range.
+    documents of another range. A document that fits into the new range stays.
 
     Allocations and quarantined addresses always stay, because pods may still use them. The log
     texts are those of Weave Net.
@@ -26,7 +27,12 @@ def fitting(state: State, options: Options, effects: list[Effect]) -> State:
         documents, acceptors, geneses = {}, {}, {}
     for family, document in list(documents.items()):
         ours = ranges.get(family)
-        if document.universe != ours:
+        if ours is not None and document.universe != ours and fits(document, ours):
+            text = f"the range changed from {document.universe} to {ours}"
+            effects.append(Note(Severity.INFO, text))
+            documents[family] = resized(replace(document, claim=None), ours, document.first_range)
+            records.append(DocumentRecord(documents[family]))
+        elif document.universe != ours:
             text = f"our range is {ours}" if ours is not None else "we have no such range"
             effects.append(
                 _note(f"Deleting persisted data for IPAM range {document.universe}; {text}")

@@ -19,6 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
+from weave_gossip.core.facts import WIDENED
 from weave_gossip.core.messages import Hello, Refusal, RefusalCode, describe_collision
 from weave_model.peer import PeerName
 
@@ -130,6 +131,8 @@ def _check_lives(
 def _check_universes(own: Hello, theirs: Hello) -> Refusal | None:
     for mine in own.universes:
         for other in theirs.universes:
+            if WIDENED + other in own.features or WIDENED + mine in theirs.features:
+                continue
             if (":" in mine) == (":" in other) and mine != other:
                 reason = (
                     f"{theirs.name}({theirs.nickname}) shares out {other}, "

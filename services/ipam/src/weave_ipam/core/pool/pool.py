@@ -30,6 +30,7 @@ from weave_ipam.core.ring.changes import give
 from weave_ipam.core.ring.paxos import acceptor_fault
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.ring.view import Title
+from weave_ipam.core.ring.widening import probe_addresses
 from weave_model.attachment import NODE_CONTAINER_ID
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, subtract
@@ -63,6 +64,7 @@ class Pool:
         self._candidates = Candidates(ring, peers, self.advice, rng)
         self._effects = effects
         self._held: list[Prefix] = []
+        self._services: list[Prefix] = []
         self._donor = Donor(ring, self.space, peers, effects, self.quarantine)
 
     @property
@@ -79,16 +81,22 @@ class Pool:
         """Processes new documents. See `Ring.refresh` for the parameter and the result."""
         if not self.ring.refresh(epoch):
             return False
+        self._update_reserved()
         self._update_held()
         self.is_supplied = True
         return True
 
     def reserve(self, services: tuple[Prefix, ...]) -> bool:
         """Replaces the addresses of Services. Returns whether they have changed."""
-        own = [each for each in services if each.family is self.family]
-        if own == self.space.reserved:
+        self._services = [each for each in services if each.family is self.family]
+        return self._update_reserved()
+
+    def _update_reserved(self) -> bool:
+        view, documents = self.ring.view, self.ring.replicas.documents.values()
+        reserved = self._services + (probe_addresses(view, documents) if view else [])
+        if reserved == self.space.reserved:
             return False
-        self.space.reserve(own)
+        self.space.reserve(reserved)
         self.is_supplied = True
         return True
 

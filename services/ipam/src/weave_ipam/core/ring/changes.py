@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 from weave_ipam.core.ring.limits import MAX_GENERATION
 from weave_ipam.core.ring.view import Title, View, has_arrived
+from weave_ipam.core.ring.widening import belongs
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, cover, subtract
 from weave_model.ring import (
@@ -54,7 +55,7 @@ def settle(
     `own` is the current document. Its blocks and grants do not count if it is from another life or
     names another first ring. `documents` are those from which `view` was computed.
     """
-    is_new_here = own is None or own.genesis != view.genesis
+    is_new_here = own is None or own.genesis != view.genesis or not belongs(own, view.first_range)
     has_share = is_new_here and standing.epoch == FIRST
     received = own.received if own is not None else ()
     if own is None or own.epoch < standing.epoch or is_new_here:

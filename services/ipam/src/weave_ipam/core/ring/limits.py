@@ -22,8 +22,11 @@ def incompatible(received: Prefix | None, ours: Prefix) -> str:
 
 def document_fault(universe: Prefix, document: RingDocument) -> str | None:
     """Returns the reason why a document cannot belong to this ring. None: it can."""
-    if document.universe != universe:
+    if not universe.contains(document.first_range):
         return incompatible(document.universe, universe)
+    universe = document.universe
+    if not universe.contains(document.first_range):
+        return f"the first range {document.first_range} lies outside the range {universe}"
     claimed = document.claim.prefixes if document.claim is not None else ()
     entries = sum(map(len, (document.blocks, document.grants, document.received, claimed)))
     if entries > MAX_ENTRIES:

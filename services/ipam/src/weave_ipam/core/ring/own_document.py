@@ -14,6 +14,7 @@ from weave_ipam.core.ring.genesis import differing, seeds_within
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.replicas import Replicas
 from weave_ipam.core.ring.view import View
+from weave_ipam.core.ring.widening import resized
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, subtract
 from weave_model.ring import Claim, Ended, Epoch, RingDocument
@@ -98,8 +99,9 @@ class OwnDocument:
         the fence. And they are the lives of the seeds that once owned a part of the blocks.
         Otherwise a peer that knows only the first ring would give that part back to such a seed.
         """
+        document = resized(document, self._replicas.universe, self._replicas.first_range())
         space = (*held(document), *(grant.prefix for grant in document.grants))
-        former = seeds_within(document.universe, document.genesis, self._lives.ended, space)
+        former = seeds_within(document.first_range, document.genesis, self._lives.ended, space)
         named = (self._unaware() | former) - {self._peers.me}
         ended = {Ended(peer, self._lives.before(peer)) for peer in named}
         ended.update(self._ended)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from weave_ipam.core.documents import UNVERSIONED, DocumentVersion, Unreadable
+from weave_ipam.core.ring import widening
 from weave_ipam.core.ring.genesis import differing
-from weave_ipam.core.ring.limits import document_fault
+from weave_ipam.core.ring.limits import document_fault, incompatible
 from weave_ipam.core.ring.lives import Lives
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
@@ -20,7 +21,9 @@ class Replicas:
         self.documents: dict[PeerName, RingDocument] = {}
         # Grows with each change of `documents`.
         self.changes = 0
-        self._universe = universe
+        self.universe = universe
+        # The first range if no document names one.
+        self._remembered = universe
         self._me = me
         self._lives = lives
         self._is_outdated = False
@@ -28,6 +31,7 @@ class Replicas:
         self._versions: dict[PeerName, DocumentVersion] = {}
         # The result of `geneses`, and the value of `changes` at that time.
         self._geneses: tuple[set[Genesis], int] = set(), 0
+        self._first = universe, -1
 
     @property
     def own(self) -> RingDocument | None:
@@ -40,6 +44,10 @@ class Replicas:
         return self.documents.keys()
 
     # Changes
+
+    def remember(self, first: Prefix) -> None:
+        """Takes the range of a first ring that this peer has stored."""
+        self._remembered = first
 
     def put_own(self, document: RingDocument) -> None:
         """Replaces the document of this peer."""
@@ -68,7 +76,7 @@ class Replicas:
         self.discard(writer)
         self._versions[writer] = version
         fault = (
-            value.reason if isinstance(value, Unreadable) else document_fault(self._universe, value)
+            value.reason if isinstance(value, Unreadable) else document_fault(self.universe, value)
         )
         if fault is not None:
             self._faults[writer] = fault
@@ -95,12 +103,21 @@ class Replicas:
 
     # Queries
 
+    def first_range(self) -> Prefix:
+        """Returns the range that the seeds shared."""
+        if self._first[1] != self.changes:
+            first = widening.first_range(self.documents.values(), self.own, self._remembered)
+            self._first = first, self.changes
+        return self._first[0]
+
     def living(self, genesis: Genesis) -> dict[PeerName, RingDocument]:
         """Returns the documents of living peers that belong to the ring with this genesis."""
         return {
             writer: document
             for writer, document in self.documents.items()
-            if document.genesis == genesis and not self._lives.is_over(writer, document)
+            if document.genesis == genesis
+            and widening.belongs(document, self.first_range())
+            and not self._lives.is_over(writer, document)
         }
 
     def epoch_of(self, peer: PeerName) -> Epoch:
@@ -150,14 +167,20 @@ class Replicas:
     def geneses(self) -> set[Genesis]:
         """Returns the first rings that the documents name. Nearly always there is only one."""
         if self._geneses[1] != self.changes:
-            named = {document.genesis for document in self.documents.values()}
+            first = self.first_range()
+            named = {d.genesis for d in self.documents.values() if d.first_range == first}
             self._geneses = named, self.changes
         return self._geneses[0]
 
     def rejected(self, genesis: Genesis | None) -> dict[PeerName, str]:
         """Returns the reason for each document that does not belong to the ring with this
         genesis."""
-        rejected = dict(self._faults)
+        first = self.first_range()
+        rejected = self._faults | {
+            writer: incompatible(document.first_range, first)
+            for writer, document in self.documents.items()
+            if writer != self._me and not widening.belongs(document, first)
+        }
         if self.geneses() == {genesis}:
             return rejected
         for writer, document in self.documents.items():

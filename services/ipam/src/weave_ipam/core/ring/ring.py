@@ -204,7 +204,12 @@ class Ring:
             self.view = None
             return
         self._documents = self.replicas.living(genesis)
-        view = compute_view(self.universe, genesis, self._documents, self._lives.ended)
+        first = self.replicas.first_range()
+        view = compute_view(self.universe, genesis, self._documents, self._lives.ended, first)
         # Most changes do not move a block. Then the results that `view` has stored still hold.
-        if self.view is None or self.view.genesis != genesis or self.view.segments != view.segments:
+        if (
+            self.view is None
+            or (self.view.genesis, self.view.first_range) != (genesis, first)
+            or self.view.segments != view.segments
+        ):
             self.view = view

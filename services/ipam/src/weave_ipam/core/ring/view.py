@@ -64,8 +64,15 @@ class View:
     """The owners of all addresses: sorted segments that do not overlap. An address outside all
     segments has no owner."""
 
-    def __init__(self, universe: Prefix, genesis: Genesis, segments: list[Segment]) -> None:
+    def __init__(
+        self,
+        universe: Prefix,
+        genesis: Genesis,
+        segments: list[Segment],
+        first_range: Prefix | None = None,
+    ) -> None:
         self.universe = universe
+        self.first_range = first_range or universe
         self.genesis = genesis
         self.segments = segments
         self._starts = [segment.start for segment in segments]
@@ -174,11 +181,12 @@ def compute_view(
     genesis: Genesis,
     documents: Mapping[PeerName, RingDocument],
     ended: Mapping[PeerName, Epoch] = MappingProxyType({}),
+    first_range: Prefix | None = None,
 ) -> View:
     """Computes the owners of all addresses.
 
     The documents must be valid, have this genesis, and come from living peers. All lives of a peer
-    before its epoch in `ended` are over.
+    before its epoch in `ended` are over. The seeds shared `first_range`, by default the universe.
     """
     bits, listed = universe.family.bits, Title.LISTED
     # (address, length, -generation, owner, kind). After sorting, a block comes before the blocks
@@ -196,11 +204,14 @@ def compute_view(
             entries.append(
                 (prefix.address, prefix.length, -grant.generation - 1, grant.to, Title.GRANTED)
             )
-    for seed, prefix in shares(universe, genesis):
+    for seed, prefix in shares(first_range or universe, genesis):
         if seed not in documents and seed not in ended:
             entries.append((prefix.address, prefix.length, 0, seed, Title.SHARE))
     entries.sort()
-    return View(universe, genesis, _sweep(entries, bits))
+    view = View(universe, genesis, _sweep(entries, bits), first_range)
+    if any(document.universe.length < universe.length for document in documents.values()):
+        return View(universe, genesis, list(view.within(universe)), first_range)
+    return view
 
 
 def _sweep(entries: list[tuple[int, int, int, PeerName, Title]], bits: int) -> list[Segment]:

@@ -70,7 +70,8 @@ class Takeovers:
         """Another peer asks about its claim. This peer answers only if it knows its own life.
 
         If this peer has another range, it does not answer. Its operator may have given it a wrong
-        range by mistake, and its pods still use addresses of the former one.
+        range by mistake, and its pods still use addresses of the former one. Or the claimant has a
+        wider range, whose added space this node cannot reach yet.
         """
         life = self.own_life
         epoch = self._lives.before(self._peers.me) if life.has_left else life.epoch
