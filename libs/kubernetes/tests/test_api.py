@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import ssl
 import traceback
 from pathlib import Path
 
@@ -127,3 +128,20 @@ async def test_error_does_not_contain_an_invalid_token(
 
     shown = "".join(traceback.format_exception(caught.value))
     assert "cret" not in shown
+
+
+async def test_authority_without_key_usage_is_accepted_with_strict_defaults(server, monkeypatch):
+    """These are the defaults from Python 3.13 on."""
+    create, made = ssl.create_default_context, []
+
+    def strict(**options):
+        made.append(create(**options))
+        made[-1].verify_flags |= ssl.VERIFY_X509_STRICT
+        return made[-1]
+
+    monkeypatch.setattr(ssl, "create_default_context", strict)
+
+    await server.client().list(NODES)
+
+    assert not made[0].verify_flags & ssl.VERIFY_X509_STRICT
+    assert made[0].verify_mode is ssl.CERT_REQUIRED

@@ -200,6 +200,8 @@ class ApiClient:
                 context = ssl.create_default_context(cadata=authority.decode())
             except (ssl.SSLError, ValueError) as error:
                 raise ApiAway(f"{self._account_dir / 'ca.crt'} is not a certificate") from error
+            # From Python 3.13 on it refuses a CA without key usage, which Kubernetes accepts.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             self._tls = (authority, context)
         return self._tls[1]
 

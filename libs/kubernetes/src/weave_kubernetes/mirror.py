@@ -17,7 +17,7 @@ class Mirror(Generic[T]):
     """The parsed objects by name.
 
     `changed` gets all of them after each change. `away` is called when the API server could not be
-    reached.
+    reached. `listing` is called before the objects of a new list count.
     """
 
     def __init__(
@@ -28,10 +28,13 @@ class Mirror(Generic[T]):
         changed: Callable[[dict[str, T]], None],
         rng: random.Random,
         away: Callable[[], None] = lambda: None,
+        *,
+        listing: Callable[[], None] = lambda: None,
     ) -> None:
         self._parse = parse
         self._changed = changed
         self._away = away
+        self._listing = listing
         self._objects: dict[str, T] = {}
         self._follower: Follower[tuple[str, T]] = Follower(api, path, self, self, rng)
 
@@ -54,6 +57,7 @@ class Mirror(Generic[T]):
 
     def listed(self, items: list[tuple[str, T]]) -> None:
         """See `Listener`."""
+        self._listing()
         self._objects = dict(items)
         self._changed(self._objects)
 

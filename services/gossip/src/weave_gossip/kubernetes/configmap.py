@@ -119,7 +119,13 @@ class ConfigMapCoordination:
             self._last_seen = await self._kept.load()
         path = f"{self._folder}?fieldSelector=metadata.name%3D{self._name}"
         mirror = Mirror[Object](
-            self._api, path, lambda item: item, self._mirrored, self._rng, self._go_by_last_seen
+            self._api,
+            path,
+            lambda item: item,
+            self._mirrored,
+            self._rng,
+            self._go_by_last_seen,
+            listing=self._forget_version,
         )
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(mirror.run())
@@ -147,6 +153,10 @@ class ConfigMapCoordination:
         log.warning("%s: the API server is unreachable, using the last known entries", self._place)
         self._entries.replace(self._last_seen)
         self._show()
+
+    def _forget_version(self) -> None:
+        """A new list always counts, because versions go back after a restore of etcd."""
+        self._version = 0
 
     def _show(self) -> None:
         self._is_shown = True
