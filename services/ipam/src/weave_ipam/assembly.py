@@ -60,7 +60,6 @@ class Node:
     def __init__(self, config: Config, supervisor: Supervisor) -> None:
         self.ring: Table[Family, RingView] = Table()
         self.latency = Latency()
-        self.store_name = hide_password(config.store_url) or str(config.state_dir)
         self._config = config
         self._supervisor = supervisor
         self._channels = [connect(config.gossip_path), connect(config.router_path)]
@@ -74,6 +73,11 @@ class Node:
         self._missing = "starting"
         # Why the configured range is not used. It stops a rollout at this node.
         self._refusal = ""
+
+    @property
+    def store_name(self) -> str:
+        """The place of the state, for texts."""
+        return hide_password(self._config.store_url) or str(self._config.state_dir)
 
     @property
     def name(self) -> PeerName | None:

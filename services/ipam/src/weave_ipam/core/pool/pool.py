@@ -64,7 +64,6 @@ class Pool:
         self._candidates = Candidates(ring, peers, self.advice, rng)
         self._effects = effects
         self._held: list[Prefix] = []
-        self._services: list[Prefix] = []
         self._donor = Donor(ring, self.space, peers, effects, self.quarantine)
 
     @property
@@ -81,24 +80,18 @@ class Pool:
         """Processes new documents. See `Ring.refresh` for the parameter and the result."""
         if not self.ring.refresh(epoch):
             return False
-        self._update_reserved()
+        self.reserve(self.space.services)
         self._update_held()
         self.is_supplied = True
         return True
 
     def reserve(self, services: tuple[Prefix, ...]) -> bool:
-        """Replaces the addresses of Services. Returns whether they have changed."""
-        self._services = [each for each in services if each.family is self.family]
-        return self._update_reserved()
-
-    def _update_reserved(self) -> bool:
+        """Replaces the addresses of Services. Returns whether the reserved ones have changed."""
         view, documents = self.ring.view, self.ring.replicas.documents.values()
-        reserved = self._services + (probe_addresses(view, documents) if view else [])
-        if reserved == self.space.reserved:
-            return False
-        self.space.reserve(reserved)
-        self.is_supplied = True
-        return True
+        own = tuple(each for each in services if each.family is self.family)
+        has_changed = self.space.reserve(own, probe_addresses(view, documents) if view else [])
+        self.is_supplied |= has_changed
+        return has_changed
 
     def supply(self) -> None:
         """Makes the queue try the waiting requests again. The caller uses it after changes that may

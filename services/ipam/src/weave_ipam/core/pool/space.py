@@ -35,6 +35,7 @@ class Space:
         self.changes = 0
         self._taken = IntervalSet()
         self._taken_in_held = 0
+        self.services: tuple[Prefix, ...] = ()
         self.reserved: list[Prefix] = []
         self._blocks: list[Prefix] = []
         # The blocks without the reserved addresses.
@@ -61,10 +62,14 @@ class Space:
         )
         self.conflicting = {address for address in self.used if not self.is_held(address)}
 
-    def reserve(self, prefixes: list[Prefix]) -> None:
-        """Replaces the addresses that are never free."""
-        self.reserved = prefixes
+    def reserve(self, services: tuple[Prefix, ...], probes: list[Prefix]) -> bool:
+        """Replaces the addresses that are never free. Returns whether they have changed."""
+        self.services, reserved = services, [*services, *probes]
+        if reserved == self.reserved:
+            return False
+        self.reserved = reserved
         self.set_held(self._blocks)
+        return True
 
     def is_reserved(self, address: int) -> bool:
         """Returns whether the address is never free."""
