@@ -22,6 +22,7 @@ nav:
       - plain-host.md
       - upgrade.md
       - operations.md
+      - address-range.md
       - network-policy.md
       - api.md
       - remote-clients.md
