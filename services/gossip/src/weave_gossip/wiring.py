@@ -94,8 +94,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         )
         coordination = await _open_coordination(config, store)
         stack.push_async_callback(coordination.close)
-        if cluster:
-            ranges = _range_keeper(config, coordination)
+        ranges = _range_keeper(config, coordination) if cluster else None
+        if ranges:
             stack.callback(ranges.close)
             config = _with_ranges(
                 config, await ranges.start(used_ranges(loaded), last_ranges(loaded))
@@ -165,7 +165,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("underlay", follow_underlay(underlay, changes, network, own))
         supervisor.start("coordination", coordination.follow())
         supervisor.start("seen documents", seen.run())
-        if cluster:
+        if cluster and ranges:
             supervisor.start("range record", ranges.keep_record())
             supervisor.start("range settings", ranges.follow_settings(lambda: len(cluster.nodes())))
             cluster.begin(supervisor, driver, views)

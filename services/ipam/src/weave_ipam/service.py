@@ -39,7 +39,11 @@ class Node(Protocol):
     """The parts of the process that the service needs."""
 
     ring: Table[Family, RingView]
-    store_name: str
+
+    @property
+    def store_name(self) -> str:
+        """The place of the state, for texts."""
+        ...
 
     @property
     def name(self) -> PeerName | None:

@@ -80,16 +80,17 @@ class Pool:
         """Processes new documents. See `Ring.refresh` for the parameter and the result."""
         if not self.ring.refresh(epoch):
             return False
-        self.reserve(self.space.services)
+        if self.ring.view is not None:
+            documents = self.ring.replicas.documents.values()
+            self.space.reserve("probes", probe_addresses(self.ring.view, documents))
         self._update_held()
         self.is_supplied = True
         return True
 
     def reserve(self, services: tuple[Prefix, ...]) -> bool:
-        """Replaces the addresses of Services. Returns whether the reserved ones have changed."""
-        view, documents = self.ring.view, self.ring.replicas.documents.values()
-        own = tuple(each for each in services if each.family is self.family)
-        has_changed = self.space.reserve(own, probe_addresses(view, documents) if view else [])
+        """Replaces the addresses of Services. Returns whether they have changed."""
+        own = [each for each in services if each.family is self.family]
+        has_changed = self.space.reserve("services", own)
         self.is_supplied |= has_changed
         return has_changed
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from weave_ipam.core.pool.intervals import IntervalSet
 from weave_model.attachment import AttachmentKey, Workload
@@ -35,8 +36,7 @@ class Space:
         self.changes = 0
         self._taken = IntervalSet()
         self._taken_in_held = 0
-        self.services: tuple[Prefix, ...] = ()
-        self.reserved: list[Prefix] = []
+        self._reserved: dict[str, list[Prefix]] = {}
         self._blocks: list[Prefix] = []
         # The blocks without the reserved addresses.
         self._held_starts: list[int] = []
@@ -50,7 +50,7 @@ class Space:
         self.changes += 1
         self._held_starts, self._held_ends = [], []
         self._blocks = coalesce(prefixes)
-        for prefix in subtract(self._blocks, self.reserved) if self.reserved else self._blocks:
+        for prefix in subtract(self._blocks, chain(*self._reserved.values())):
             if self._held_ends and self._held_ends[-1] == prefix.address:
                 self._held_ends[-1] = prefix.end
             else:
@@ -62,22 +62,21 @@ class Space:
         )
         self.conflicting = {address for address in self.used if not self.is_held(address)}
 
-    def reserve(self, services: tuple[Prefix, ...], probes: list[Prefix]) -> bool:
-        """Replaces the addresses that are never free. Returns whether they have changed."""
-        self.services, reserved = services, [*services, *probes]
-        if reserved == self.reserved:
+    def reserve(self, purpose: str, prefixes: list[Prefix]) -> bool:
+        """Replaces the addresses that are kept for a purpose. Returns whether they have changed."""
+        if prefixes == self._reserved.get(purpose, []):
             return False
-        self.reserved = reserved
+        self._reserved[purpose] = prefixes
         self.set_held(self._blocks)
         return True
 
     def is_reserved(self, address: int) -> bool:
         """Returns whether the address is never free."""
-        return any(each.contains_address(address) for each in self.reserved)
+        return any(each.contains_address(address) for each in chain(*self._reserved.values()))
 
     def is_held(self, address: int) -> bool:
         """Returns whether the address is in a block of this peer."""
-        if self.reserved and self.is_reserved(address):
+        if self._reserved and self.is_reserved(address):
             return any(each.contains_address(address) for each in self._blocks)
         return self._is_usable(address)
 
