@@ -20,7 +20,7 @@ from weave_model.prefix import Family
 from weave_router.core import naming
 
 _TABLE = "inet weave"
-_CHAINS = ("guard", "guard_in", "guard_out", "guard_fwd", "new_from", "new_out", "nat")
+_CHAINS = ("guard", "guard_in", "guard_out", "guard_fwd", "new_from", "new_out", "last_nat")
 _UNTRACKED = "notrack accept"
 
 

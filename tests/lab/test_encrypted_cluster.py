@@ -177,7 +177,7 @@ def test_rules_stay_when_the_router_starts_before_gossip(lab: Lab) -> None:
     node = lab.node("n1")
 
     def nat_rules() -> str:
-        return node.exec(["nft", "-s", "list", "chain", "inet", "weave", "nat"]).stdout
+        return node.exec(["nft", "-s", "list", "chain", "inet", "weave", "last_nat"]).stdout
 
     before = nat_rules()
     node.kill("gossip")

@@ -28,15 +28,30 @@ def way(link: str, mtu: int, source: Prefix | None = FIRST) -> Way:
         (Underlay((LOOPBACK,)), 1500),
         (Underlay((LOOPBACK,), frozenset({way("eth0", 9000), way("eth1", 4000)})), 4000),
         (Underlay((ETH0,), frozenset({way("eth1", 9000)})), 9000),
-        (Underlay((ETH0,), frozenset({way("eth1", 9000)}), frozenset({way("eth0", 1500)})), 1500),
+        (Underlay((ETH0,), frozenset({way("eth1", 9000)}), frozenset({way("eth0", 1500)})), 9000),
+        (Underlay((ETH0,), outside=frozenset({way("vpn0", 1280)})), 1500),
+        (Underlay((ETH0,), outside=frozenset({way("eth0", 1400)})), 1400),
         # A default route of a family that no pod has.
         (Underlay((ETH0,), outside=frozenset({Way(Family.IPV6, "sit0", 1280)})), 1500),
     ],
 )
-def test_mtu_is_that_of_the_smallest_device_to_peers_and_outside(
-    around: Underlay, mtu: int
-) -> None:
-    assert around.mtu(Family.IPV4, IPV4) == mtu
+def test_mtu_is_that_of_the_smallest_device_to_peers(around: Underlay, mtu: int) -> None:
+    assert around.narrowest(Family.IPV4).mtu == mtu
+
+
+@pytest.mark.parametrize(
+    ("outside", "families", "mtu"),
+    [
+        (1500, IPV4, 1450),
+        (1200, IPV4, 1200),
+        (1200, set(Family), 1280),
+        (1200, {Family.IPV6}, 1450),
+    ],
+)
+def test_pod_mtu_fits_the_way_outside(outside: int, families: set[Family], mtu: int) -> None:
+    around = Underlay((ETH0,), outside=frozenset({way("vpn0", outside)}))
+
+    assert around.pod_mtu(1450, families) == mtu
 
 
 @pytest.mark.parametrize(

@@ -60,7 +60,7 @@ def test_bridge_answers_without_a_port(a: Node) -> None:
 
 def test_pods_reach_the_outside_with_the_address_of_the_node(whole: Cluster, a: Node) -> None:
     pod = a.pods[0]
-    a.forget_rule("nat", "saddr @local4")
+    a.forget_rule("last_nat", "saddr @local4")
     whole.outsider.run("ip", "route", "del", "default")
     assert not pod.ping("10.99.0.200", count=1)
 

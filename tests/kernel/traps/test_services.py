@@ -60,7 +60,7 @@ def _isolated_bridge_ports_reach_a_service(filters: Filters) -> bool:
 
 def test_host_reaches_remote_pods_from_its_overlay_address(a: Node, b: Node) -> None:
     pod = b.pods[0]
-    a.forget_rule("nat", "oifname")
+    a.forget_rule("last_nat", "oifname")
     block = str(b.block)
     a.netns.run("ip", "addr", "del", f"{a.overlay}/32", "dev", "vxlan-6784")
     gateway = ["via", b.underlay, "dev", "vxlan-6784", "onlink", "proto", "84"]
@@ -74,7 +74,7 @@ def test_host_reaches_remote_pods_from_its_overlay_address(a: Node, b: Node) -> 
 
 def test_host_reaches_remote_pods_through_a_service(a: Node, b: Node) -> None:
     a.foreign(dnat(b.pods[0].ip, "output", f"ip daddr {SERVICE}"))
-    a.forget_rule("nat", "oifname")
+    a.forget_rule("last_nat", "oifname")
     assert not a.netns.ping(SERVICE, count=1)
 
     a.reconcile()

@@ -100,6 +100,12 @@ class Config(StoreOptions, RangeOptions):
         parse=parse_bool,
         help="keep the address of an outside client that connects to a pod through its node",
     )
+    non_masquerade_cidrs: tuple[Prefix, ...] = option(
+        (),
+        parse=Prefix.parse,
+        help="networks that route the pod range to the nodes; packets between them and pods keep "
+        "their addresses",
+    )
     direct: bool = option(
         False,
         env="WEAVE_DIRECT",

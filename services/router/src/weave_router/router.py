@@ -41,6 +41,7 @@ class Router:
                 config.mtu,
                 reserves_mtu=config.reserve_mtu,
                 no_masq_local=config.no_masq_local,
+                unmasqueraded=config.non_masquerade_cidrs,
                 direct=config.direct,
                 fast_path=config.fast_path,
                 fast_path_delay_s=config.fast_path_delay.total_seconds(),

@@ -140,7 +140,7 @@ class Attacher:
         """Creates the interface. The same thread opens the port if the port may open by then."""
         node = self._node
         link = node.attachments.free_link_name(wanted.key)
-        record = node.attachments.begin_prepare(wanted, link, node.mtu)
+        record = node.attachments.begin_prepare(wanted, link, node.pod_mtu)
         pod = pod_link(record, *self._wanted_routes(record))
         is_settled = self.sweeper.is_settled(wanted.addresses)
         open_port = self._ports.opener(record)

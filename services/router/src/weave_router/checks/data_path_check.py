@@ -12,6 +12,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 
 from weave_model.errors import DomainError
+from weave_model.prefix import Prefix
 from weave_router.checks.outside_check import OutsideCheck
 from weave_router.checks.peer_check import PeerCheck
 from weave_router.checks.probe_place import ProbePlace
@@ -97,7 +98,8 @@ class DataPathCheck:
             journeys, chains = await in_thread(self._trace)
             if is_hopeless:
                 node.data_path.block(names(chains))
-                return [Problem("forward-blocked", _explain(journeys, chains), stops_pods=True)]
+                text = _explain(journeys, chains, node.universes)
+                return [Problem("forward-blocked", text, stops_pods=True)]
             # Each chain may hide the next one. Objects that other programs removed must be restored
             # first.
             is_hopeless = chains <= tried
@@ -128,13 +130,21 @@ class DataPathCheck:
         return journeys, frozenset(chain for chain in found if chain is not None)
 
 
-def _explain(journeys: Iterable[Journey], chains: Iterable[Accept]) -> str:
+def _explain(
+    journeys: Iterable[Journey], chains: Iterable[Accept], ranges: Iterable[Prefix]
+) -> str:
+    if any(chain.table == "firewalld" for chain in chains):
+        sources = " ".join(f"--add-source={each}" for each in ranges)
+        return (
+            f"chain {names(chains)} refuses packets of pods; run "
+            f"`firewall-cmd --permanent --zone=trusted {sources} && firewall-cmd --reload`"
+        )
     if chains:
         mark = f"{ruleset.MARK:#x}/{ruleset.MARK:#x}"
         probably = "" if set(LEGACY_CHAINS.values()).isdisjoint(chains) else "probably "
         return (
             f"{probably}chain {names(chains)} refuses packets of pods; "
-            f"let it accept those with mark {mark}"
+            f"let it accept those with mark {mark}, after the rules that must apply to pods"
         )
     if any(journey.place is Place.AFTER_PREROUTING for journey in journeys):
         return "the kernel does not route packets of pods; see `ip_forward`, rp_filter and routes"

@@ -11,6 +11,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
+from weave_router.core.mtu import MIN_IPV4_MTU, MIN_IPV6_MTU
 
 # MTU of Ethernet, if the device to the peers is unknown.
 _DEFAULT_MTU = 1500
@@ -59,13 +60,24 @@ class Underlay:
         names = {way.link for way in self.peers | self.outside}
         return tuple(sorted(names | {u.name for u in self.uplinks if not u.is_loopback}))
 
-    def mtu(self, family: Family, overlay: Collection[Family]) -> int:
-        """The largest MTU that fits all devices to peers of a family. It also fits the devices to
-        the outside, for pods with addresses of the families `overlay`."""
-        mtus = [way.mtu for way in self.peers if way.family is family]
-        mtus += [way.mtu for way in self.outside if way.family in overlay]
-        holders = [u.mtu for u in self.uplinks if u.address.family is family and not u.is_loopback]
-        return min(mtus or holders or [_DEFAULT_MTU])
+    def narrowest(self, family: Family) -> Way:
+        """The way with the smallest MTU that tunnels of a family use. Without peers it is that of
+        the node's address, or else the default route."""
+        ways = [way for way in self.peers if way.family is family]
+        own = (u for u in self.uplinks if u.address.family is family and not u.is_loopback)
+        holders = {u.name: Way(family, u.name, u.mtu) for u in own}
+        # The default route of such a device may have a smaller MTU.
+        routes = [
+            w for w in self.outside if w.family is family and (w.link in holders or not holders)
+        ]
+        unknown = Way(family, "the underlay", _DEFAULT_MTU)
+        return min(ways or [*holders.values(), *routes] or [unknown], key=lambda w: (w.mtu, w.link))
+
+    def pod_mtu(self, overlay_mtu: int, families: Collection[Family]) -> int:
+        """The MTU that also fits the ways to the outside, where packets have no tunnel headers."""
+        floor = MIN_IPV6_MTU if Family.IPV6 in families else MIN_IPV4_MTU
+        outside = (max(floor, way.mtu) for way in self.outside if way.family in families)
+        return min([overlay_mtu, *outside])
 
     @property
     def routes_choose_source(self) -> bool:

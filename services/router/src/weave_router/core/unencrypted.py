@@ -43,11 +43,14 @@ def why_not_with_peer(offer: Offer | None, *, has_secret: bool, has_session: boo
     return Reason.NO_ANSWER if has_secret else Reason.STRANGER
 
 
-def why_no_tunnels(underlay: Sequence[Prefix], ranges: Collection[Family], mtu: int) -> str:
+def why_no_tunnels(
+    underlay: Sequence[Prefix], ranges: Collection[Family], mtu: int, link: str = "the underlay"
+) -> str:
     """Why encrypted tunnels to a node would carry no packets. Empty: they would.
 
     `underlay`: its addresses. A tunnel has the family of one of them, and inside WireGuard it ends
-    at an overlay address of this family. `mtu`: the smallest one of encrypted tunnels.
+    at an overlay address of this family. `mtu`: the smallest one of encrypted tunnels, which use
+    the device `link`.
     """
     if underlay and ranges and all(address.family not in ranges for address in underlay):
         family = "IPv6" if underlay[0].family is Family.IPV6 else "IPv4"
@@ -58,6 +61,6 @@ def why_no_tunnels(underlay: Sequence[Prefix], ranges: Collection[Family], mtu: 
     if Family.IPV6 in ranges and mtu < MIN_IPV6_MTU:
         return (
             f"encryption leaves an MTU of {mtu}, and IPv6 needs {MIN_IPV6_MTU}: raise the MTU "
-            f"of the underlay by {MIN_IPV6_MTU - mtu} bytes, or remove the IPv6 range"
+            f"of {link} by {MIN_IPV6_MTU - mtu} bytes, or remove the IPv6 range"
         )
     return ""

@@ -29,6 +29,8 @@ class Settings:
     # A derived MTU leaves room for encryption, also while that is off.
     reserves_mtu: bool = False
     no_masq_local: bool = True
+    # Networks that see the addresses of pods, and whose addresses the pods see.
+    unmasqueraded: tuple[Prefix, ...] = ()
     direct: bool = False
     fast_path: FastPath = FastPath.OFF
     fast_path_delay_s: float = 240.0

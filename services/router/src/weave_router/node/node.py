@@ -60,15 +60,38 @@ class Node:
     def mtu(self) -> int:
         """MTU of the overlay: that of a tunnel over the preferred underlay family. 0: unknown."""
         if self.settings.mtu:
-            return self.settings.mtu
+            return self._usable(self.settings.mtu)
         uplinks = self.host.underlay.uplinks
         return self.tunnel_mtus[uplinks[0].address.family] if uplinks else 0
+
+    @property
+    def pod_mtu(self) -> int:
+        """MTU of new pods."""
+        return self.settings.mtu or self.host.underlay.pod_mtu(self.mtu, self.families)
 
     @property
     def tunnel_mtus(self) -> dict[Family, int]:
         """The largest packet that a tunnel over each underlay family carries."""
         families = {uplink.address.family for uplink in self.host.underlay.uplinks}
-        return {family: self._tunnel_mtu(family) for family in families}
+        return {family: self._usable(self._tunnel_mtu(family)) for family in families}
+
+    def _usable(self, mtu: int) -> int:
+        """With a smaller MTU the kernel would remove IPv6 from the devices of running pods."""
+        return max(mtu, MIN_IPV6_MTU) if Family.IPV6 in self.families else mtu
+
+    def _too_narrow(self) -> str:
+        """Why the overlay cannot carry full packets of IPv6. Empty: it can, or it need not."""
+        if self.encryption.mode is not Mode.OFF and (reason := self.cannot_encrypt()):
+            return reason
+        underlay = self.host.underlay
+        mtus = [(self._tunnel_mtu(f), underlay.narrowest(f).link) for f in self.tunnel_mtus]
+        smallest, where = min([*mtus, (self.settings.mtu or MIN_IPV6_MTU, "the option --mtu")])
+        if smallest == self._usable(smallest):
+            return ""
+        return (
+            f"MTU {smallest} of the overlay is below {MIN_IPV6_MTU}, which IPv6 needs: "
+            f"raise that of {where}, or remove the IPv6 range"
+        )
 
     def _tunnel_mtu(self, family: Family) -> int:
         """Room for later encryption is only left if the MTU stays large enough for IPv6."""
@@ -77,15 +100,17 @@ class Node:
         reserves = settings.reserves_mtu and not settings.mtu and encrypted >= MIN_IPV6_MTU
         if reserves or self.encryption.mode is not Mode.OFF:
             return encrypted
-        return tunnel_mtu(family, self.host.underlay.mtu(family, self.families))
+        return tunnel_mtu(family, self.host.underlay.narrowest(family).mtu)
 
     def _encrypted_mtu(self, family: Family) -> int:
-        return tunnel_mtu(family, self.host.underlay.mtu(family, self.families), leaves_room=True)
+        return tunnel_mtu(family, self.host.underlay.narrowest(family).mtu, leaves_room=True)
 
     def cannot_encrypt(self) -> str:
         """Why encrypted tunnels would carry no packets. Empty: they would."""
-        smallest = min(map(self._encrypted_mtu, self.tunnel_mtus), default=MIN_IPV6_MTU)
-        return why_no_tunnels(self.own.underlay, self.families, smallest)
+        underlay = self.host.underlay
+        mtus = ((self._encrypted_mtu(f), underlay.narrowest(f).link) for f in self.tunnel_mtus)
+        smallest, link = min(mtus, default=(MIN_IPV6_MTU, ""))
+        return why_no_tunnels(self.own.underlay, self.families, smallest, link)
 
     @property
     def sends_clear(self) -> bool:
@@ -158,14 +183,9 @@ class Node:
             return f"no device has an underlay address of this peer ({addresses})"
         if Family.IPV6 in self.families and not self.host.has_ipv6:
             return "the kernel has no IPv6, which the IPv6 range needs: start it with IPv6"
-        if self.encryption.mode is not Mode.OFF and (reason := self.cannot_encrypt()):
-            return reason
-        smallest = min([self.mtu, *self.tunnel_mtus.values()])
-        if Family.IPV6 in self.families and smallest < MIN_IPV6_MTU:
-            return (
-                f"MTU {smallest} of the overlay is below {MIN_IPV6_MTU}, which IPv6 needs: "
-                "raise that of the underlay, or remove the IPv6 range"
-            )
+        if self.encryption.mode is not Mode.OFF:
+            # A small MTU only keeps new pods away. Running pods still need their routes.
+            return why_no_tunnels(self.own.underlay, self.families, MIN_IPV6_MTU)
         return ""
 
     def not_ready(self) -> str:
@@ -178,7 +198,7 @@ class Node:
 
     def no_attach(self) -> str:
         """The reason why an attach would fail. Empty: it would succeed."""
-        if reason := self.lacks():
+        if reason := self.lacks() or self._too_narrow():
             return reason
         if not self.data_path.stands:
             refusals = (each.text for each in self.problems if each.kind == "kernel-refused")
@@ -209,6 +229,7 @@ class Node:
             tunnel_mtus=self.tunnel_mtus,
             exposed=self.own.exposed,
             no_masq_local=self.settings.no_masq_local,
+            unmasqueraded=self.settings.unmasqueraded,
             uplinks=self.host.underlay.devices,
             routes_choose_source=self.host.underlay.routes_choose_source,
             has_ipv6=self.host.has_ipv6,

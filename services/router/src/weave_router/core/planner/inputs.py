@@ -76,6 +76,8 @@ class Options:
     tunnel_mtus: Mapping[Family, int] = field(default_factory=dict)
     exposed: bool = True
     no_masq_local: bool = True
+    # Networks that see the addresses of pods, and whose addresses the pods see.
+    unmasqueraded: tuple[Prefix, ...] = ()
     # Devices that connect the node to other hosts.
     uplinks: tuple[str, ...] = ()
     # Each uplink has its own underlay address, which IPv4 tunnel packets get as their source.

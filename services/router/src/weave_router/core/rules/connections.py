@@ -31,7 +31,7 @@ class Connection:
 
 @dataclass(frozen=True, slots=True)
 class Masquerade:
-    """What the rules masquerade (`ruleset`, chain nat): packets from pods to the outside, and
+    """What the rules masquerade (`ruleset`, chain last_nat): packets from pods to the outside, and
     packets that enter the overlay from outside."""
 
     universes: tuple[Prefix, ...]
@@ -40,6 +40,8 @@ class Masquerade:
     tunnelled: tuple[Prefix, ...] = ()
     # Packets from outside to pods of this node are masqueraded, too.
     hides_clients: bool = False
+    # Networks that see the addresses of pods, and whose addresses the pods see.
+    unmasqueraded: tuple[Prefix, ...] = ()
 
     def lacks(self, connection: Connection, own: Container[Prefix]) -> bool:
         """Whether the connection should be masqueraded but is not.
@@ -49,6 +51,9 @@ class Masquerade:
         """
         source, target = connection.source, connection.reply_source
         if source != connection.reply_destination or target in own:
+            return False
+        outside = target if _contain(self.universes, source) else source
+        if _contain(self.unmasqueraded, outside):
             return False
         if not _contain(self.universes, source):
             return _contain(self.tunnelled, target) or (

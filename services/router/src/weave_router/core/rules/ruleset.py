@@ -27,7 +27,7 @@ The guard (-450) runs before the kernel reassembles fragments (-400) and tracks 
 |             | aded      |                                                                       |
 | forward,    | marks,    | Only if a foreign forward chain drops by policy.                      |
 | postrouting | unmark    |                                                                       |
-| postrouting | nat       | Masquerades packets from pods to the outside of the universe. Also    |
+| postrouting | last_nat  | Masquerades packets from pods to the outside of the universe. Also    |
 |             |           | masquerades packets that enter the overlay with a source outside the  |
 |             |           | universe, so that the answer returns through the overlay.             |
 
@@ -48,7 +48,7 @@ from dataclasses import dataclass, field
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core import state as kernel_state
-from weave_router.core.rules import guards, limits
+from weave_router.core.rules import guards, limits, unmasqueraded
 from weave_router.core.rules.expressions import (
     HEADER,
     PODS,
@@ -66,6 +66,9 @@ TABLE = "inet weave"
 # The bits of the packet mark that we use are this one and ACCEPTED. kube-proxy uses others.
 MARK = 0x00100000
 MARK_PRIORITY = -90
+# The first chain that translates a connection decides, so ours comes after those of the host. The
+# number only orders chains of type nat. A chain cannot change its priority without a new name.
+_LAST_NAT = 1_000_000
 # Marks packets of connections that the programs of the fast path may store (services/router/bpf).
 ACCEPTED = 0x00200000
 # On the fast path, connection tracking may see data and not its acknowledgement. Then it would
@@ -109,6 +112,7 @@ class RulesetOptions:
 
     exposed: bool = True
     no_masq_local: bool = True
+    unmasqueraded: tuple[Prefix, ...] = ()
     mark_forwarded: bool = False
     encryption: Encryption = field(default_factory=Encryption)
     fast_path: bool = False
@@ -182,7 +186,8 @@ def _chains(options: RulesetOptions) -> Chains:
     chains = guards.chains(exposed=options.exposed, encryption=options.encryption)
     if options.fast_path:
         chains["guard_fwd"][1].extend([*_accepted(), *_patient()])
-    chains["nat"] = (hook("nat", "postrouting", 100), _nat(options))
+    chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
+    chains["last_nat"] = (hook("nat", "postrouting", _LAST_NAT), _nat(options))
     if options.mark_forwarded:
         chains |= _marking(options.encryption)
     return chains
@@ -192,6 +197,7 @@ def _nat(options: RulesetOptions) -> list[str]:
     rules = [f"oifname {TUNNELS} {PROBES} return"]
     # The router's own pods have the same addresses on every node.
     rules += [f"iifname {PROBE_PODS} oifname != {PODS} masquerade fully-random"]
+    rules += unmasqueraded.exceptions(options.unmasqueraded)
     rules += [
         f"{HEADER[f]} saddr @local{f} {HEADER[f]} daddr != @universe{f} masquerade fully-random"
         for f in Family

@@ -1,0 +1,52 @@
+"""Rules for networks that route the pod range, so that they and the pods keep their addresses.
+
+Such a network may hand a packet to any node, and the pod's node answers directly. The first node
+sees only one direction. So it does not track the packet, and what is not tracked is not translated.
+
+The addresses of peers are no exception, because other rules trust packets with such a source.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from weave_model.prefix import Family, Prefix, coalesce
+from weave_router.core.rules.closed_ports import TUNNEL_PORT
+from weave_router.core.rules.expressions import HEADER, PODS, Chains
+
+
+def exceptions(networks: Collection[Prefix]) -> list[str]:
+    """The rules before those that masquerade."""
+    leaving, coming = _matches(networks, "daddr"), _matches(networks, "saddr")
+    return [
+        *(f"{match} return" for match in leaving.values()),
+        *(f"oifname {PODS} {match} return" for match in coming.values()),
+    ]
+
+
+def with_guards(chains: Chains, networks: Collection[Prefix]) -> Chains:
+    """The guard chains, changed so that packets from these networks pass between nodes."""
+    if not networks:
+        return chains
+    entering, arriving = [], []
+    for f, match in _matches(networks, "saddr").items():
+        entering.append(f"{match} {HEADER[f]} daddr @remote{f} goto routed")
+        arriving.append(f"{match} {HEADER[f]} daddr @local{f} goto fragments")
+        arriving.append(f"{match} {HEADER[f]} daddr @remote{f} goto transit")
+    hooked, guard = chains["guard"]
+    return {
+        # The rules against forged tunnel packets need tracking.
+        "routed": ("", [f"udp dport {TUNNEL_PORT} accept", "notrack"]),
+        **chains,
+        "guard": (hooked, [*guard, *entering]),
+        "from_tunnel": ("", [*arriving, *chains["from_tunnel"][1]]),
+    }
+
+
+def _matches(networks: Collection[Prefix], end: str) -> dict[Family, str]:
+    found = {}
+    for f in Family:
+        if listed := ", ".join(map(str, coalesce(n for n in networks if n.family is f))):
+            field = f"{HEADER[f]} {end}"
+            found[f] = f"{field} != @universe{f} {field} {{ {listed} }} {field} != @peers{f}"
+    return found

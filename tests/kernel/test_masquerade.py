@@ -1,0 +1,95 @@
+"""The masquerade comes after the translations of the host, and has exceptions."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.kernel import packets
+from weave_model.prefix import Prefix
+from weave_router.core.planner import sets
+
+pytestmark = pytest.mark.kernel
+
+NETWORKS = (Prefix.parse("10.99.0.0/24"), Prefix.parse("10.0.0.0/8"), Prefix.parse("::/0"))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _link_local_addresses(shared):
+    """A node needs one to find the next hop of a packet with a foreign source."""
+    for node in shared.nodes:
+        node.netns.run("ip", "addr", "add", f"fe80::9:{node.number}/64", "dev", "eth0", "nodad")
+
+
+@pytest.fixture(params=["10.99.0.", "fd99::"])
+def hosts(request):
+    return request.param
+
+
+@pytest.fixture
+def routed(whole):
+    """The outsider sends all packets for pods to the first node, which has kube-proxy's rule."""
+    whole.outsider.run("ip", "route", "replace", "10.32.0.0/12", "via", "10.99.0.1")
+    whole.outsider.run("ip", "route", "replace", "fd00:32::/32", "via", "fd99::1")
+    chain = "type filter hook forward priority 0; ct state invalid drop;"
+    for node in whole.nodes[:2]:
+        node.foreign(f"table inet proxy {{ chain c {{ {chain} }}; }}")
+        node.options(unmasqueraded=NETWORKS, no_masq_local=False)
+    yield whole.outsider
+    for node in whole.nodes[:2]:
+        node.options(unmasqueraded=(), no_masq_local=True)
+
+
+def address_of(pod, hosts):
+    return pod.ip6 if ":" in hosts else pod.ip
+
+
+def seen_source(client, server, address):
+    with packets.udp_socket(server, 7000, packets.family_of(address)) as listener:
+        listener.settimeout(5)
+        packets.send_datagram(client, address, 7000, b"hello")
+        return listener.recvfrom(10)[1][0]
+
+
+@pytest.mark.parametrize("kind", ["nft", "legacy"])
+def test_foreign_snat_applies_when_our_table_is_newer(whole, a, hosts, kind):
+    nat = [f"ip{'6' * (':' in hosts)}tables-{kind}", "-t", "nat"]
+    rule = f"POSTROUTING -s {address_of(a.pods[0], hosts)} -j SNAT --to-source {hosts}77"
+    a.netns.run(*nat, "-A", *rule.split())
+    a.foreign("delete table inet weave")
+    a.reconcile()
+
+    seen = [seen_source(pod.netns, whole.outsider, f"{hosts}200") for pod in a.pods]
+
+    a.netns.run(*nat, "-F")
+    assert seen == [f"{hosts}77", f"{hosts}1"]
+
+
+@pytest.mark.parametrize("number", [0, 1], ids=["entry node", "other node"])
+def test_listed_network_and_pod_see_each_other(whole, routed, hosts, number):
+    node = whole.nodes[number]
+    pod = node.pods[0]
+    rules = sets.masquerade(node.inputs)
+    address, outside = address_of(pod, hosts), f"{hosts}200"
+
+    assert seen_source(pod.netns, routed, outside) == address
+    assert seen_source(routed, pod.netns, address) == outside
+    assert packets.can_talk_tcp(pod.netns, routed, outside)
+    assert packets.can_talk_tcp(routed, pod.netns, address)
+    assert node.netns.call(lambda: node.kernel.tracking.remove_unmasqueraded(rules)) == 0
+
+
+@pytest.mark.usefixtures("routed")
+def test_pod_reaches_a_node_inside_a_listed_network(a, b, hosts):
+    if ":" in hosts:
+        a.add_peer("fd99::2")
+        a.reconcile()
+
+    assert packets.can_talk_tcp(a.pods[0].netns, b.netns, f"{hosts}2")
+
+
+def test_listed_client_reaches_a_node_port_of_another_node(a, b, routed, hosts):
+    family = "ip6" if ":" in hosts else "ip"
+    rule = f"tcp dport 7000 dnat to {address_of(b.pods[0], hosts)}"
+    a.foreign(f"table {family} p {{ chain c {{ type nat hook prerouting priority 0; {rule}; }}; }}")
+
+    assert packets.connects(routed, b.pods[0].netns, f"{hosts}1", 7000)
