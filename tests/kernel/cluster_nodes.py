@@ -146,13 +146,14 @@ class Node:
     def drop_foreign(self) -> None:
         """Removes all tables except ours."""
         for line in self.netns.run("nft", "list", "tables").splitlines():
-            if line != "table inet weave":
+            if not line.endswith(" weave"):
                 self.netns.run("nft", "delete", *line.split())
 
     def _reconcile(self) -> list[Operation]:
         found = self.kernel.found(switches.paths(self.inputs.options))
         operations = diff(plan.plan(self.inputs, found), found)
         assert self.kernel.apply(operations) == []
+        self.kernel.arrange_gateway([port.link for port in self.inputs.ports])
         self._end_outdated()
         return operations
 

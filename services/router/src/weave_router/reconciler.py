@@ -160,6 +160,7 @@ class Reconciler:
                 postponed = set(map(id, of_port))
                 drifted = [each for each in drifted if id(each) not in postponed]
             failed += result or ()
+        await self._arrange_gateway(inputs)
         removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
         self._look_again(found, removals)
         done = (o for o in shared if isinstance(o, Add) and not is_refused(o, failed))
@@ -175,6 +176,11 @@ class Reconciler:
         self._locks.forget_epochs(moment)
         self.rounds += 1
         return failed
+
+    async def _arrange_gateway(self, inputs: Inputs) -> None:
+        links = {port.link for port in inputs.ports}.difference(naming.PROBE_LINKS)
+        if not self._node.idle and (self._last is None or self._node.settings.repairs_drift):
+            await run_in(self._executor, lambda: self._kernel.arrange_gateway(links))
 
     async def _create_again(
         self, links: set[Link], inputs: Inputs, desired: KernelState, observed: list[Operation]

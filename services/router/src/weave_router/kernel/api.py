@@ -82,6 +82,11 @@ class Kernel(Protocol):
         """
         ...
 
+    def arrange_gateway(self, links: Collection[str]) -> None:
+        """Lets the kernel answer neighbour requests for the gateway on these links of pods, as it
+        does after `attach`. A refusal is logged."""
+        ...
+
     def has_link(self, link: str) -> bool:
         """Whether there is a device with this name. May run in several threads at once."""
         ...

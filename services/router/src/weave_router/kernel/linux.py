@@ -92,6 +92,14 @@ class LinuxKernel:
             self._flow_cache.invalidate()
         return failed
 
+    def arrange_gateway(self, links: Collection[str]) -> None:
+        """See `api.Kernel`."""
+        self._firewall.gateway.arrange(links, self._pod_links.has_link)
+
+    def remove_unused_gateway(self) -> None:
+        """Ends the answers to neighbour requests, unless a pod has ever sent one."""
+        self._firewall.gateway.remove_table(if_unused=True)
+
     def apply_to_pod(self, operations: Sequence[Operation]) -> list[Failed]:
         """See `api.Kernel`."""
         failed: list[Failed] = []
@@ -114,11 +122,14 @@ class LinuxKernel:
         self, pod: PodLink, netns_path: str, known: SandboxIdentity | None = None
     ) -> Attached:
         """See `api.Kernel`."""
-        return self._pod_links.attach(pod, netns_path, known)
+        attached = self._pod_links.attach(pod, netns_path, known)
+        self._firewall.gateway.add(pod.host.name)
+        return attached
 
     def detach(self, link: str) -> bool:
         """See `api.Kernel`."""
         self._reader.indexes.pop(link, None)
+        self._firewall.gateway.remove(link)
         detached = self._pod_links.detach(link)
         self._flow_cache.invalidate()
         return detached
@@ -262,6 +273,7 @@ class LinuxKernel:
     def reset(self) -> list[str]:
         """See `api.Kernel`."""
         with self._lock:
+            self._firewall.gateway.remove_table()
             return self._writer.remove(self._reader.found(()), self._reader.indexes)
 
     def _own_addresses(self) -> Collection[Prefix]:

@@ -132,6 +132,9 @@ class FakeKernel:
                 self.objects.put(entry, self.host.links)
             return attached
 
+    def arrange_gateway(self, links: Collection[str]) -> None:
+        """See `api.Kernel`. This kernel carries no packets, so there is nothing to answer."""
+
     def has_link(self, link: str) -> bool:
         """See `api.Kernel`."""
         return (Link, link) in self.objects

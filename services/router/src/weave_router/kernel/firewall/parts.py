@@ -5,6 +5,7 @@ from __future__ import annotations
 from weave_netlink.transactions import TransactionSocket
 from weave_router.kernel.firewall.bindings import BindingSets
 from weave_router.kernel.firewall.foreign import ForeignChains
+from weave_router.kernel.firewall.gateway import Gateway
 from weave_router.kernel.firewall.nftables import Nftables
 from weave_router.kernel.firewall.table import WeaveTable
 
@@ -17,6 +18,7 @@ class FirewallParts:
         self.nft = Nftables()
         self.table = WeaveTable(self.nft)
         self.bindings = BindingSets()
+        self.gateway = Gateway()
         # For the tables of other programs.
         self.socket = TransactionSocket()
         self.foreign = ForeignChains(self.socket)
@@ -25,4 +27,5 @@ class FirewallParts:
         """Closes the sockets. The rules stay."""
         self.nft.close()
         self.bindings.close()
+        self.gateway.close()
         self.socket.close()

@@ -56,7 +56,8 @@ _NFGENMSG_BYTES = 4
 _TABLE_ATTRIBUTE = 1
 _RULE_CHAIN_ATTRIBUTE = 2
 _CHAIN_HOOK_ATTRIBUTE = 4
-_FAMILY_INET = 1
+# inet and netdev
+_OWN_FAMILIES = (1, 5)
 _OWN_TABLE = "weave"
 
 
@@ -191,7 +192,7 @@ class NftablesEvents:
 def _concerns_us(kind: int, message: Message, watched: Container[tuple[str, str]]) -> bool:
     attributes = wire.parse_attributes(message.payload, _NFGENMSG_BYTES)
     table = wire.read_text(attributes.get(_TABLE_ATTRIBUTE, b""))
-    if table == _OWN_TABLE and message.payload[0] == _FAMILY_INET:
+    if table == _OWN_TABLE and message.payload[0] in _OWN_FAMILIES:
         return True
     # kube-proxy changes chains all day. Only chains at a hook can drop packets that we forward.
     if kind in (_NFT_MSG_NEWCHAIN, _NFT_MSG_DELCHAIN):
