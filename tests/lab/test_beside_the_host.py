@@ -122,7 +122,7 @@ def test_services_and_the_nft_of_both_debian_releases_bear_each_other(node, pods
 
     assert reaches(*pods)
     why = node.exec(["weave", "why", pods[0].address, "10.99.0.254", "25"])
-    assert "chain inet host f of n1 drops" in why.stdout
+    assert "chain inet host f of this node drops" in why.stdout
     run(node, f"{newer} delete table inet host")
 
 

@@ -139,7 +139,7 @@ async def test_node_is_not_ready_when_no_rule_can_be_added(
     reason = (
         f"{probably}chain {words} refuses packets of pods; let it accept those with mark {MARK}"
     )
-    assert bench.node.not_ready() == reason
+    assert bench.node.not_ready() == f"{reason}, after the rules that must apply to pods"
     assert bench.node.data_path.blocked_by == words
 
     bench.walls = []

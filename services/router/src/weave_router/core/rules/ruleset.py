@@ -112,10 +112,10 @@ class RulesetOptions:
 
     exposed: bool = True
     no_masq_local: bool = True
-    unmasqueraded: tuple[Prefix, ...] = ()
     mark_forwarded: bool = False
     encryption: Encryption = field(default_factory=Encryption)
     fast_path: bool = False
+    unmasqueraded: tuple[Prefix, ...] = ()
 
 
 def text(options: RulesetOptions) -> str:
