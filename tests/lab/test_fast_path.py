@@ -113,6 +113,22 @@ def test_a_new_rule_stops_a_connection(lab: Lab, pods: list[Pod], target: int) -
     assert count.longest_s > 0.8
 
 
+def test_a_rule_appended_behind_ours_stops_a_connection(lab: Lab, pods: list[Pod]) -> None:
+    n1 = lab.node("n1")
+    rule(n1, "wall", "policy drop")
+    wait_until(lambda: "weave-net" in n1.exec(["nft", "list table inet wall"]).stdout)
+    before = fast_path(n1)["Sent"]
+    talk = Talk(pods[2], pods[0])
+    wait_until(lambda: fast_path(n1)["Sent"] > before, SOON_S)
+
+    n1.exec(["nft", f"add rule inet wall seen ip saddr {pods[0].address} counter drop"])
+    wait_until(lambda: "packets 0 " not in n1.exec(["nft", "list table inet wall"]).stdout)
+    time.sleep(1)
+    n1.exec(["nft", "delete table inet wall"])
+
+    assert talk.stop().longest_s > 0.8
+
+
 @pytest.mark.parametrize("direction", ["in", "out"])
 def test_a_new_policy_of_ipsec_stops_a_connection(
     lab: Lab, pods: list[Pod], direction: str
