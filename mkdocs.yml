@@ -22,6 +22,7 @@ nav:
       - plain-host.md
       - upgrade.md
       - operations.md
+      - host.md
       - address-range.md
       - network-policy.md
       - api.md

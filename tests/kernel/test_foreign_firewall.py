@@ -35,6 +35,7 @@ IPTABLES = {
     "new connections": f"-A FORWARD {BAN} -j DROP; -A FORWARD -m state --state NEW -j REJECT",
 }
 NFT = [
+    "policy drop; udp dport 5432 drop; limit rate 100/second reject",
     "policy drop; udp dport 5432 drop",
     "policy drop; udp dport vmap { 5432 : drop }; return",
     "udp dport 5432 drop; reject with tcp reset; counter log reject",

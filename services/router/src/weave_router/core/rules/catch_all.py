@@ -24,7 +24,7 @@ class Effect(enum.Enum):
     RETURN = enum.auto()
     JUMP = enum.auto()
     GOTO = enum.auto()
-    # Refuses all new connections, or rejects a whole family. At the end of a chain: a catch-all.
+    # Refuses new connections, a family, or any packet up to a rate. At the end it is a catch-all.
     REFUSE_MOST = enum.auto()
     # Rejects all TCP or all UDP. Directly before a catch-all it only chooses the kind of answer.
     REJECT_PROTOCOL = enum.auto()

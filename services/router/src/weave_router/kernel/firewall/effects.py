@@ -59,6 +59,9 @@ def _refusal(conditions: list[Expression], *, rejects: bool) -> Effect:
     if _selects_new(conditions):
         return Effect.REFUSE_MOST
     match conditions:
+        case [("limit", limit)] if not number(limit.get(5, b"")):
+            # It refuses the first packets of any kind. With the flag `over` it would be a quota.
+            return Effect.REFUSE_MOST
         case [(name, load), ("cmp", test)] if rejects and number(test[2]) == _EQUAL:
             fields = [number(load.get(index, b"")) for index in (2, 3, 4)]
             if (name, fields[0]) == ("meta", _NFPROTO):
