@@ -147,7 +147,9 @@ def test_strict_egress_includes_the_own_node(cluster, n1):
     own = [*N1, *(overlay(n1, each) for each in pod.addresses)]
 
     wait_until(lambda: not any(pings(pod, each) for each in own))
-    assert all(pings(n1, each) for each in pod.addresses)
+    # The pod has to ask for its gateway, as a virtual machine does.
+    run(pod, "ip neighbour flush dev eth0 nud all")
+    wait_until(lambda: all(pings(n1, each) for each in pod.addresses))
     assert weave(n1, "policy", "explain", "default/shut", "n1", "10250").startswith("DENIED")
 
     cluster.request("PATCH", f"{POLICIES}/shut", {"spec": {"egress": [{"to": blocks(*NODES)}]}})
@@ -169,6 +171,40 @@ def test_attached_namespaces_are_addresses_for_policies(cluster, n1, hook):
     wait_until(lambda: not any(reached(names[0])))
     for name in names:
         run(n1, f"weave detach {name}; ip netns delete {name}")
+
+
+@FAMILIES
+def test_only_a_chosen_pod_sends_for_another_network(cluster, n1, web, hook, family):
+    behind, near, far = BEHIND[family], web.addresses[family], hook.addresses[family]
+    allow(cluster, blocks(*NODES))
+
+    def gateway(name):
+        pod = cluster.add_pod("n1", f"{name}-{family}", name)
+        run(pod, f"ip link set lo up; ip address add {behind} dev lo")
+        run(n1, f"ip route replace {behind} via {pod.addresses[family]}")
+        return pod
+
+    def spoofed():
+        return run(n1, "nft list counter inet weave spoofed")
+
+    assert not pings(gateway("tenant"), near, "-I", behind)
+    for ends in ((behind, near), (near, behind)):
+        assert "source guard" in weave(n1, "why", *ends)
+
+    chosen = gateway("vpn")
+    wait_until(lambda: pings(chosen, near, "-I", behind) and pings(chosen, far, "-I", behind))
+    assert "the connection works" in weave(n1, "why", near, behind)
+    n1.stop("router")
+    n1.start("router")
+    n1.wait_ready()
+    assert pings(web, behind)
+
+    # The IPv6 network of the option contains pods and nodes.
+    for taken in (far, N1[family], f"{N1[family][:-1]}2"):
+        run(chosen, f"ip address add {taken} dev lo")
+        before = spoofed()
+        assert not pings(chosen, near, "-I", taken)
+        assert spoofed() != before
 
 
 def test_restarts_of_npc_cost_no_packet_and_no_policy(cluster, n1, web, hook):

@@ -121,6 +121,12 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
     there, node = f"packets from {pod} to {other}", case.node_of(pod)
     assert pod.item is not None
     far = pod if pod.place is Place.REMOTE_POD else other
+    if view.refused_gateway and other.place is Place.OUTSIDE:
+        text = (
+            f"{other} is behind the pod {view.refused_gateway}, and the source guard of weave-net"
+            f" on {node} drops its packets as spoofed"
+        )
+        return [stops("guard", text, "An administrator can allow its network with `gatewayPods`")]
     if hop.refusal:
         return [stops("routes", f"{node} does not forward {there}: {hop.refusal}", _ROUTES)]
     if far.place is Place.POD:

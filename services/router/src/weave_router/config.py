@@ -12,6 +12,7 @@ from pathlib import Path
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_router.core.encryption import Mode
+from weave_router.core.gateways import Gateway, parse_gateway
 from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.trust import MAX_SUBNETS
 from weave_runtime.addresses import parse_listener, parse_socket
@@ -123,6 +124,12 @@ class Config(StoreOptions, RangeOptions):
         parse=Prefix.parse,
         help="subnets of the underlay; packets of pods are not encrypted between two nodes that "
         "both trust all addresses of the other one",
+    )
+    gateway_pods: tuple[Gateway, ...] = option(
+        (),
+        parse=parse_gateway,
+        help="NAMESPACE/POD=NETWORK: the pod may send with source addresses of the network; "
+        "* in POD is any text",
     )
     reserve_mtu: bool = option(
         False,

@@ -47,6 +47,7 @@ class Router:
                 fast_path_delay_s=config.fast_path_delay.total_seconds(),
                 repairs_drift=config.drift is Drift.REPAIR,
                 resync_interval_s=config.resync_interval.total_seconds(),
+                gateways=config.gateway_pods,
             ),
             encryption=Encryption(config.encryption, trust=TrustFacts(config.trusted_subnets)),
             on_change=self._on_change,

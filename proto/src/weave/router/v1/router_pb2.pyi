@@ -560,6 +560,7 @@ class InspectResponse(_message.Message):
     TRACKED_CONNECTIONS_FIELD_NUMBER: _builtins.int
     TRACKING_LIMIT_FIELD_NUMBER: _builtins.int
     ANSWER_FIELD_NUMBER: _builtins.int
+    REFUSED_GATEWAY_FIELD_NUMBER: _builtins.int
     incomplete: _builtins.bool
     """There are more listeners than the router reads."""
     tracked_connections: _builtins.int
@@ -567,6 +568,8 @@ class InspectResponse(_message.Message):
     drops packets that begin a connection. 0: unknown.
     """
     tracking_limit: _builtins.int
+    refused_gateway: _builtins.str
+    """The host routes the destination to this pod, which may not send with that address: "vpn/gateway"."""
     @_builtins.property
     def first(self) -> Global___InspectResponse.Hop:
         """In the sandbox."""
@@ -598,10 +601,11 @@ class InspectResponse(_message.Message):
         tracked_connections: _builtins.int = ...,
         tracking_limit: _builtins.int = ...,
         answer: Global___InspectResponse.Hop | None = ...,
+        refused_gateway: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "first", b"first", "second", b"second"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "chains", b"chains", "first", b"first", "incomplete", b"incomplete", "listeners", b"listeners", "second", b"second", "tracked_connections", b"tracked_connections", "tracking_limit", b"tracking_limit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "chains", b"chains", "first", b"first", "incomplete", b"incomplete", "listeners", b"listeners", "refused_gateway", b"refused_gateway", "second", b"second", "tracked_connections", b"tracked_connections", "tracking_limit", b"tracking_limit"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from weave_model.attachment import AttachmentKey
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
 from weave_router.core.attach.view import Hop, Listener, View
+from weave_router.core.gateways import networks_behind
 from weave_router.errors import NoEntry
 from weave_router.kernel.pods import views
 from weave_router.node.node import Node
@@ -25,7 +26,19 @@ async def inspect(
     if record.identity is None:
         # The path may lead to another namespace, even to that of the node.
         raise NoEntry(f"the sandbox of {key} is not identified yet")
-    return write(await asyncio.to_thread(views.look, record, destination, is_bound=is_bound))
+    answer = write(await asyncio.to_thread(views.look, record, destination, is_bound=is_bound))
+    answer.refused_gateway = _refused_gateway(node, answer.second.interface, destination)
+    return answer
+
+
+def _refused_gateway(node: Node, link: str, address: Prefix) -> str:
+    """The pod at a link, if the guard drops its packets from this address."""
+    for pod in (record.attachment for record in node.attachments if record.link == link):
+        allowed = *pod.addresses, *networks_behind(pod.workload, node.settings.gateways)
+        if not any(network.contains(address) for network in allowed):
+            named = pod.workload
+            return f"{named.namespace}/{named.name}" if named.namespace else str(pod.key)
+    return ""
 
 
 def write(view: View) -> pb.InspectResponse:

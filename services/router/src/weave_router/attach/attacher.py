@@ -22,6 +22,7 @@ from weave_router.core import naming
 from weave_router.core.attach import ports, sandbox
 from weave_router.core.attach.attachments import Attachment, Phase, Record, check_addresses
 from weave_router.core.attach.sandbox import Difference
+from weave_router.core.gateways import networks_behind
 from weave_router.errors import KernelRefused, NoDataPlane
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import Attached
@@ -185,6 +186,9 @@ class Attacher:
         record = self._node.attachments.activated(record)
         if self._node.separated:
             # A route of the host may be in the place of this pod's route.
+            self._node.on_change()
+        elif networks_behind(record.attachment.workload, self._node.settings.gateways):
+            # Such a pod has rules of its own.
             self._node.on_change()
         if self._on_attached is not None:
             self._work.start(self._on_attached(record))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.ports import Port
+from weave_router.core.gateways import Gateway
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner.flow_cache import FastPath, Found
@@ -37,6 +38,7 @@ class Settings:
     # False: changes by other programs are only reported.
     repairs_drift: bool = True
     resync_interval_s: float = 60.0
+    gateways: tuple[Gateway, ...] = ()
 
 
 @dataclass(slots=True)

@@ -270,7 +270,7 @@ class Node:
             ports=(
                 *self.data_path.probe_ports,
                 *(
-                    ports.port(record)
+                    ports.port(record, self.settings.gateways)
                     for record in self.attachments
                     if record.phase is not Phase.PREPARING
                 ),

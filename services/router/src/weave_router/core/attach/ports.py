@@ -9,6 +9,7 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Phase, Record
 from weave_router.core.changes.diff import Add, Change, Operation, Remove, UpdateSets
+from weave_router.core.gateways import Gateway, networks_behind
 from weave_router.core.state import (
     MAIN_TABLE,
     Binding,
@@ -32,9 +33,11 @@ class Port:
     addresses: tuple[Prefix, ...]
     mtu: int
     open: bool
+    # Further networks that the pod may send for.
+    behind: tuple[Prefix, ...] = ()
 
 
-def port(record: Record) -> Port:
+def port(record: Record, gateways: Iterable[Gateway] = ()) -> Port:
     """The port of an attachment."""
     attachment = record.attachment
     return Port(
@@ -44,6 +47,7 @@ def port(record: Record) -> Port:
         addresses=attachment.addresses,
         mtu=record.mtu,
         open=record.phase is Phase.ACTIVE,
+        behind=tuple(networks_behind(attachment.workload, gateways)),
     )
 
 

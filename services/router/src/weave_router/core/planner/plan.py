@@ -77,6 +77,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                     trusts=bool(options.trusted_subnets),
                 ),
                 fast_path=options.fast_path,
+                gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
             )
         ),
         sets=sets.elements(inputs, found),

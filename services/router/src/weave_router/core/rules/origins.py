@@ -5,7 +5,9 @@ The chain begins with a test that decides about nearly all packets.
 
 from __future__ import annotations
 
-from weave_model.prefix import Family
+from collections.abc import Iterable
+
+from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.rules import spare_port
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
@@ -25,6 +27,16 @@ def chains(encryption: Encryption) -> Chains:
         "from_elsewhere": ("", _from_elsewhere()),
         "guard": (hook("filter", "prerouting", _BEFORE_REASSEMBLY), _guard(encryption)),
     }
+
+
+def from_gateways(gateways: Iterable[tuple[str, Prefix]]) -> list[str]:
+    """Rules of `from_pod` for links with further networks. None may send as a pod or a node."""
+    rules = []
+    for link, network in gateways:
+        source, f = f"{HEADER[network.family]} saddr", network.family
+        foreign = f"{source} != @universe{f} {source} != @peers{f} fib saddr type != local"
+        rules.append(f'iifname "{link}" {source} {network} {foreign} goto fragments')
+    return sorted(rules)
 
 
 def _guard(encryption: Encryption) -> list[str]:

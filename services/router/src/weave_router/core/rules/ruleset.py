@@ -48,7 +48,7 @@ from dataclasses import dataclass, field
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core import state as kernel_state
-from weave_router.core.rules import guards, limits, unmasqueraded
+from weave_router.core.rules import guards, limits, origins, unmasqueraded
 from weave_router.core.rules.expressions import (
     HEADER,
     PODS,
@@ -116,6 +116,8 @@ class RulesetOptions:
     encryption: Encryption = field(default_factory=Encryption)
     fast_path: bool = False
     unmasqueraded: tuple[Prefix, ...] = ()
+    # The link of a pod, and a further network that it may send for.
+    gateways: frozenset[tuple[str, Prefix]] = frozenset()
 
 
 def text(options: RulesetOptions) -> str:
@@ -184,6 +186,8 @@ def element_text(element: Element) -> str:
 
 def _chains(options: RulesetOptions) -> Chains:
     chains = guards.chains(exposed=options.exposed, encryption=options.encryption)
+    # Before the last rule, which drops.
+    chains["from_pod"][1][-1:-1] = origins.from_gateways(options.gateways)
     if options.fast_path:
         chains["guard_fwd"][1].extend([*_accepted(), *_patient()])
     chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
