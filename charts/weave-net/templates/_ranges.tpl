@@ -86,15 +86,16 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 
 {{/* Stops the rendering if a default subnet is outside the ranges. */}}
 {{- define "weave-net.subnetsInside" -}}
+{{- $ranges := .Values.ipam.ranges | default (list "10.32.0.0/12") }}
 {{- range $text := .Values.ipam.defaultSubnets }}
 {{- include "weave-net.usable" (list "ipam.defaultSubnets" $text) }}
 {{- $subnet := include "weave-net.range" (list "ipam.defaultSubnets" $text) | fromJson }}
-{{- $isInside := empty $.Values.ipam.ranges }}
-{{- range $.Values.ipam.ranges }}
+{{- $isInside := false }}
+{{- range $ranges }}
 {{- $range := include "weave-net.range" (list "ipam.ranges" .) | fromJson }}
 {{- if and (ge (int $subnet.length) (int $range.length)) (include "weave-net.beginAlike" (list $subnet $range $range.length)) }}{{ $isInside = true }}{{ end }}
 {{- end }}
-{{- if not $isInside }}{{ fail (printf "ipam.defaultSubnets: %s is outside of ipam.ranges (%s)." $text (join ", " $.Values.ipam.ranges)) }}{{ end }}
+{{- if not $isInside }}{{ fail (printf "ipam.defaultSubnets: %s is outside of ipam.ranges (%s)." $text (join ", " $ranges)) }}{{ end }}
 {{- end }}
 {{- end }}
 
@@ -104,6 +105,9 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 - {name: IPALLOC_RANGE, value: {{ join "," .Values.ipam.ranges | quote }}}
 {{- else -}}
 - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
+{{- if .Values.ipam.defaultSubnets }}
+- {name: WEAVE_FIRST_RANGE, value: "10.32.0.0/12"}
+{{- end }}
 {{- end }}
 {{- end }}
 

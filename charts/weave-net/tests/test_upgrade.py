@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -28,6 +29,11 @@ SECRET: Object = {
 def present(server: FakeApiServer) -> Object:
     """The Secret that an installation has created."""
     server.objects["/api/v1"] = kinds("v1", "secrets", "Secret")
+    namespaces = {"name": "namespaces", "namespaced": False, "kind": "Namespace", "verbs": ["get"]}
+    server.objects["/api/v1"]["resources"].append(namespaces)
+    server.objects["/api/v1/namespaces/kube-system"] = {"apiVersion": "v1", "kind": "Namespace"}
+    rbac = "rbac.authorization.k8s.io/v1"
+    server.objects[f"/apis/{rbac}"] = kinds(rbac, "clusterroles", "ClusterRole")
     server.objects["/api/v1"]["resources"] += kinds("v1", "configmaps", "ConfigMap")["resources"]
     server.objects["/apis/apps/v1"] = kinds("apps/v1", "daemonsets", "DaemonSet")
     server.objects[f"/api/v1/namespaces/kube-system/secrets/{NAME}"] = made = dict(SECRET)
@@ -54,6 +60,14 @@ async def test_upgrade_keeps_the_secret(
     server: FakeApiServer, present: Object, tmp_path: Path
 ) -> None:
     assert one(await upgraded(server, tmp_path, {}), "Secret", NAME)["data"] == present["data"]
+
+
+async def test_secret_that_helm_generates_has_full_strength(server, present, tmp_path):
+    del server.objects[f"/api/v1/namespaces/kube-system/secrets/{NAME}"]
+
+    secret = one(await upgraded(server, tmp_path, {}), "Secret", NAME)
+
+    assert len(base64.b64decode(secret["data"]["password"])) == 48
 
 
 async def test_upgrade_does_not_delete_the_secret_that_it_uses(

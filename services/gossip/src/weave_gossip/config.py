@@ -155,6 +155,11 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         parse=parse_range,
         help="address ranges for pods, one per family",
     )
+    first_range: tuple[Prefix, ...] = option(
+        (),
+        parse=parse_range,
+        help="with --range-from-cluster: replaces the pod CIDR at a first install",
+    )
     conn_limit: int = option(
         DEFAULT_CONN_LIMIT,
         env="CONN_LIMIT",

@@ -8,7 +8,7 @@ import logging
 import os
 import socket
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -176,7 +176,10 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             metrics_port = MetricsPort(config.metrics_addr, config.metrics_of)
             supervisor.start("metrics port", metrics_port.serve())
         secrets = SecretService(credentials if config.is_protected else ())
-        async with _serving(config, driver, gossip, CoordinationService(coordination), secrets):
+        why_not_joined = partial(cluster.why_not_joined, views) if cluster else str
+        async with _serving(
+            config, driver, gossip, CoordinationService(coordination), secrets, why_not_joined
+        ):
             await supervisor.stopped()
 
 
@@ -187,6 +190,7 @@ async def _serving(
     gossip: GossipService,
     coordination: CoordinationService,
     secrets: SecretService,
+    why_not_joined: Callable[[], str],
 ) -> AsyncIterator[None]:
     def ready() -> str:
         return driver.store_error or driver.ask(lambda mesh: mesh.queries.collision())
@@ -203,7 +207,9 @@ async def _serving(
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(server)
         if config.http_addr:
-            http = HttpServer(config.http_addr, ready=ready, metrics=metrics)
+            http = HttpServer(
+                config.http_addr, ready=lambda: ready() or why_not_joined(), metrics=metrics
+            )
             await stack.enter_async_context(http)
         yield
 

@@ -71,9 +71,13 @@ def coordination(server):
     return ConfigMapCoordination(server.client(), "kube-system", "weave-net")
 
 
-def agent(server, folder, given="", api_address=""):
+def agent(server, folder, given="", api_address="", **options):
     config = Config(
-        kube_node="n1", run_dir=folder, range_from_cluster=True, ipalloc_range=prefixes(given)
+        kube_node="n1",
+        run_dir=folder,
+        range_from_cluster=True,
+        ipalloc_range=prefixes(given),
+        **options,
     )
     return keeper.RangeKeeper(server.client(), coordination(server), config, api_address)
 
@@ -113,6 +117,12 @@ async def test_first_install_takes_a_range_that_fits(server, tmp_path, objects, 
     await agent(server, tmp_path).start((), ())
 
     assert joined(cluster_ranges.read(tmp_path).pods) == expected
+
+
+async def test_option_replaces_the_pod_cidr_of_a_first_install(server, tmp_path):
+    await fill(server, sliced("10.244.0.0/24"))
+
+    assert joined(await agent(server, tmp_path, first_range=prefixes(OLD)).start((), ())) == OLD
 
 
 async def test_nodes_agree_when_they_start_at_once_or_later(server, tmp_path):

@@ -142,7 +142,7 @@ class RangeKeeper:
             log.info("weave-net has run in this cluster: waiting for a node to record its range")
             return ()
         # Only earlier releases have a ring without the record.
-        return (DEFAULT_RANGE,) if has_ring else first_ranges(survey)
+        return (DEFAULT_RANGE,) if has_ring else self._config.first_range or first_ranges(survey)
 
     async def _survey(self) -> None:
         node = self._config.kube_node
