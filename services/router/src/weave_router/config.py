@@ -11,8 +11,8 @@ from pathlib import Path
 
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE, parse_range
+from weave_router.core.attach.gateways import Gateway, parse_gateway
 from weave_router.core.encryption import Mode
-from weave_router.core.gateways import Gateway, parse_gateway
 from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.trust import MAX_SUBNETS
 from weave_runtime.addresses import parse_listener, parse_socket

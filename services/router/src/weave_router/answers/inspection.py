@@ -8,8 +8,8 @@ from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
+from weave_router.core.attach.gateways import networks_behind
 from weave_router.core.attach.view import Hop, Listener, View
-from weave_router.core.gateways import networks_behind
 from weave_router.errors import NoEntry
 from weave_router.kernel.pods import views
 from weave_router.node.node import Node

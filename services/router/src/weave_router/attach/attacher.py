@@ -21,8 +21,8 @@ from weave_router.attach.sweeper import Sweeper
 from weave_router.core import naming
 from weave_router.core.attach import ports, sandbox
 from weave_router.core.attach.attachments import Attachment, Phase, Record, check_addresses
+from weave_router.core.attach.gateways import networks_behind
 from weave_router.core.attach.sandbox import Difference
-from weave_router.core.gateways import networks_behind
 from weave_router.errors import KernelRefused, NoDataPlane
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import Attached

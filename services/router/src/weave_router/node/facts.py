@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
+from weave_router.core.attach.gateways import Gateway
 from weave_router.core.attach.ports import Port
-from weave_router.core.gateways import Gateway
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Quality, Verdict
 from weave_router.core.planner.flow_cache import FastPath, Found

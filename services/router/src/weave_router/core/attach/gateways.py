@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 
 from weave_model.attachment import Workload
 from weave_model.prefix import Prefix
@@ -41,5 +40,6 @@ def networks_behind(pod: Workload, gateways: Iterable[Gateway]) -> list[Prefix]:
     return [
         each.network
         for each in gateways
-        if each.namespace == pod.namespace and fnmatchcase(pod.name, each.name)
+        if each.namespace == pod.namespace
+        and re.fullmatch(".*".join(map(re.escape, each.name.split("*"))), pod.name)
     ]
