@@ -16,6 +16,7 @@ from tests.upgrade.releases import WORKING_TREE
 from tests.waiting import wait_until
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
+from weave_client.errors import NotAnswering
 from weave_lab import Lab, LabSpec
 from weave_lab.command import check
 from weave_lab.layout import UNDERLAY_IPV4, WIRE_HOST
@@ -110,7 +111,10 @@ class MixedLab:
 
     def _wait_for_ring(self, node):
         def is_ready():
-            with contextlib.suppress(grpc.RpcError), weave_client.Node(node.layout.run_dir) as own:
+            with (
+                contextlib.suppress(grpc.RpcError, NotAnswering),
+                weave_client.Node(node.layout.run_dir) as own,
+            ):
                 return own.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=PATIENCE_S).ready
 
         wait_until(is_ready, PATIENCE_S)
