@@ -31,7 +31,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -113,6 +113,9 @@ test-upgrade: build ## Upgrade a running lab from the last release, or from FROM
 
 test-nightly: build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
+
+test-arm64: setup ## Two nodes with policies, from the arm64 image in QEMU; needs root and Go
+	tests/arm64/run
 
 check: lint test ## All checks that must pass before a review
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import sys
 import time
+from importlib.util import find_spec
 
 from weave_lab import layout, processes
 from weave_lab.command import run
 from weave_lab.errors import LabError
-from weave_lab.executable import checkout
 from weave_lab.layout import NETNS_ROOT, LabLayout, NodeLayout
 from weave_lab.processes import ProcessRecord
 
@@ -35,7 +35,7 @@ def environment(node: NodeLayout) -> dict[str, str]:
 
 def start(lab: LabLayout, nodes: list[NodeLayout]) -> None:
     """Starts it and returns when it listens. Raises LabError."""
-    if checkout() is None:
+    if not (find_spec("weave_kubernetes") and find_spec(_PROGRAM)):
         raise LabError("the API server of a lab needs a checkout of the repository")
     lab.account_dir.mkdir(parents=True)
     command = [
