@@ -74,6 +74,11 @@ def test_node_that_joins_later_pulls_the_published_image(cluster, registry, late
     assert {each["image"] for pod in agents(cluster) for each in pod["spec"]["containers"]} == named
     assert set(re.findall(r'image: "(.*)"', manifest)) == named
     assert "Succeeded" in cluster.helm("test", "weave-net")
+    # A runtime cannot remove a pod after its network is gone.
+    wait(
+        "the test pods are gone", lambda: not any(n.exec("ls", "/run/netns") for n in cluster.nodes)
+    )
+    cluster.kubectl("delete", "pod", "-n", "kube-system", "weave-net-test")
     clean_helm_uninstall(cluster)
 
 

@@ -74,6 +74,8 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
     assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"
     # The range has stayed, so it does not fit to the cluster.
     assert "10.244.0.0/16" in weave(cluster, cluster.nodes[0], "status")
+    events = ["get", "events", "--field-selector", "reason=WeaveDataPathProblem"]
+    wait("an Event names the remedy", lambda: "clusterCIDR" in cluster.kubectl(*events))
     remove(cluster, "kept")
     remove(cluster, "db")
     clean_helm_uninstall(cluster)

@@ -40,7 +40,7 @@ class Observer:
 
     @property
     def is_uninstalled(self) -> bool:
-        """Whether this node has removed its network for good."""
+        """Whether this node has removed its network in an uninstall."""
         return removal.is_marked(self._run_dir)
 
     async def follow_readiness(self) -> None:

@@ -13,7 +13,7 @@ _PREFERRED = "1.0.0"
 OFFERED = ("0.4.0", "1.0.0", "1.1.0")
 
 # The entries that chain the reference plugins after ours.
-_CHAINED = {
+_CHAINED: dict[str, dict[str, object]] = {
     "portmap": {"type": "portmap", "capabilities": {"portMappings": True}, "snat": True},
     "bandwidth": {"type": "bandwidth", "capabilities": {"bandwidth": True}},
 }
