@@ -183,7 +183,7 @@ def test_spoofed_counter_counts_only_false_sources(a: Node, b: Node) -> None:
 
     def counted(source: str) -> int:
         before = packets_counted(a, "spoofed")
-        packet = packets.solicitation(source, "fe80::1", pod.mac)
+        packet = packets.solicitation(source, "fe80::2", pod.mac)
         packets.send_frame(pod.netns, device, packets.frame(pod.mac, naming.GATEWAY_MAC, packet))
         return packets_counted(a, "spoofed") - before
 

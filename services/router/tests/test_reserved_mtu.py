@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from weave_model.prefix import Prefix
+from weave_model.prefix import Family, Prefix
 from weave_router.core.encryption import Mode
-from weave_router.core.underlay import Underlay, Uplink
+from weave_router.core.underlay import Underlay, Uplink, Way
 from weave_router.node.encryption import Encryption
 from weave_router.node.facts import HostFacts, Settings
 from weave_router.node.node import Node
@@ -37,3 +37,12 @@ def test_tunnels_carry_the_packets_of_a_configured_mtu() -> None:
     made = node(Settings(RANGES, 1450, reserves_mtu=True), Mode.OFF)
 
     assert list(made.tunnel_mtus.values()) == [1450]
+
+
+def test_narrow_way_outside_leaves_pods_the_mtu_of_ipv6() -> None:
+    made = node(Settings((*RANGES, Prefix.parse("fd00:32::/48"))), Mode.OFF)
+    vpn = frozenset({Way(Family.IPV4, "vpn0", 1200)})
+
+    made.host.learn_underlay(Underlay(made.host.underlay.uplinks, outside=vpn))
+
+    assert (made.mtu, made.pod_mtu) == (1450, 1280)

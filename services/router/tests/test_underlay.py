@@ -44,7 +44,6 @@ def test_mtu_is_that_of_the_smallest_device_to_peers(around: Underlay, mtu: int)
     [
         (1500, IPV4, 1450),
         (1200, IPV4, 1200),
-        (1200, set(Family), 1280),
         (1200, {Family.IPV6}, 1450),
     ],
 )

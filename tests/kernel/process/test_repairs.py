@@ -136,6 +136,7 @@ async def test_pod_stays_connected_after_changing_its_interface(
 
         async with asyncio.timeout(5):
             await until(lambda: pod.ping("10.32.0.1", count=1))
+            await until(lambda: "PERMANENT" in pod.run("ip", "neigh", "show", "169.254.1.1"))
             await until(lambda: "mtu 1300" in node.run("ip", "link", "show", "type", "veth"))
         # The host knows the smaller MTU, so its packets arrive.
         assert node.ping("10.32.0.2", options=["-s", "1400"])

@@ -77,6 +77,8 @@ def _redirect(pod: Pod, far: Pod) -> bytes:
 def test_gateway_is_a_permanent_neighbour(a: Node, b: Node) -> None:
     pod = a.pods[0]
     entry = ("fe80::1", "lladdr", naming.GATEWAY_MAC.hex(":"), "dev", "eth0", "nud", "permanent")
+    # As on a kernel that cannot answer for the gateway.
+    a.foreign("delete table netdev weave")
     pod.netns.run("ip", "neigh", "del", "fe80::1", "dev", "eth0")
     assert not pod.ping(b.pods[0].ip6, count=1)
 

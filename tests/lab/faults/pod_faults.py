@@ -70,7 +70,6 @@ FAULTS = [
         _source("ip neigh replace 169.254.1.1 lladdr 02:00:00:00:00:09 dev eth0 nud permanent"),
         "wrong hardware address",
     ),
-    Fault("gateway forgotten", _source("ip neigh del 169.254.1.1 dev eth0"), "no hardware address"),
     Fault("nothing listens", Scene.silence, f"nothing listens on TCP {PORT}"),
     Fault("another port", _listen_elsewhere("0.0.0.0", 9999), f"nothing listens on TCP {PORT}"),
     Fault("UDP only", _listen_elsewhere("0.0.0.0", PORT, "UDP"), f"nothing listens on TCP {PORT}"),

@@ -109,9 +109,9 @@ def _hops(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) ->
         text = f"{pod} expects {other} on its own link, so packets do not go to the gateway"
         advice = f"Remove the route that `ip route get {other.bare}` shows in the pod"
         return [stops(part, text, f"{advice}, or correct the prefix length of its address")]
-    if first.mac != case.gateway_mac:
-        known = f"the wrong hardware address {first.mac}" if first.mac else "no hardware address"
-        text = f"{pod} has {known} for its gateway {first.gateway}"
+    # A pod without an entry asks, and the gateway answers.
+    if first.mac and first.mac != case.gateway_mac:
+        text = f"{pod} has the wrong hardware address {first.mac} for its gateway {first.gateway}"
         return [stops(part, text, _NEW_POD)]
     return _on_host(case, pod, view, other)
 

@@ -11,7 +11,6 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
-from weave_router.core.mtu import MIN_IPV4_MTU, MIN_IPV6_MTU
 
 # MTU of Ethernet, if the device to the peers is unknown.
 _DEFAULT_MTU = 1500
@@ -75,8 +74,7 @@ class Underlay:
 
     def pod_mtu(self, overlay_mtu: int, families: Collection[Family]) -> int:
         """The MTU that also fits the ways to the outside, where packets have no tunnel headers."""
-        floor = MIN_IPV6_MTU if Family.IPV6 in families else MIN_IPV4_MTU
-        outside = (max(floor, way.mtu) for way in self.outside if way.family in families)
+        outside = (way.mtu for way in self.outside if way.family in families)
         return min([overlay_mtu, *outside])
 
     @property

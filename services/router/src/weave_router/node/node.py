@@ -67,7 +67,9 @@ class Node:
     @property
     def pod_mtu(self) -> int:
         """MTU of new pods."""
-        return self.settings.mtu or self.host.underlay.pod_mtu(self.mtu, self.families)
+        return self.settings.mtu or self._usable(
+            self.host.underlay.pod_mtu(self.mtu, self.families)
+        )
 
     @property
     def tunnel_mtus(self) -> dict[Family, int]:
