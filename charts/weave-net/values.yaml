@@ -1,7 +1,7 @@
 # `make chart` copies these comments into the table of README.md.
 
 image:
-  # Image of all services, without a tag.
+  # Image of all services, without a tag. In a published chart the default stands for its own image.
   repository: weave-net
   # Tag of the image. Empty: the appVersion of the chart.
   tag: ""

@@ -55,9 +55,6 @@ def _name_image(chart: Path, image: PublishedImage) -> None:
         "weave-net.io/image-digest": image.digest,
     }
     (chart / "Chart.yaml").write_text(yaml.safe_dump(facts, sort_keys=False))
-    values = chart / "values.yaml"
-    named = values.read_text().replace("repository: weave-net", f"repository: {image.repository}")
-    values.write_text(named)
 
 
 if __name__ == "__main__":

@@ -86,8 +86,8 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 
 {{/* Stops the rendering if a default subnet is outside the ranges. */}}
 {{- define "weave-net.subnetsInside" -}}
-{{- $ranges := .Values.ipam.ranges | default (list "10.32.0.0/12") }}
 {{- range $text := .Values.ipam.defaultSubnets }}
+{{- $ranges := $.Values.ipam.ranges | default (include "weave-net.recordedRanges" $ | default "10.32.0.0/12" | splitList ",") }}
 {{- include "weave-net.usable" (list "ipam.defaultSubnets" $text) }}
 {{- $subnet := include "weave-net.range" (list "ipam.defaultSubnets" $text) | fromJson }}
 {{- $isInside := false }}
@@ -97,6 +97,11 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- end }}
 {{- if not $isInside }}{{ fail (printf "ipam.defaultSubnets: %s is outside of ipam.ranges (%s)." $text (join ", " $ranges)) }}{{ end }}
 {{- end }}
+{{- end }}
+
+{{/* The ranges that the agents have recorded as "revision:base64". Agents that cannot widen a range record none. */}}
+{{- define "weave-net.recordedRanges" -}}
+{{ dig "data" "ranges" "" (lookup "v1" "ConfigMap" .Release.Namespace "weave-net") | splitList ":" | last | b64dec }}
 {{- end }}
 
 {{/* Environment of gossip, ipam and the router. */}}
@@ -121,19 +126,32 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- range dig "spec" "template" "spec" "containers" list $agents }}
 {{- range .env }}{{ if eq .name "IPALLOC_RANGE" }}{{ $present = splitList "," .value }}{{ end }}{{ end }}
 {{- end }}
-{{- /* Agents that can widen a range record it as "revision:base64". */}}
-{{- $record = dig "data" "ranges" "" (lookup "v1" "ConfigMap" .Release.Namespace "weave-net") }}
-{{- if and $record (not $present) }}{{ $present = splitList ":" $record | last | b64dec | splitList "," }}{{ end }}
+{{- $record = include "weave-net.recordedRanges" . }}
+{{- if and $record (not $present) }}{{ $present = splitList "," $record }}{{ end }}
 {{- end }}
 {{- range $old := $present }}
 {{- range $new := $.Values.ipam.ranges }}
 {{- $from := include "weave-net.range" (list "ipam.ranges" $old) | fromJson }}
 {{- $to := include "weave-net.range" (list "ipam.ranges" $new) | fromJson }}
 {{- if ne (contains ":" $old) (contains ":" $new) }}
+{{- if eq (len (concat $present $.Values.ipam.ranges)) 2 }}
+{{- fail (printf "ipam.ranges: the running cluster uses only %s; to add %s, give both." $old $new) }}
+{{- end }}
 {{- else if or (gt (int $to.length) (int $from.length)) (not (include "weave-net.beginAlike" (list $from $to $to.length))) }}
 {{- fail (printf "ipam.ranges: the running cluster uses %s and cannot change to %s; give a range that contains it, or uninstall weave-net first." $old $new) }}
 {{- else if and (lt (int $to.length) (int $from.length)) (not $record) $isEarlier }}
 {{- fail (printf "ipam.ranges: the running release cannot widen %s; upgrade with that range first, and then change it to %s." $old $new) }}
+{{- else if lt (int $to.length) (int $from.length) }}
+{{- range $node := dig "items" list (lookup "v1" "Node" "" "") }}
+{{- range dig "status" "addresses" list $node }}
+{{- if hasSuffix "IP" .type }}
+{{- $host := include "weave-net.range" (list "Node" (printf "%s/%d" .address (contains ":" .address | ternary 128 32))) | fromJson }}
+{{- if include "weave-net.beginAlike" (list $host $to $to.length) }}
+{{- fail (printf "ipam.ranges: %s contains %s of the Node %s; give a range without Nodes." $new .address $node.metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -11,7 +11,7 @@ import pytest
 
 from scripts.former_releases import unpack
 from tests.k8s.rendering import Object, Refused, one, render
-from weave_kubernetes.testing.api_server import TOKEN, FakeApiServer
+from weave_kubernetes.testing.api_server import TOKEN, FakeApiServer, node
 from weave_kubernetes.testing.fixtures import server
 
 __all__ = ["server"]
@@ -32,6 +32,8 @@ def present(server: FakeApiServer) -> Object:
     namespaces = {"name": "namespaces", "namespaced": False, "kind": "Namespace", "verbs": ["get"]}
     server.objects["/api/v1"]["resources"].append(namespaces)
     server.objects["/api/v1/namespaces/kube-system"] = {"apiVersion": "v1", "kind": "Namespace"}
+    server.objects["/api/v1"]["resources"].append(namespaces | {"name": "nodes", "kind": "Node"})
+    server.objects["/api/v1/nodes"] = {"apiVersion": "v1", "kind": "NodeList", "items": [node("n1", "10.200.0.1", "fd99::1")]}
     rbac = "rbac.authorization.k8s.io/v1"
     server.objects[f"/apis/{rbac}"] = kinds(rbac, "clusterroles", "ClusterRole")
     server.objects["/api/v1"]["resources"] += kinds("v1", "configmaps", "ConfigMap")["resources"]
@@ -105,6 +107,8 @@ async def test_upgrade_that_turns_encryption_off_keeps_sleeve_until_the_next_one
         (3, ["10.64.0.0/12"], "the running cluster uses 10.32.0.0/12 and cannot change to 10.64"),
         (3, ["10.32.0.0/12", "fd01::/48"], "the running cluster uses fd00::/48 and cannot change"),
         (3, ["10.0.0.0/10", "fd00::/40"], ""),
+        (3, ["10.0.0.0/8"], "contains 10.200.0.1 of the Node n1"),
+        (3, ["fd00::/8"], "contains fd99::1 of the Node n1"),
         (3, ["10.32.0.0/13"], "give a range that contains it"),
         # The first range did not fit to the nodes.
         (0, ["10.64.0.0/12"], ""),
@@ -133,6 +137,9 @@ async def test_upgrade_keeps_the_range_that_agents_have_recorded(server, present
     server.objects["/api/v1/namespaces/kube-system/configmaps/weave-net"] = record
 
     assert await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.240.0.0/12"]}})
+    assert await upgraded(server, tmp_path, {"ipam": {"defaultSubnets": ["10.244.1.0/24"]}})
+    with pytest.raises(Refused, match="to add fd00::/48, give both"):
+        await upgraded(server, tmp_path, {"ipam": {"ranges": ["fd00::/48"]}})
     with pytest.raises(Refused, match=r"uses 10\.244\.0\.0/16 and cannot change"):
         await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.32.0.0/12"]}})
 

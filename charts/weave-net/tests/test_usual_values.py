@@ -86,5 +86,6 @@ def test_published_chart_names_its_image(tmp_path, given, image):
     pod = one(items, "DaemonSet")["spec"]["template"]["spec"]
     assert {each["image"] for each in pod["containers"]} == {image}
     with tarfile.open(tmp_path / "weave-net-1.2.3.tgz") as chart:
-        # With --reuse-values, a digest in the values would outlive its release.
-        assert yaml.safe_load(chart.extractfile("weave-net/values.yaml"))["image"]["digest"] == ""
+        # With --reuse-values, name and digest in the values would outlive their release.
+        stored = yaml.safe_load(chart.extractfile("weave-net/values.yaml"))["image"]
+    assert (stored["repository"], stored["digest"]) == ("weave-net", "")

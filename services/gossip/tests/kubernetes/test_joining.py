@@ -3,6 +3,7 @@
 import pytest
 
 from weave_gossip.kubernetes.joining import Joining
+from weave_gossip.kubernetes.nodes import NOT_READY, WORKS, see
 
 
 @pytest.mark.parametrize(
@@ -18,3 +19,12 @@ def test_fault_of_a_peer_leaves_a_joined_agent_ready():
 
     assert "no mesh link leads to b" in joining.why_not(1, ["b"])
     assert joining.why_not(2, []) == joining.why_not(1, ["b"]) == ""
+
+
+def test_node_without_an_agent_is_not_waited_for():
+    network = {"type": "NetworkUnavailable", "status": "False", "reason": WORKS}
+    status = {"conditions": [network, {"type": "Ready", "status": "True"}]}
+    node = {"metadata": {"name": "b"}, "status": status}
+
+    assert see(node).serves
+    assert not see(node | {"spec": {"taints": [{"key": NOT_READY}]}}).serves

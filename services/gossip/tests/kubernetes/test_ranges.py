@@ -104,6 +104,7 @@ def _short_pauses(monkeypatch):
         (sliced("10.8.0.0/24") | sliced("10.9.0.0/24", name="n2"), "10.8.0.0/15"),
         (sliced("10.233.64.0/24") | service_cidr("10.233.0.0/18"), "10.233.64.0/18"),
         (sliced() | kubeadm("podSubnet: 192.168.0.0/16"), OLD),
+        (sliced("192.168.0.0/24") | kubeadm("podSubnet: 192.168.0.0/16"), OLD),
         (sliced(address="10.40.0.7"), "10.48.0.0/12"),
         (service_cidr("10.43.0.0/16"), "10.48.0.0/12"),
         (service("10.43.0.1"), "10.48.0.0/12"),

@@ -48,7 +48,7 @@ async def test_repeated_uninstall_is_a_new_request(
     ("annotations", "writer", "is_meant"),
     [
         ({"helm.sh/hook": "pre-delete"}, "helm", True),
-        ({"helm.sh/hook": "pre-delete"}, "helm-controller", True),
+        ({"helm.sh/hook": "pre-delete"}, "fleetagent", True),
         ({"helm.sh/hook": "pre-delete"}, "kubectl-client-side-apply", False),
         ({"helm.sh/hook": "pre-delete"}, "kustomize-controller", False),
         ({}, "kubectl-client-side-apply", True),

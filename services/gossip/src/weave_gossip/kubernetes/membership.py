@@ -93,6 +93,8 @@ class Membership:
             await self._keep()
         except TimeoutError:
             self._nodes = await self._kept()
+            # Until the list tells otherwise, the mesh should reach them.
+            self._serving = frozenset(self._nodes)
             log.warning(
                 "the API server does not answer: starting with the stored nodes",
                 extra={"nodes": len(self._nodes)},

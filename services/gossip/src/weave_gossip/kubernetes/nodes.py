@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from weave_gossip.core.status import PeerView
+from weave_kubernetes.taints import NOT_READY
 from weave_model.peer import PeerName
 from weave_model.target import format_endpoint
 
@@ -129,6 +130,10 @@ def _serves(item: Mapping[str, Any]) -> bool:
     found = {str(each.get("type")): each for each in _entries(item, "conditions")}
     network = found.get("NetworkUnavailable") or {}
     ready = (found.get("Ready") or {}).get("status") == "True"
+    # An agent that was taken off its Node has left the condition, and the taint.
+    taints = (item.get("spec") or {}).get("taints") or ()
+    if any(each.get("key") == NOT_READY for each in taints):
+        return False
     return ready and network.get("status") == "False" and network.get("reason") == WORKS
 
 

@@ -5,7 +5,7 @@
 Helm runs this as a hook before it deletes the release, while the agents still run. At the end it
 deletes the ConfigMap, so that the next installation starts without old state.
 
-WEAVE_UNINSTALL_JOB names the Job that runs this. A hook that Helm has not created does nothing.
+WEAVE_UNINSTALL_JOB names the Job that runs this. A hook that kubectl has created does nothing.
 """
 
 from __future__ import annotations
@@ -70,7 +70,8 @@ async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
     metadata = found["metadata"]
     writers = [each.get("manager", "") for each in metadata.get("managedFields") or ()]
     is_hook = "helm.sh/hook" in (metadata.get("annotations") or {})
-    return is_hook and not any("helm" in writer.lower() for writer in writers)
+    # Programs that embed Helm write under any name.
+    return is_hook and any(each.startswith(("kubectl", "kustomize")) for each in writers)
 
 
 async def _clean_node_objects(api: ApiClient) -> None:

@@ -23,7 +23,7 @@ def first_ranges(survey: Survey) -> tuple[Prefix, ...]:
     """The ranges of a first install. Raises StartError if none is free."""
     services = survey.service_cidrs or _around(survey.service_addresses, _SERVICE_LENGTH)
     taken = (*services, *survey.node_addresses)
-    wanted = (*survey.pod_cidrs, *_around(survey.slices, _POD_LENGTH, taken))
+    wanted = (*survey.pod_cidrs, *_around(survey.slices, _POD_LENGTH, services))
     families = {each.family for each in wanted} or {min(services, default=DEFAULT_RANGE).family}
     free = [each for each in wanted if _is_usable(each, survey)]
     free += [each for each in _DEFAULTS if not overlap([each], taken)]
