@@ -150,3 +150,16 @@ def test_range_is_widened_while_pods_run(lab):
     added = [address for pod in pods for address in pod.addresses if not is_in(address, PODS)]
     assert {ip_address(address).version for address in added} == {4, 6}
     assert all(reaches(one.pod("first"), address) for address in added)
+
+
+@pytest.mark.own_lab
+def test_only_family_of_running_pods_cannot_be_replaced():
+    with Lab.create(LabSpec(name="t-family", nodes=2)) as own:
+        own.start()
+        one, other = (node.add_pod("first") for node in own.nodes())
+
+        restart(other.node, ("fd00::/48",))
+
+        wait_until(lambda: "pods have only the range 10.32.0.0/12" in status(other.node))
+        assert other.node.not_ready_reason()
+        assert reaches(one, other.address)

@@ -33,7 +33,11 @@ def present(server: FakeApiServer) -> Object:
     server.objects["/api/v1"]["resources"].append(namespaces)
     server.objects["/api/v1/namespaces/kube-system"] = {"apiVersion": "v1", "kind": "Namespace"}
     server.objects["/api/v1"]["resources"].append(namespaces | {"name": "nodes", "kind": "Node"})
-    server.objects["/api/v1/nodes"] = {"apiVersion": "v1", "kind": "NodeList", "items": [node("n1", "10.200.0.1", "fd99::1")]}
+    server.objects["/api/v1/nodes"] = {
+        "apiVersion": "v1",
+        "kind": "NodeList",
+        "items": [node("n1", "10.200.0.1", "fd99::1")],
+    }
     rbac = "rbac.authorization.k8s.io/v1"
     server.objects[f"/apis/{rbac}"] = kinds(rbac, "clusterroles", "ClusterRole")
     server.objects["/api/v1"]["resources"] += kinds("v1", "configmaps", "ConfigMap")["resources"]

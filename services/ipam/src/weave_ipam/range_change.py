@@ -46,8 +46,12 @@ def accepted(
                 f"the range {own.universe} is in use and cannot change to {new}: set "
                 f"IPALLOC_RANGE to {own.universe} or a range that contains it. Nothing was deleted"
             )
-    used = [own.universe for own in state.documents.values() if any(map(own.universe.contains, pods))]
+    used = [
+        own.universe for own in state.documents.values() if any(map(own.universe.contains, pods))
+    ]
     if used and {each.family for each in used}.isdisjoint(each.family for each in families):
-        refusal = f"pods have only the range {used[0]}: add it to IPALLOC_RANGE. Nothing was deleted"
+        refusal = (
+            f"pods have only the range {used[0]}: add it to IPALLOC_RANGE. Nothing was deleted"
+        )
         families = [FamilyOptions(each, each) for each in used]
     return tuple(families), refusal
