@@ -22,6 +22,7 @@ from weave_npc.publisher import Publisher
 from weave_npc.remote_pods import RemotePods
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing import serving
+from weave_runtime.testing.waiting import eventually
 
 LOW, HIGH = Prefix.parse("10.32.0.0/13"), Prefix.parse("10.40.0.0/13")
 WEB = Pod(PodKey("shop", "web"), {"app": "web"}, (Prefix.parse("10.40.0.5"),), node="n2")
@@ -127,3 +128,27 @@ async def test_document_that_cannot_be_read_shows_in_the_status_of_the_mesh(pair
 
 async def _status(pair: Pair) -> gossip_pb2.GetStatusResponse:
     return await pair.one.stub.GetStatus(gossip_pb2.GetStatusRequest(), timeout=5)
+
+
+async def test_pods_are_not_known_while_ipam_has_no_ring():
+    """A restarted ipam says so until its first commit. The table would lose all remote pods."""
+
+    class NoRing(ipam_pb2_grpc.IpamServicer):
+        async def WatchRing(self, _request, _context):  # noqa: N802
+            yield ipam_pb2.WatchRingResponse(snapshot_start=types_pb2.SnapshotStart())
+            yield ipam_pb2.WatchRingResponse(synced=types_pb2.Synced())
+            # The second call proves that the first answer was read.
+            calls.append(None)
+
+    calls = []
+    async with (
+        fake_pair() as pair,
+        serving(ipam_pb2_grpc.add_IpamServicer_to_server, NoRing()) as channel,
+    ):
+        ipam = ipam_pb2_grpc.IpamStub(channel)
+        remote = RemotePods(pair.one.stub, ipam, Enforcement(), lambda: None, "n1")
+        task = asyncio.create_task(remote.follow())
+        await eventually(lambda: len(calls) > 1)
+        await cancel_until_done(task)
+
+    assert "address ring" in remote.missing()

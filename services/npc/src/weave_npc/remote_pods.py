@@ -92,7 +92,9 @@ class RemotePods:
                 for family in state.changed:
                     if (ring := state.items[family]) is not None:
                         self._apply(self._claims.learn_ring(ring))
-                self._has(_RING)
+                # Without a ring no pod is believed, so the table must stay as it was found.
+                if state.items:
+                    self._has(_RING)
                 await self._set_unread_aside()
 
     async def _follow_documents(self) -> None:
