@@ -90,6 +90,21 @@ def test_denied_node_is_also_denied_at_its_overlay_address(at, peer):
     assert passes(table, flow) is decide(world, flow).allowed is False
 
 
+def test_block_is_converted_once_until_the_nodes_change(at):
+    rules = policy(ingress=[{"from": [{"ipBlock": {"cidr": str(at["nodes"])}}]}])
+    world, _ = enforced(at, rules)
+
+    def converted():
+        return world.overlay.for_packets(rules).ingress[0].peers[0]
+
+    first = converted()
+    world.put_node(world.nodes["n1"])
+    assert converted() is first
+    world.put_node(Node("n1"))
+    assert first.contains(at["overlay"])
+    assert not converted().contains(at["overlay"])
+
+
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_only_strict_egress_judges_the_own_node(at, is_strict):
     shut = policy(policyTypes=["Ingress", "Egress"])

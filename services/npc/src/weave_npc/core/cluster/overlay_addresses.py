@@ -11,10 +11,14 @@ those is in a block, and none is in an exception. There are two other cases:
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import lru_cache
 
 from weave_model.prefix import Prefix, subtract
 from weave_npc.core.facts import Node
 from weave_npc.core.policies.policy import Networks, Peer, Policy, Rule
+
+# A limit, because blocks of deleted policies stay until a node changes.
+_CACHED_BLOCKS = 1024
 
 
 class OverlayAddresses:
@@ -22,14 +26,18 @@ class OverlayAddresses:
 
     def __init__(self) -> None:
         self._known_as: dict[Prefix, tuple[Prefix, ...]] = {}
+        self._converted = lru_cache(_CACHED_BLOCKS)(self._convert)
 
     def follow(self, before: Node | None, after: Node | None) -> None:
         """Takes the change of one node."""
-        for address, meant in known_as(before).items():
+        old, new = known_as(before), known_as(after)
+        if old != new or not new.items() <= self._known_as.items():
+            self._converted.cache_clear()
+        for address, meant in old.items():
             # Another node may have got the address already.
             if self._known_as.get(address) == meant:
                 del self._known_as[address]
-        self._known_as |= known_as(after)
+        self._known_as |= new
 
     def matches(self, networks: Networks, address: Prefix) -> bool:
         """Whether the blocks mean the address of a packet."""
@@ -51,8 +59,9 @@ class OverlayAddresses:
         return replace(rule, peers=rule.peers and tuple(map(self._peer, rule.peers)))
 
     def _peer(self, peer: Peer) -> Peer:
-        if not isinstance(peer, Networks):
-            return peer
+        return self._converted(peer) if isinstance(peer, Networks) else peer
+
+    def _convert(self, peer: Networks) -> Networks:
         matching = {each for each in self._known_as if self.matches(peer, each)}
         return Networks(
             tuple(subtract([*peer.blocks, *matching], self._known_as.keys() - matching))
