@@ -244,6 +244,21 @@ def test_variable_that_cannot_be_obeyed_is_refused(collector, monkeypatch, caplo
     assert f"logs are not sent to a collector: {name}" in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "none"),
+        ("OTEL_EXPORTER_OTLP_LOGS_COMPRESSION", "gzip"),
+        ("OTEL_LOGS_EXPORTER", "otlp,console"),
+        ("OTEL_LOGS_EXPORTER", "console, OTLP"),
+    ],
+)
+def test_usual_value_keeps_the_export_on(collector, monkeypatch, name, value):
+    monkeypatch.setenv(name, value)
+
+    assert arrives(collector, collector.endpoint)
+
+
 def test_timeout_is_in_milliseconds(collector, monkeypatch):
     found = []
     for value in ("", "2500"):

@@ -23,7 +23,10 @@ _LIBRARY = "opentelemetry"
 def exporter(endpoint: str) -> LogRecordExporter:
     """Sends logs to a collector with OTLP over gRPC."""
     return OTLPLogExporter(
-        endpoint, insecure=is_plain(endpoint), timeout=otlp_variables.timeout_s("logs")
+        endpoint,
+        insecure=is_plain(endpoint),
+        timeout=otlp_variables.timeout_s("logs"),
+        compression=otlp_variables.compression("logs"),
     )
 
 

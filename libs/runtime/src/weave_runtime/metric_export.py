@@ -35,7 +35,10 @@ log = logging.getLogger(__name__)
 def start(endpoint: str, resource: Resource, http_addr: str) -> Callable[[], None]:
     """Sends the metrics at intervals. Returns the function that stops this."""
     exporter = OTLPMetricExporter(
-        endpoint, insecure=is_plain(endpoint), timeout=otlp_variables.timeout_s("metrics")
+        endpoint,
+        insecure=is_plain(endpoint),
+        timeout=otlp_variables.timeout_s("metrics"),
+        compression=otlp_variables.compression("metrics"),
     )
     interval_s, stopped = _interval_s(), threading.Event()
     began_ns = time.time_ns()

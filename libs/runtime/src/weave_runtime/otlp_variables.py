@@ -9,6 +9,8 @@ from __future__ import annotations
 import logging
 import os
 
+from grpc import Compression
+
 from weave_runtime.addresses import parse_collector
 
 _PREFIX = "OTEL_EXPORTER_OTLP"
@@ -38,16 +40,28 @@ def timeout_s(signal: str) -> float:
     return int(text) / 1000
 
 
+def compression(signal: str) -> Compression:
+    """How deliveries are compressed. The library would refuse "none". Raises ValueError."""
+    is_gzip = _choice(_name(signal, "COMPRESSION"), "gzip", "none") == "gzip"
+    return Compression.Gzip if is_gzip else Compression.NoCompression
+
+
+def _is_on(signal: str) -> bool:
+    name = f"OTEL_{signal.upper()}_EXPORTER"
+    listed = map(str.strip, os.environ.get(name, "").lower().split(","))
+    return "otlp" in listed or _choice(name, "otlp", "none") != "none"
+
+
 def _collector(signal: str, general: str) -> str:
     name = f"{_PREFIX}_{signal.upper()}_ENDPOINT"
     try:
         endpoint = parse_collector(os.environ.get(name, "")) or general
     except ValueError as error:
         raise ValueError(f"{name}: {error}") from None
-    if not endpoint or _choice(f"OTEL_{signal.upper()}_EXPORTER", "otlp", "none") == "none":
+    if not endpoint or not _is_on(signal):
         return ""
     _choice(_name(signal, "PROTOCOL"), "grpc")
-    _choice(_name(signal, "COMPRESSION"), "gzip")
+    compression(signal)
     timeout_s(signal)
     is_plain = _choice(_name(signal, "INSECURE"), "true", "false") == "true"
     return endpoint if "://" in endpoint else f"{'http' if is_plain else 'https'}://{endpoint}"

@@ -66,7 +66,10 @@ def exporter(endpoint: str) -> SpanExporter:
     from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
 
     return OTLPSpanExporter(
-        endpoint, insecure=is_plain(endpoint), timeout=otlp_variables.timeout_s("traces")
+        endpoint,
+        insecure=is_plain(endpoint),
+        timeout=otlp_variables.timeout_s("traces"),
+        compression=otlp_variables.compression("traces"),
     )
 
 
