@@ -73,18 +73,6 @@ def test_only_the_gateway_is_answered_and_the_node_learns_no_neighbour(a):
     assert a.netns.run(*shown) == before
 
 
-def test_answers_are_withdrawn_only_where_no_pod_has_asked(whole, a, b):
-    unused = whole.nodes[3]
-    forget_gateway(a.pods[0])
-    assert a.pods[0].ping(b.pods[0].ip, count=1)
-
-    a.kernel.remove_unused_gateway()
-    unused.kernel.remove_unused_gateway()
-
-    assert "netdev weave" in a.netns.run("nft", "list tables")
-    assert "netdev weave" not in unused.netns.run("nft", "list tables")
-
-
 def test_chain_of_a_pod_leaves_with_it(whole):
     node = whole.nodes[3]
     gone, stays = (pod.record.link for pod in node.pods)

@@ -96,6 +96,8 @@ def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
                     check_state(step, state, cluster.state(node, client))
                     check_pods(node)
                 if scenario.flow_cache:
+                    if step.release is former:
+                        remove_gateway_table(*nodes)
                     wait_for_flow_cache(cluster, *nodes)
                 if not IS_FIRST:
                     # No loss is tolerated from here on.
@@ -150,6 +152,12 @@ def wait_for_paths(cluster):
         return found == [wanted] * 6
 
     wait_until(holds, PATIENCE_S, state=paths)
+
+
+def remove_gateway_table(node):
+    """The operator's step after a rollback (docs/upgrade.md). It fails if the stop of today's
+    router has removed the gateway's answers."""
+    check([*node.enter(), "nft", "delete table netdev weave"])
 
 
 def wait_for_flow_cache(cluster, node):

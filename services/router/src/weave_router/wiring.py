@@ -24,7 +24,6 @@ from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
 from weave_router.core.paths.path_choice import Reach
-from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.crowding import Crowding
 from weave_router.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
@@ -64,9 +63,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     async with AsyncExitStack() as stack:
         kernel = _open_kernel(config)
         stack.callback(kernel.close)
-        if config.fast_path is not FastPath.OFF:
-            # After a rollback, the former release has no fast path while any device has a chain.
-            stack.callback(kernel.remove_unused_gateway)
         store = await open_store(
             config.store_url,
             config.state_dir,

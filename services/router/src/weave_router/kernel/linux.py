@@ -96,10 +96,6 @@ class LinuxKernel:
         """See `api.Kernel`."""
         self._firewall.gateway.arrange(links, self._pod_links.has_link)
 
-    def remove_unused_gateway(self) -> None:
-        """Ends the answers to neighbour requests, unless a pod has ever sent one."""
-        self._firewall.gateway.remove_table(if_unused=True)
-
     def apply_to_pod(self, operations: Sequence[Operation]) -> list[Failed]:
         """See `api.Kernel`."""
         failed: list[Failed] = []

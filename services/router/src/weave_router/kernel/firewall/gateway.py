@@ -57,11 +57,10 @@ class Gateway:
         with self._turn():
             self._arrange(links, exists)
 
-    def remove_table(self, *, if_unused: bool = False) -> None:
-        """Ends all answers. `if_unused`: only if no pod has ever asked."""
+    def remove_table(self) -> None:
+        """Ends all answers."""
         with self._turn():
-            if not if_unused or not any(objects.counters(self._socket, *TABLE).values()):
-                self._socket.commit(objects.table_removal(*TABLE))
+            self._socket.commit(objects.table_removal(*TABLE))
 
     def _arrange(self, links: Collection[str], exists: Callable[[str], bool]) -> None:
         chains = [c for c in objects.chains(self._socket, TABLE[0]) if c.table == TABLE[1]]
@@ -84,8 +83,7 @@ class Gateway:
         self._socket.commit(requests)
 
     def _base(self) -> list[Request]:
-        counter = wire.text(2, gateway_rules.COUNTER), big(3, objects.COUNTER), nest(4)
-        requests = [_request(Kind.NEW_TABLE), _request(Kind.NEW_OBJECT, *counter)]
+        requests = [_request(Kind.NEW_TABLE)]
         for name, rules in self._shared.items():
             requests.append(_request(Kind.NEW_CHAIN, wire.text(3, name)))
             requests += [_request(Kind.DELETE_RULE, wire.text(2, name)), *_rules(name, rules)]

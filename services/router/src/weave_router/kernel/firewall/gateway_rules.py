@@ -11,9 +11,7 @@ from typing import NamedTuple
 from weave_netlink import wire
 from weave_netlink.nftables import Code, big, decide, expression, nest
 from weave_router.core.naming import GATEWAY_IPV4, GATEWAY_IPV6, GATEWAY_MAC
-from weave_router.kernel.firewall import objects
 
-COUNTER = "answers"
 _LINK, _NETWORK, _TRANSPORT = 0, 1, 2
 _META_PROTOCOL, _META_IIF, _META_L4PROTO = 1, 4, 16
 
@@ -65,11 +63,10 @@ def shared() -> dict[str, list[bytes]]:
     answer = (
         _set(_TYPE, b"\x88\0") + _set(_FLAGS, b"\xe0\0\0\0") + _turn(_SOURCE, _DESTINATION, ipv6)
     )
-    count = expression("objref", wire.text(2, COUNTER), big(1, objects.COUNTER))
     send = _turn(_FROM_MAC, _TO_MAC, GATEWAY_MAC) + _meta(_META_IIF) + expression("fwd", big(1, 1))
     back = decide(Code.GOTO, "back")
     return {
-        "back": [count + send],
+        "back": [send],
         "answer4": [b"".join(arp) + back],
         "answer6": [asks + option, asks + answer + back],
     }
