@@ -33,7 +33,29 @@ IPTABLES = {
         "-A FORWARD -j REJECT"
     ),
     "new connections": f"-A FORWARD {BAN} -j DROP; -A FORWARD -m state --state NEW -j REJECT",
+    "jump of new connections": (
+        f"-N R; -A R -j DROP; -A FORWARD {BAN} -j DROP; -A FORWARD -m state --state NEW -j R"
+    ),
+    "ban of a protocol": (
+        "-A FORWARD -p udp -j REJECT; -A FORWARD -i eth9 -j ACCEPT; -A FORWARD -j REJECT"
+    ),
+    "ban in a shared chain": (
+        f"-N R; -A R {BAN} -j DROP; -A R -j REJECT; -A FORWARD -i eth9 -j R; -A FORWARD -j R"
+    ),
 }
+REFUSAL = "udp dport 137 drop; reject"
+# The rules of the chains FORWARD, L and R.
+JUMPS = [
+    ("udp dport 5432 drop; ct state established accept; ct state new jump R", "", "drop"),
+    ("udp dport 5432 drop; ct state established accept; ct state new goto R", "", "drop"),
+    ("udp dport 5432 jump L; jump R", "counter; jump R", REFUSAL),
+    ("udp dport vmap { 5432 : jump R }; jump R", "", REFUSAL),
+    ("iifname eth9 jump R; jump R", "", "udp dport 5432 drop; reject"),
+    ("udp dport 5432 jump L; goto L", "iifname eth9 jump R; jump R", REFUSAL),
+    ("iifname eth9 jump L; jump L", "udp dport 5432 jump R; jump R", REFUSAL),
+    ("jump L; udp dport 5432 jump R; jump R", "goto R", REFUSAL),
+    ("jump L; reject", "iifname != eth9 goto R; goto R", "udp dport 5432 drop; reject"),
+]
 NFT = [
     "policy drop; udp dport 5432 drop; limit rate 100/second reject",
     "policy drop; udp dport 5432 drop",
@@ -86,6 +108,27 @@ def test_named_rule_of_nft_stays_in_force(a, b, rules):
     forward_chain(a, rules)
 
     a.reconcile()
+
+    assert_only_the_ban_holds(a, b)
+
+
+@pytest.mark.parametrize(("forward", "between", "last"), JUMPS)
+def test_only_the_jump_for_all_packets_skips_a_refusal(a, b, forward, between, last):
+    a.foreign(f"table inet filter {{ chain R {{ {last}; }}; chain L {{ {between}; }}; }}")
+    forward_chain(a, forward)
+
+    a.reconcile()
+
+    assert_only_the_ban_holds(a, b)
+
+
+def test_iptables_restores_our_rules_for_a_shared_chain(a, b):
+    iptables(a, IPTABLES["shared refusal"])
+    a.reconcile()
+
+    for program in ("iptables-nft", "ip6tables-nft"):
+        assert "-j MARK" in a.netns.run(f"{program}-save")
+        a.netns.run("sh", "-ec", f"{program}-save | {program}-restore")
 
     assert_only_the_ban_holds(a, b)
 

@@ -63,8 +63,10 @@ from weave_router.core.state import Binding, Element
 
 MAIN_TABLE = kernel_state.MAIN_TABLE
 TABLE = "inet weave"
-# The bits of the packet mark that we use are this one and ACCEPTED. kube-proxy uses others.
+# The bits of the packet mark that we use are these and ACCEPTED. kube-proxy uses others.
 MARK = 0x00100000
+# The bit for each number of shared foreign chains that a packet is in (`catch_all`).
+LEVEL_MARKS = (MARK, 0x00400000, 0x00800000)
 MARK_PRIORITY = -90
 # The first chain that translates a connection decides, so ours comes after those of the host. The
 # number only orders chains of type nat. A chain cannot change its priority without a new name.
@@ -221,7 +223,7 @@ def _nat(options: RulesetOptions) -> list[str]:
 
 def _marking(encryption: Encryption) -> Chains:
     ours = f"meta mark set meta mark or {MARK:#010x}"
-    cleared = f"meta mark set meta mark and {0xFFFFFFFF ^ MARK:#010x}"
+    cleared = f"meta mark set meta mark and {0xFFFFFFFF ^ sum(LEVEL_MARKS):#010x}"
     marks = [
         f"{direction} {devices} {ours}"
         for direction in ("iifname", "oifname")

@@ -36,9 +36,9 @@ def describe(rule: Rule) -> ForeignRule:
     conditions = [each for each in parts if each[0] not in _NO_CONDITIONS]
     code, target = rule.verdict
     effect = Effect.REFUSE if names & _REJECTS else _VERDICTS.get(code)
-    if effect is None and names & _LOGS and names <= {"limit", *_NO_CONDITIONS}:
+    if effect is None and names <= {"limit", *_NO_CONDITIONS}:
         return ForeignRule(rule.handle, Effect.LOG)
-    if not conditions:
+    if not conditions or (target and _selects_new(conditions)):
         return ForeignRule(rule.handle, effect or Effect.HARMLESS, target)
     if effect is Effect.ACCEPT:
         return ForeignRule(rule.handle, Effect.HARMLESS)
@@ -46,7 +46,7 @@ def describe(rule: Rule) -> ForeignRule:
         return ForeignRule(rule.handle, _refusal(conditions, rejects=bool(names & _REJECTS)))
     # A jump for a device chooses a zone, and forbids nothing by itself.
     is_zone = {name for name, _ in conditions} <= {"meta", "cmp", "lookup"}
-    return ForeignRule(rule.handle, Effect.NAMED, "" if is_zone and code == Code.GOTO else target)
+    return ForeignRule(rule.handle, Effect.NAMED, target if is_zone and code == Code.GOTO else "")
 
 
 def _name(name: str, parts: dict[int, bytes]) -> str:

@@ -36,6 +36,8 @@ class Chain:
     drops: bool
     # "": a pattern of names.
     devices: frozenset[str]
+    # Its rules, plus the rules and elements of maps that lead to it.
+    uses: int
 
     def __str__(self) -> str:
         return f"{self.family} {self.table} {self.name}"
@@ -140,4 +142,5 @@ def _chain(message: Message) -> Chain:
         priority=number(hook.get(2, b"")),
         drops=5 in found and number(found[5]) == Code.DROP,
         devices=frozenset(map(wire.read_text, devices)),
+        uses=number(found.get(6, b"")),
     )
