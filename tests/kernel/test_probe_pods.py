@@ -177,3 +177,13 @@ def test_trace_removes_its_table(bench: Bench) -> None:
     bench.trace()
 
     assert "weave-trace" not in bench.node.netns.run("nft", "list", "tables")
+
+
+def test_reset_removes_the_table_of_an_unfinished_trace():
+    with cluster(1, pods=0) as own:
+        (node,) = own.nodes
+        node.netns.run("nft", "add table inet weave-trace")
+
+        node.netns.call(node.kernel.reset)
+
+        assert "weave" not in node.netns.run("nft", "list", "tables")

@@ -18,6 +18,7 @@ from weave_router.core.planner.flow_cache import Found as FlowCacheFound
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
+from weave_router.core.rules import packet_trace
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import Uplink, Way
 from weave_router.errors import KernelRefused
@@ -270,6 +271,8 @@ class LinuxKernel:
         """See `api.Kernel`."""
         with self._lock:
             self._firewall.gateway.remove_table()
+            # A router that has stopped during a trace has left it.
+            self._firewall.nft.remove(f"inet {packet_trace.TABLE}")
             return self._writer.remove(self._reader.found(()), self._reader.indexes)
 
     def _own_addresses(self) -> Collection[Prefix]:
