@@ -142,4 +142,4 @@ def test_node_that_cannot_encrypt_is_not_ready(variables: Mapping[str, str], rea
 
         wait_for_text(node, reason, "status")
         wait_until_not_ready(node, reason)
-        assert reason in node.log("router")
+        until(lambda: reason not in node.log("router"))

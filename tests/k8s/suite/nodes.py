@@ -25,6 +25,15 @@ def _uid(cluster: Cluster, node: KubeNode) -> str:
     return found.strip()
 
 
+def _wait_for_agent(cluster, node):
+    """The leftover conflist makes a new Node Ready while its pod still has the old status."""
+
+    def is_up():
+        return _uid(cluster, node) and network_reason(cluster, node) == "WeaveIsUp"
+
+    return wait("the agent of the new Node works", is_up, 120) + wait_ready(cluster)
+
+
 def _departures(cluster: Cluster) -> str:
     """What Events say of departed Nodes."""
     found = cluster.get("events", "--field-selector", "reason=WeaveNodeDeparted")["items"]
@@ -148,7 +157,7 @@ def test_a_deleted_node_that_comes_back_with_its_disk_begins_a_new_life(cluster:
     node = cluster.nodes[2]
 
     cluster.power_on(node)
-    wait_ready(cluster)
+    _wait_for_agent(cluster, node)
 
     _check_new_pods(cluster, "back")
     assert "This peer was removed" in log(cluster, node, "ipam")
@@ -165,7 +174,7 @@ def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> No
 
     cluster.start_node(node)
     start = time.monotonic()
-    wait_ready(cluster)
+    _wait_for_agent(cluster, node)
     wait("the old peer owns nothing", lambda: _is_taken_over(cluster, old, left), 90)
     seconds = time.monotonic() - start
 
@@ -182,7 +191,7 @@ def test_a_machine_with_a_copied_disk_becomes_a_new_peer(cluster: Cluster) -> No
     cluster.kubectl("delete", "node", copy.name)
 
     cluster.start_node(copy, copy_of=original)
-    seconds = wait_ready(cluster)
+    seconds = _wait_for_agent(cluster, copy)
     wait("the old peer owns nothing", lambda: _is_taken_over(cluster, old, [original]), 90)
 
     figures.note("a node joined and was Ready after", f"{seconds:.1f} s")
