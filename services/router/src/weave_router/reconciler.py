@@ -120,11 +120,12 @@ class Reconciler:
     async def _round(self) -> list[Failed]:
         self._wake.clear()
         waiters, self._waiters = self._waiters, []
-        before, self._lacks = self._lacks, self._node.lacks()
+        lacks = self._node.lacks()
+        before, self._lacks = self._lacks, lacks or self._node.too_narrow()
         if self._lacks and self._lacks != before:
             log.info("not ready: %s", self._lacks)
         try:
-            failed = await self._reconcile() if not self._lacks else []
+            failed = await self._reconcile() if not lacks else []
         except Exception as error:
             for waiter in waiters:
                 if not waiter.done():

@@ -81,7 +81,7 @@ class Node:
         """With a smaller MTU the kernel would remove IPv6 from the devices of running pods."""
         return max(mtu, MIN_IPV6_MTU) if Family.IPV6 in self.families else mtu
 
-    def _too_narrow(self) -> str:
+    def too_narrow(self) -> str:
         """Why the overlay cannot carry full packets of IPv6. Empty: it can, or it need not."""
         if self.encryption.mode is not Mode.OFF and (reason := self.cannot_encrypt()):
             return reason
@@ -200,7 +200,7 @@ class Node:
 
     def no_attach(self) -> str:
         """The reason why an attach would fail. Empty: it would succeed."""
-        if reason := self.lacks() or self._too_narrow():
+        if reason := self.lacks() or self.too_narrow():
             return reason
         if not self.data_path.stands:
             refusals = (each.text for each in self.problems if each.kind == "kernel-refused")
