@@ -105,6 +105,10 @@ def overlay(node, address):
 def test_node_is_known_by_the_address_of_its_object(cluster, n1, hook, family):
     address = hook.addresses[family]
     explain = "policy", "explain", N1[family], "default/hook", "80"
+    sender = f"node n1 ({overlay(n1, address)})"
+    # npc reports only the first of many dropped pings, so it must know the sender by then.
+    question = "policy", "explain", overlay(n1, address), "default/hook", "80"
+    wait_until(lambda: sender in weave(hook.node, *question))
 
     allow(cluster, blocks(NODES[family]))
     wait_until(lambda: pings(n1, address))
@@ -115,7 +119,7 @@ def test_node_is_known_by_the_address_of_its_object(cluster, n1, hook, family):
     wait_until(lambda: not pings(n1, address))
     for node in cluster.lab.nodes():
         assert "fails: ingress denied" in weave(node, "why", "n1", address, "80")
-    assert f"node n1 ({overlay(n1, address)})" in weave(hook.node, "policy", "drops")
+    assert sender in weave(hook.node, "policy", "drops")
 
     allow(cluster, blocks(overlay(n1, address)))
     wait_until(lambda: pings(n1, address))
