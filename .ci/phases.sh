@@ -23,8 +23,13 @@ phase() { # <minutes at most> <name> <command>...
     [ "$result" = ok ]
 }
 
-# Prints each phase and each test that needed a second try, and exits.
+# Prints the errors of failed phases, each phase, and each test that needed a second try. Then exits.
 finish() {
+    local name
+    while read -r name; do
+        echo "== errors of $name"
+        grep --text -E '^(E  |FAILED |ERROR )' "$logs/$name.log" | cut -c -300 | tail -n 25
+    done < <(awk '/FAILED/ { print $2 }' "$logs/results")
     echo "== summary after $SECONDS s"
     cat "$logs/results"
     grep --no-filename --text '^rerun: ' "$logs"/*.log || echo "no test ran twice"
