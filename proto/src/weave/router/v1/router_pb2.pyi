@@ -69,6 +69,42 @@ PATH_KIND_SLEEVE: PathKind.ValueType  # 5
 PATH_KIND_TCP: PathKind.ValueType  # 6
 Global___PathKind: _TypeAlias = PathKind  # noqa: Y015
 
+class _Transport:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _TransportEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Transport.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    TRANSPORT_UNSPECIFIED: _Transport.ValueType  # 0
+    TRANSPORT_BLOCKED: _Transport.ValueType  # 1
+    """The router sends none. `last_error` or `not_encrypted_reason` says why."""
+    TRANSPORT_DIRECT: _Transport.ValueType  # 2
+    """IPv4 without a tunnel. IPv6 takes `tunnel_device`."""
+    TRANSPORT_VXLAN: _Transport.ValueType  # 3
+    TRANSPORT_WIREGUARD: _Transport.ValueType  # 4
+    """VXLAN inside WireGuard, by the kernel or by sleeve."""
+    TRANSPORT_TCP: _Transport.ValueType  # 5
+    """The same inside a TCP path."""
+    TRANSPORT_RELAY: _Transport.ValueType  # 6
+    """Through the tunnel to the peer `via`."""
+
+class Transport(_Transport, metaclass=_TransportEnumTypeWrapper):
+    """How the plan of the router sends packets of pods to a peer, whether or not they arrive."""
+
+TRANSPORT_UNSPECIFIED: Transport.ValueType  # 0
+TRANSPORT_BLOCKED: Transport.ValueType  # 1
+"""The router sends none. `last_error` or `not_encrypted_reason` says why."""
+TRANSPORT_DIRECT: Transport.ValueType  # 2
+"""IPv4 without a tunnel. IPv6 takes `tunnel_device`."""
+TRANSPORT_VXLAN: Transport.ValueType  # 3
+TRANSPORT_WIREGUARD: Transport.ValueType  # 4
+"""VXLAN inside WireGuard, by the kernel or by sleeve."""
+TRANSPORT_TCP: Transport.ValueType  # 5
+"""The same inside a TCP path."""
+TRANSPORT_RELAY: Transport.ValueType  # 6
+"""Through the tunnel to the peer `via`."""
+Global___Transport: _TypeAlias = Transport  # noqa: Y015
+
 class _PathState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -1116,6 +1152,12 @@ class GetStatusResponse(_message.Message):
         NOT_TRUSTED_REASON_FIELD_NUMBER: _builtins.int
         PEER_TRUSTS_FIELD_NUMBER: _builtins.int
         UDP_PORT_FIELD_NUMBER: _builtins.int
+        TRANSPORT_FIELD_NUMBER: _builtins.int
+        DEVICE_FIELD_NUMBER: _builtins.int
+        TUNNEL_DEVICE_FIELD_NUMBER: _builtins.int
+        VTEP_FIELD_NUMBER: _builtins.int
+        WIREGUARD_DEVICE_FIELD_NUMBER: _builtins.int
+        ENDPOINT_ADDRESS_FIELD_NUMBER: _builtins.int
         peer: _builtins.str
         kind: Global___PathKind.ValueType
         via: _builtins.str
@@ -1151,6 +1193,21 @@ class GetStatusResponse(_message.Message):
         """The UDP port of the peer that packets are sent to: 6783 if a firewall blocks the usual one.
         0: they take a relay, TCP or no tunnel.
         """
+        transport: Global___Transport.ValueType
+        device: _builtins.str
+        """The device of the routes to the peer's pods. Empty: there are no routes."""
+        tunnel_device: _builtins.str
+        """The next four fields describe the peer's own tunnel, even while packets take a relay.
+        Its VXLAN device. Empty: there is no tunnel.
+        """
+        vtep: _builtins.str
+        """The destination of its FDB entry: inside WireGuard an overlay address. Empty: no entry."""
+        wireguard_device: _builtins.str
+        """The device of the route to `vtep`. Empty: the tunnel is not inside WireGuard."""
+        endpoint_address: _builtins.str
+        """The address that its outer packets are sent to. Behind NAT it is not `underlay_address`.
+        Empty: unknown, or they take TCP.
+        """
         def __init__(
             self,
             *,
@@ -1172,10 +1229,16 @@ class GetStatusResponse(_message.Message):
             not_trusted_reason: _builtins.str = ...,
             peer_trusts: _builtins.bool = ...,
             udp_port: _builtins.int = ...,
+            transport: Global___Transport.ValueType = ...,
+            device: _builtins.str = ...,
+            tunnel_device: _builtins.str = ...,
+            vtep: _builtins.str = ...,
+            wireguard_device: _builtins.str = ...,
+            endpoint_address: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "trusted", b"trusted", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["device", b"device", "encrypted", b"encrypted", "endpoint_address", b"endpoint_address", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "transport", b"transport", "trusted", b"trusted", "tunnel_device", b"tunnel_device", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via", "vtep", b"vtep", "wireguard_device", b"wireguard_device"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
