@@ -42,5 +42,7 @@ class KnownHosts:
         for peer in self._peers.values():
             if self._without not in peer.features:
                 yield from map(address_text, peer.underlay_addresses)
+            if self._without is None:
+                yield from peer.external_addresses
         for text in self._targets():
             yield parse_target(text, 1).host

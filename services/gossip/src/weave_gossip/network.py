@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import logging
 from collections.abc import Mapping
+from dataclasses import replace
 
 from weave_gossip.address_changes import has_address
 from weave_gossip.core.effects import LinkId
@@ -13,6 +14,7 @@ from weave_gossip.core.facts import TCP_PATH_TLS
 from weave_gossip.core.keys.signatures import Signer
 from weave_gossip.core.membership.directory import addresses_of
 from weave_gossip.core.messages import Hello, Message, Refusal, RefusalCode
+from weave_gossip.core.status import Connection, ConnectionState
 from weave_gossip.driver import Driver
 from weave_gossip.errors import LinkError
 from weave_gossip.failures import Failures
@@ -22,10 +24,12 @@ from weave_gossip.link.framing import PlainStream
 from weave_gossip.link.handshake import Agreed, agree, greet
 from weave_gossip.link.link import EstablishedLink
 from weave_gossip.link.tls import TlsContexts
+from weave_gossip.nat import path_hosts
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths, Udp
 from weave_gossip.tcp_path.proof import Member
+from weave_gossip.views import Views
 from weave_model.peer import PeerName
-from weave_model.target import parse_target
+from weave_model.target import Target, parse_target
 from weave_runtime.logs import once_per
 
 log = logging.getLogger(__name__)
@@ -50,7 +54,9 @@ class TcpNetwork:
         default_port: int,
         signer: Signer,
         tcp_paths: TcpPaths,
+        views: Views,
     ) -> None:
+        self._views = views
         self._driver = driver
         self._tcp_paths = tcp_paths
         self.greeting = greeting
@@ -62,12 +68,22 @@ class TcpNetwork:
         self._dials: set[asyncio.Task[None]] = set()
         self._peers: dict[LinkId, PeerName] = {}
         self._encrypted: set[LinkId] = set()
+        # For links that came up at an external address: that endpoint.
+        self._external: dict[LinkId, str] = {}
         self.failures = Failures(driver.now)
         self.first_link = asyncio.Event()
 
     def is_encrypted(self, peer: PeerName | None) -> bool:
         """Whether there is an encrypted link to this peer."""
         return any(self._peers[link] == peer for link in self._encrypted)
+
+    def as_connected(self, connection: Connection) -> Connection:
+        """The connection with the external address at which it came up, if it did."""
+        if connection.state is ConnectionState.ESTABLISHED:
+            for link, endpoint in self._external.items():
+                if self._peers[link] == connection.peer:
+                    return replace(connection, address=endpoint)
+        return connection
 
     # Side
 
@@ -148,12 +164,15 @@ class TcpNetwork:
         except BaseException:
             plain.abort()
             raise
-        self._add(agreed, outbound=False, address=address)
+        self._add(agreed, outbound=False, address=address, endpoint=address)
 
     async def find_tcp_path(self, peer: PeerName, port: int, may_dial: bool, udp: Udp) -> TcpPath:
         """The TCP path to WireGuard at this port of a peer. Raises DomainError."""
         addresses = self._driver.ask(lambda mesh: mesh.queries.addresses(peer))
         targets = [parse_target(address, self._default_port) for address in addresses]
+        if targets and (view := self._views.peers.items.get(peer)):
+            hosts = path_hosts(view, [target.host for target in targets])
+            targets = [Target(host, targets[0].port) for host in hosts]
         return await self._tcp_paths.find(self if may_dial else None, peer, targets, port, udp)
 
     async def shut_down(self) -> None:
@@ -186,14 +205,15 @@ class TcpNetwork:
 
     async def _dial(self, address: str, epoch: int) -> None:
         try:
-            dialled = await dial(parse_target(address, self._default_port), self, epoch)
+            target = parse_target(address, self._default_port)
+            dialled = await dial(target, self, epoch, self._views.nat.fallbacks(target.host))
         except LinkError as error:
             refusal = error.refusal
         except ValueError as error:
             # Another peer may name any text as an address in its refusal.
             refusal = Refusal(RefusalCode.UNSPECIFIED, str(error))
         else:
-            self._add(dialled.agreed, outbound=True, address=address)
+            self._add(dialled.agreed, outbound=True, address=address, endpoint=dialled.endpoint)
             return
         self._driver.call(lambda mesh, now: mesh.dial_failed(address, refusal, now))
 
@@ -202,12 +222,14 @@ class TcpNetwork:
         if not task.cancelled() and (error := task.exception()):
             log.error("%s failed unexpectedly", task.get_name(), exc_info=error)
 
-    def _add(self, agreed: Agreed, *, outbound: bool, address: str) -> None:
+    def _add(self, agreed: Agreed, *, outbound: bool, address: str, endpoint: str) -> None:
+        """`address`: as the core knows it. `endpoint`: the far end of the connection."""
         link = LinkId(next(self._ids))
         hello = agreed.hello
+        is_external = endpoint != address and parse_target(address, 1).is_address
         log.info(
             "->[%s|%s(%s)]: connection ready; using protocol version %d",
-            address,
+            endpoint if is_external else address,
             hello.name,
             hello.nickname,
             agreed.protocol,
@@ -216,7 +238,10 @@ class TcpNetwork:
         self._peers[link] = hello.name
         if agreed.encrypted:
             self._encrypted.add(link)
-        self.failures.accepted([_host(address), *map(_host, addresses_of(hello))])
+        if is_external:
+            self._external[link] = endpoint
+        self._views.linked(hello.name, _host(endpoint).strip("[]"))
+        self.failures.accepted([_host(endpoint), *map(_host, addresses_of(hello))])
         self.first_link.set()
         self._driver.call(
             lambda mesh, now: mesh.link_established(
@@ -227,6 +252,7 @@ class TcpNetwork:
     def _forget(self, link: LinkId, refusal: Refusal | None) -> None:
         peer = self._peers.pop(link, None)
         self._encrypted.discard(link)
+        self._external.pop(link, None)
         if peer is not None and refusal is not None:
             self.failures.lost(peer, refusal)
 

@@ -171,7 +171,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         offset_s = time.time() - self._driver.now()
         connections = [
             rpc.connection_to_proto(
-                connection,
+                self._network.as_connected(connection),
                 is_encrypted=self._network.is_encrypted(connection.peer),
                 unix_offset_s=offset_s,
                 lost="" if connection.peer is None else failures.of(connection.peer),

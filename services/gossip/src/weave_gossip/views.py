@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 
@@ -16,6 +16,8 @@ from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.effects import DeliverUnicast
 from weave_gossip.core.status import PeerView
 from weave_gossip.link.gate import Paces
+from weave_gossip.nat import NatAddresses
+from weave_gossip.node_facts import NodeFacts
 from weave_model.peer import PeerName
 from weave_runtime.logs import once_per
 from weave_runtime.watch import Event, Table
@@ -38,7 +40,8 @@ DocumentKey = tuple[PeerName, str]
 class Views:
     """Tables for watchers. They are served when `complete` was called."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_protected: bool = False) -> None:
+        self.nat = NatAddresses(is_protected=is_protected)
         self.peers: Table[PeerName, PeerView] = Table()
         self._documents: dict[str, Table[DocumentKey, Document]] = {}
         self._inboxes: defaultdict[str, set[asyncio.Queue[DeliverUnicast]]] = defaultdict(set)
@@ -85,7 +88,19 @@ class Views:
     def peer_changed(self, peer: PeerView) -> None:
         """A peer is new or has changed."""
         departed = peer.name in self._departed and not peer.reachable
-        self.peers.put(peer.name, replace(peer, departed=departed))
+        self.peers.put(peer.name, replace(self.nat.described(peer), departed=departed))
+
+    def set_nodes(self, nodes: Iterable[NodeFacts]) -> None:
+        """The cluster has exactly these Nodes."""
+        self.nat.set_nodes(nodes)
+        for peer in list(self.peers.items.values()):
+            self.peer_changed(peer)
+
+    def linked(self, name: PeerName, host: str) -> None:
+        """A link to a peer came up, with `host` at its far end."""
+        self.nat.linked(name, host)
+        if peer := self.peers.items.get(name):
+            self.peer_changed(peer)
 
     def declare_departed(self, names: frozenset[PeerName]) -> None:
         """The machines of exactly these peers were deleted from the cluster."""

@@ -122,7 +122,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         if settings.discovery and not cluster:
             targets += [each for each in loaded.former_peers if each not in targets]
 
-        views = Views()
+        views = Views(is_protected=config.is_protected)
         seen = SeenDocuments(store, loaded.name)
         stack.push_async_callback(seen.flush)
         underlay = Underlay(
@@ -146,7 +146,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         earlier_hosts = KnownHosts(views.peers.items, tuple, now, without=TCP_PATH_TLS)
         tcp_paths = TcpPaths(earlier_hosts, partial(find_member, driver))
         stack.push_async_callback(tcp_paths.close)
-        network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths)
+        network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths, views)
         stack.push_async_callback(network.shut_down)
 
         driver.start(network)

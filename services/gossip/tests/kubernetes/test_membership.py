@@ -96,7 +96,7 @@ async def test_membership_follows_the_nodes_while_the_disk_is_full(
     cluster = member(server, store)
     await cluster.start()
     mesh: Any = RecordingMesh()
-    tasks = [asyncio.create_task(work) for work in (cluster.follow(), cluster.apply(mesh))]
+    tasks = [asyncio.create_task(work) for work in (cluster.follow(), cluster.apply(mesh, Views()))]
 
     await server.put(f"{NODES}/b", node("b", "10.0.0.2"))
 

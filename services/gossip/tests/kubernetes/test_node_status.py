@@ -14,8 +14,8 @@ from weave_gossip.core.status import Connection, ConnectionState, PeerView
 from weave_gossip.kubernetes import events, node_status
 from weave_gossip.kubernetes.events import EVENTS, EventWriter, Observer
 from weave_gossip.kubernetes.node_status import NodeStatus, why_not_ready
-from weave_gossip.kubernetes.nodes import NodeFacts
 from weave_gossip.kubernetes.notices import Notice
+from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.answers import Object
 from weave_kubernetes.testing.api_server import FakeApiServer, node

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from weave_gossip.core.status import PeerView
 from weave_gossip.kubernetes import nodes
-from weave_gossip.kubernetes.nodes import NodeFacts, parse_node
+from weave_gossip.kubernetes.nodes import parse_node
+from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.testing.api_server import node
 from weave_model.peer import PeerName
 
@@ -27,7 +28,7 @@ def test_parse_node_prefers_internal_addresses_and_ignores_names() -> None:
     item = node("a", "10.0.0.1", "fd00::1")
     item["status"]["addresses"].insert(0, {"type": "ExternalIP", "address": "192.0.2.1"})
 
-    assert parse_node(item) == facts("a", "10.0.0.1", "fd00::1")
+    assert parse_node(item) == NodeFacts("a", "uid-a", ("10.0.0.1", "fd00::1"), ("192.0.2.1",))
 
 
 def test_parse_node_uses_external_addresses_without_internal_ones() -> None:

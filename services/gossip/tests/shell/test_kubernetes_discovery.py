@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from services.gossip.tests.shell.cluster import Node, errors
+from services.gossip.tests.shell.cluster import PATIENCE_S, Node, errors
+from weave.gossip.v1 import gossip_pb2
 from weave_gossip.kubernetes import membership
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
@@ -121,3 +122,70 @@ async def test_agents_survive_outages_of_the_api_server(
     await api.delete(f"{NODES}/d")
     for agent in (one, other):
         await agent.until(lambda status: targets_of(one, "d")[0] not in status.targets)
+
+
+# Nothing listens there, as at the InternalIP of a node behind NAT.
+HIDDEN = {"a": "127.0.1.2", "b": "127.0.1.3", "c": "127.0.1.4"}
+SECRET = "a secret that is long enough"
+
+
+async def register_with_external(api, name, internal, external):
+    item = node(name, internal)
+    item["status"]["addresses"].append({"type": "ExternalIP", "address": external})
+    await api.put(f"{NODES}/{name}", item)
+
+
+async def watched_peer(agent, nickname):
+    stream = agent.gossip.WatchPeers(gossip_pb2.WatchPeersRequest(), timeout=PATIENCE_S)
+    while (peer := (await stream.read()).peer).nickname != nickname:
+        pass
+    stream.cancel()
+    return peer
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("far", ["b", "c"], ids=["IPv4", "IPv6"])
+async def test_link_and_tcp_path_reach_a_node_at_its_external_address(agents, api, far):
+    one, other = agents("a" + far)
+    await api.put(f"{NODES}/a", node("a", HIDDEN["a"]))
+    await register_with_external(api, far, HIDDEN[far], ADDRESSES[far])
+    for agent in (other, one):
+        await agent.start(password=SECRET)
+
+    status = await one.until_connected(2)
+    await other.until_connected(2)
+    peer = await watched_peer(one, far)
+    request = gossip_pb2.FindTcpPathRequest(peer=peer.name, port=6785)
+
+    assert [each.address for each in status.connections] == targets_of(one, far)
+    assert not errors(status)
+    assert (peer.external_addresses, peer.link_address) == ([ADDRESSES[far]], ADDRESSES[far])
+    assert (await one.gossip.FindTcpPath(request, timeout=PATIENCE_S)).local_port
+
+    api.is_away = True
+    api.cut()
+    await one.stop()
+    await one.start()
+    await one.until_connected(2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("options", "is_tried"),
+    [
+        ({"password": SECRET}, True),
+        ({"password": SECRET, "password_optional": True}, False),
+        ({}, False),
+    ],
+)
+async def test_external_address_is_tried_and_named_only_with_a_secret(
+    agents, api, options, is_tried
+):
+    [one] = agents("a")
+    await api.put(f"{NODES}/a", node("a", ADDRESSES["a"]))
+    await one.start(**options)
+
+    await register_with_external(api, "b", HIDDEN["b"], ADDRESSES["b"])
+
+    [error] = errors(await one.until(errors))
+    assert (f"ExternalIP {targets_of(one, 'b')[0]}: " in error) == is_tried

@@ -310,6 +310,8 @@ class Peer(_message.Message):
     DEPARTED_FIELD_NUMBER: _builtins.int
     COLLISION_FIELD_NUMBER: _builtins.int
     SOFTWARE_VERSION_FIELD_NUMBER: _builtins.int
+    EXTERNAL_ADDRESSES_FIELD_NUMBER: _builtins.int
+    LINK_ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     nickname: _builtins.str
     self: _builtins.bool
@@ -328,6 +330,10 @@ class Peer(_message.Message):
     """
     software_version: _builtins.str
     """The build that the peer runs, as its `weave --version` prints it."""
+    link_address: _builtins.str
+    """The IP address at the far end of the latest link to this peer. It may be that of a gateway.
+    Empty if there was no link since gossip started, or if the mesh requires no secret.
+    """
     @_builtins.property
     def underlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Where peers send tunnel packets: "10.0.0.2", preferred first."""
@@ -336,6 +342,12 @@ class Peer(_message.Message):
     def universes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def external_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The ExternalIPs of the peer's Node, at most one per family. Behind one-to-one NAT only these
+        reach it. Empty unless the mesh requires a secret.
+        """
+
     def __init__(
         self_,  # pyright: ignore[reportSelfClsParameterName]
         *,
@@ -351,10 +363,12 @@ class Peer(_message.Message):
         departed: _builtins.bool = ...,
         collision: _builtins.str = ...,
         software_version: _builtins.str = ...,
+        external_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        link_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "departed", b"departed", "features", b"features", "incarnation", b"incarnation", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "reachable", b"reachable", "self", b"self", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "departed", b"departed", "external_addresses", b"external_addresses", "features", b"features", "incarnation", b"incarnation", "link_address", b"link_address", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "reachable", b"reachable", "self", b"self", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

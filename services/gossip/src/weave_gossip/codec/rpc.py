@@ -89,6 +89,8 @@ def peer_to_proto(peer: PeerView) -> gossip_pb2.Peer:
         departed=peer.departed,
         collision=peer.collision,
         software_version=peer.software_version,
+        external_addresses=peer.external_addresses,
+        link_address=peer.link_address,
     )
 
 

@@ -29,6 +29,9 @@ class PeerView:
     # Set by the shell: the machine was deleted from the cluster.
     departed: bool = False
     software_version: str = ""
+    # Set by the shell, see nat.py.
+    external_addresses: tuple[str, ...] = ()
+    link_address: str = ""
 
 
 class ConnectionState(Enum):

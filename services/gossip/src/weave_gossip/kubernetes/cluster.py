@@ -88,8 +88,9 @@ class Cluster:
 
     def begin(self, supervisor: Supervisor, driver: Driver, views: Views) -> None:
         """Starts the tasks that follow the cluster."""
+        views.set_nodes(self._membership.all())
         supervisor.start("nodes", self._membership.follow())
-        supervisor.start("node targets", self._membership.apply(driver))
+        supervisor.start("node targets", self._membership.apply(driver, views))
         supervisor.start("node status", self._status.run())
         supervisor.start("events", self._observer.run(views, driver))
         supervisor.start(

@@ -12,8 +12,8 @@ from weave_gossip.core.status import Connection, ConnectionState
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.node_status import ROUTER_PORT, warnings_of, why_not_ready
-from weave_gossip.kubernetes.nodes import NodeFacts
 from weave_gossip.kubernetes.notices import Notice, Notices, Sight
+from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_model.prefix import Prefix

@@ -11,14 +11,15 @@ import json
 import logging
 import random
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_gossip.address_changes import has_address
 from weave_gossip.core.status import PeerView
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes import nodes
 from weave_gossip.kubernetes.confirmation import Confirmation
-from weave_gossip.kubernetes.nodes import NODES, NodeFacts, NodeSeen
+from weave_gossip.kubernetes.nodes import NODES, NodeSeen
+from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.mirror import Mirror
@@ -39,6 +40,8 @@ _JUDGE_PERIOD_S = 5.0
 # How many departed peers are remembered for Events.
 MAX_DEPARTURES = 256
 _KEPT = "kubernetes"
+# An entry of its own, because earlier releases would take these addresses for internal ones.
+_KEPT_EXTERNAL = "kubernetes-external"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,10 @@ class Membership:
     def uids(self) -> dict[str, str]:
         """The UIDs of all Nodes, by name."""
         return {name: node.uid for name, node in self._nodes.items()}
+
+    def all(self) -> list[NodeFacts]:
+        """All Nodes."""
+        return list(self._nodes.values())
 
     def unreached(self, peers: Iterable[PeerView]) -> list[NodeFacts]:
         """Nodes whose status says that their network works, but that the mesh does not reach."""
@@ -109,16 +116,19 @@ class Membership:
         """Follows the Nodes until cancelled."""
         await Mirror(self._api, NODES, nodes.see, self._mirrored, random.Random()).run()
 
-    async def apply(self, driver: Driver) -> None:
+    async def apply(self, driver: Driver, views: Views) -> None:
         """Updates the targets of the mesh after each change, until cancelled."""
-        present = self._targets()
+        present = self._targets(), self._external()
         while True:
             await self._changed.wait()
             await asyncio.sleep(_SETTLE_S)
             self._changed.clear()
+            views.set_nodes(self.all())
             await self._keep()
-            if (wanted := self._targets()) != present:
-                present = wanted
+            wanted = self._targets()
+            # A new ExternalIP ends the back-off, too.
+            if (wanted, self._external()) != present:
+                present = wanted, self._external()
                 log.info("peers are now the nodes at [%s]", " ".join(wanted))
                 # Does not wait until the targets are on the disk, which may be full.
                 _connect(driver, wanted)
@@ -175,6 +185,9 @@ class Membership:
     def _targets(self) -> tuple[str, ...]:
         return nodes.targets(self._nodes.values(), self._own_node, self._port)
 
+    def _external(self) -> list[list[str]]:
+        return sorted([node.name, node.uid, *node.external] for node in self.all() if node.external)
+
     async def _first_list(self) -> None:
         while True:
             try:
@@ -197,20 +210,29 @@ class Membership:
 
     async def _keep(self) -> None:
         entry = [[node.name, node.uid, *node.addresses] for node in self._nodes.values()]
+        external = self._external()
+        entries = {
+            _KEPT: json.dumps(sorted(entry)).encode(),
+            _KEPT_EXTERNAL: json.dumps(external).encode() if external else None,
+        }
         try:
-            await self._store.commit({_KEPT: json.dumps(sorted(entry)).encode()})
+            await self._store.commit(entries)
         except StoreError as error:
             # Only a restart without the API server needs them.
             log.warning("could not store the nodes: %s", error)
 
     async def _kept(self) -> dict[str, NodeFacts]:
         entries = await self._store.load(_KEPT)
-        return _decode(entries.get(_KEPT, b"[]"))
+        kept = _decode(entries.get(_KEPT, b"[]"))
+        for name, node in _decode(entries.get(_KEPT_EXTERNAL, b"[]")).items():
+            if name in kept and kept[name].uid == node.uid:
+                kept[name] = replace(kept[name], external=node.addresses)
+        return kept
 
 
 def check_entry(key: str, value: bytes) -> None:
     """Raises an error if this is the entry with the Nodes, and it cannot be read."""
-    if key == _KEPT:
+    if key in (_KEPT, _KEPT_EXTERNAL):
         _decode(value)
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from weave_gossip.core.status import PeerView
+from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.taints import NOT_READY
 from weave_model.peer import PeerName
 from weave_model.target import format_endpoint
@@ -19,15 +20,6 @@ from weave_model.target import format_endpoint
 NODES = "/api/v1/nodes"
 # The reason in the condition NetworkUnavailable=False. Weave Net writes the same.
 WORKS = "WeaveIsUp"
-
-
-@dataclass(frozen=True, slots=True)
-class NodeFacts:
-    """One Node. `addresses` are IP addresses, preferred first."""
-
-    name: str
-    uid: str
-    addresses: tuple[str, ...]
 
 
 def parse_node(item: Mapping[str, Any]) -> NodeFacts:
@@ -38,9 +30,10 @@ def parse_node(item: Mapping[str, Any]) -> NodeFacts:
         if kind in given and _is_address(text):
             given[kind].append(str(ipaddress.ip_address(text)))
     addresses = given["InternalIP"] or given["ExternalIP"]
+    external = tuple(each for each in dict.fromkeys(given["ExternalIP"]) if each not in addresses)
     metadata = item["metadata"]
     return NodeFacts(
-        metadata["name"], str(metadata.get("uid", "")), tuple(dict.fromkeys(addresses))
+        metadata["name"], str(metadata.get("uid", "")), tuple(dict.fromkeys(addresses)), external
     )
 
 

@@ -6,9 +6,10 @@ import asyncio
 import ipaddress
 import random
 import socket
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
-from weave_gossip.core.messages import Refusal, RefusalCode
+from weave_gossip.core.messages import PERMANENT_REFUSALS, Refusal, RefusalCode
 from weave_gossip.errors import LinkError
 from weave_gossip.link.framing import PlainStream, network_refusal
 from weave_gossip.link.handshake import STEP_S, Agreed, Side, set_up
@@ -18,6 +19,8 @@ from weave_runtime.reasons import words_of
 
 # The core waits 30 s for the result of a Dial.
 DIAL_S = 25.0
+# Far more than a round trip in a private network, and less than a peer waits for the greeting.
+_SECOND_TRY_S = 0.5
 # If a name has more addresses (a headless Service), a random few are enough to join the mesh.
 MAX_ADDRESSES = 8
 # After these refusals another address of the same name may work: the last one led to this peer
@@ -34,10 +37,15 @@ class Dialled:
     endpoint: str
 
 
-async def dial(target: Target, side: Side, epoch: int) -> Dialled:
-    """Returns a link, or raises LinkError within DIAL_S. Then nothing is left open."""
+async def dial(target: Target, side: Side, epoch: int, external: Sequence[str] = ()) -> Dialled:
+    """Returns a link, or raises LinkError within DIAL_S. Then nothing is left open.
+
+    `external`: other addresses of the same node, for the case that the target takes no connection.
+    """
     try:
         async with asyncio.timeout(DIAL_S):
+            if external:
+                return await _dial_behind_nat(target, external, side, epoch)
             return await _dial_any(
                 await _resolve(target), side, epoch, is_name=not target.is_address
             )
@@ -51,7 +59,7 @@ async def _dial_any(
     failures: list[LinkError] = []
     for host, port in addresses:
         try:
-            return await _dial_one(host, port, side, epoch)
+            return await _link(await reach(host, port), host, port, side, epoch)
         except LinkError as error:
             failures.append(error)
             if error.refusal.code not in _TRY_NEXT:
@@ -64,8 +72,44 @@ async def _dial_any(
     raise failures[-1]
 
 
-async def _dial_one(host: str, port: int, side: Side, epoch: int) -> Dialled:
-    plain = await reach(host, port)
+async def _dial_behind_nat(
+    target: Target, external: Sequence[str], side: Side, epoch: int
+) -> Dialled:
+    port = target.port
+    try:
+        plain = await reach(target.host, port)
+    except LinkError as error:
+        refusal = error.refusal
+    else:
+        return await _link(plain, target.host, port, side, epoch)
+    for host in external:
+        try:
+            plain, reached = await _reach_external(target, host)
+            return await _link(plain, reached, port, side, epoch)
+        except LinkError as error:
+            reason = f"{refusal.reason}; ExternalIP {format_endpoint(host, port)}: {error}"
+            # A wrong ExternalIP must not make the core give up the internal address.
+            is_final = error.refusal.code in PERMANENT_REFUSALS
+            refusal = replace(refusal if is_final else error.refusal, reason=reason)
+    raise LinkError(refusal)
+
+
+async def _reach_external(target: Target, host: str) -> tuple[PlainStream, str]:
+    """Connects to `host`, but takes the target if it answers now: the peer has just started."""
+    external = await reach(host, target.port)
+    try:
+        async with asyncio.timeout(_SECOND_TRY_S):
+            internal = await reach(target.host, target.port)
+    except (LinkError, TimeoutError):
+        return external, host
+    except BaseException:
+        external.abort()
+        raise
+    external.abort()
+    return internal, target.host
+
+
+async def _link(plain: PlainStream, host: str, port: int, side: Side, epoch: int) -> Dialled:
     try:
         agreed = await set_up(plain, side, outbound=True, epoch=epoch)
     except BaseException:
