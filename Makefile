@@ -31,7 +31,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model structure sentences chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -214,12 +214,6 @@ docs: setup $(DOCS_TOOLS)/.installed ## Build the site of the documentation in b
 
 images: setup ## Build the image (Go, and Docker or buildah) and write its archive, chart and manifests to build/images
 	scripts/build-images
-
-structure: setup ## Measure size and dependencies of the code: BEFORE='COMMIT...' adds columns
-	@$(BIN)/python scripts/structure.py $(BEFORE)
-
-sentences: setup ## Compare 20 random sentences of an earlier commit with those of today: BEFORE=COMMIT SEED=1
-	@$(BIN)/python -m scripts.sentences $(BEFORE) $(SEED)
 
 version: setup ## Write the version of the file VERSION to all files that repeat it
 	$(BIN)/python -m scripts.release.versions
