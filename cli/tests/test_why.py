@@ -19,6 +19,7 @@ def test_why_sends_the_user_to_the_other_node(pods: FakeNode, weave: Weave) -> N
     done = weave("why", "shop/web", REMOTE, "80")
 
     lost = "2 % of the test packets are lost"
+    silent = "its router does not answer"
     untried = "no connection could be tried: router: no pod of its own"
     assert done.status == 0
     assert done.out.splitlines() == [
@@ -28,7 +29,7 @@ def test_why_sends_the_user_to_the_other_node(pods: FakeNode, weave: Weave) -> N
         "ok    node         the router's test packets pass",
         "ok    path         packets reach n2 directly, 0.4ms, up to 1450 bytes; " + lost,
         f"?     connection   {untried}",
-        f"ask   target       {REMOTE} is on n2, and only n2 can examine it",
+        f"ask   target       {REMOTE} is on n2, and only n2 can examine it: {silent}",
         "",
         "No fault was found on this node.",
         f"Not decided: {untried}.",
@@ -65,12 +66,17 @@ def test_why_names_a_node_that_is_out_of_reach(pods: FakeNode, weave: Weave) -> 
     ],
 )
 def test_why_blames_the_tunnel_if_the_agents_are_connected(
-    pods: FakeNode, weave: Weave, mode: documents_pb2.Encryption, ports: str
+    pods: FakeNode,
+    weave: Weave,
+    monkeypatch: pytest.MonkeyPatch,
+    mode: documents_pb2.Encryption,
+    ports: str,
 ) -> None:
-    pods.answers["gossip", "GetStatus"].peers[2].reachable = True
+    answer_of_n2(pods, monkeypatch, InspectionAnswer(item=item("api", REMOTE)).SerializeToString())
+    pods.answers["router", "GetStatus"].paths[0].state = pb.PATH_STATE_FAILED
     pods.answers["router", "GetStatus"].encryption = mode
 
-    done = weave("why", "shop/web", OF_N3)
+    done = weave("why", "shop/web", REMOTE)
 
     assert f"Open UDP {ports} between the two nodes, in both directions." in done.out
 
@@ -186,7 +192,10 @@ def test_why_reports_a_pod_that_no_node_has(pods: FakeNode, weave: Weave) -> Non
     [
         (["shop/web", "shop/db", "http"], "'http' is not a port"),
         (["shop/web", "shop"], "'shop' is neither namespace/pod nor an address"),
-        (["shop/web", "shop/else"], "shop/else is not on this node: use its address"),
+        (
+            ["shop/web", "shop/else"],
+            "found no pod shop/else; no answer came from the router of n2, n3",
+        ),
         (["shop/web", "fd00::1"], "have no address family in common"),
         ([REMOTE, OF_N3], "neither end is on this node: run the command on n2"),
     ],
@@ -200,7 +209,9 @@ def test_why_refuses_a_question_that_it_cannot_answer(
     assert error in done.err
 
 
-def test_why_needs_the_router(pods: FakeNode, weave: Weave) -> None:
+def test_why_without_the_router_reads_no_kernel_but_that_of_a_node(
+    pods: FakeNode, weave: Weave
+) -> None:
     pods.down("router")
 
     done = weave("why", "shop/web", N3)

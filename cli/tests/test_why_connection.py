@@ -186,7 +186,7 @@ def test_live_connection_that_works_outweighs_other_signs(pods: FakeNode, weave:
 
     done = weave("why", "--live", "shop/web", "shop/db", "80")
 
-    assert "?     node         chain ip wall f refuses packets of pods" in done.out
+    assert "note  node         chain ip wall f refuses packets of pods" in done.out
     assert "No fault was found: the connection works." in done.out
     assert done.status == 0
 

@@ -23,6 +23,7 @@ from weave_router.kernel.host.wireguard import WireguardDevices
 PATIENCE_S = 400
 _SHORTEST_PAUSE_S = 0.05
 _SLEEVE_SOCKET = "sleeve/router.sock"
+WITH_SLEEVE = {"WEAVE_SLEEVE_SOCKET": f"/run/weave/{_SLEEVE_SOCKET}"}
 _PACKET_LOOPS = Path(__file__).parents[2] / "services/sleeve/packets/build/sleeve.so"
 
 Status = router_pb2.GetStatusResponse
@@ -54,17 +55,17 @@ def unstarted_lab(
     environment = {"WEAVE_PASSWORD": secret, **(variables or {})}
     in_user_space = not WireguardDevices.is_possible()
     if in_user_space:
-        environment["WEAVE_SLEEVE_SOCKET"] = f"/run/weave/{_SLEEVE_SOCKET}"
+        environment |= WITH_SLEEVE
     spec = LabSpec(name=name, nodes=nodes, environment=environment)
     with Lab.create(spec) as made, counted(wire(made)), ExitStack() as sleeves:
         if in_user_space:
             for node in made.nodes():
-                sleeves.enter_context(_sleeve(node))
+                sleeves.enter_context(sleeve(node))
         yield made
 
 
 @contextmanager
-def _sleeve(node: Node) -> Iterator[None]:
+def sleeve(node: Node) -> Iterator[None]:
     """WireGuard in user space for this node."""
     # The machine may allow only root to open it.
     tun = "mknod -m 666 /run/tun c 10 200 && mount --bind /run/tun /dev/net/tun"

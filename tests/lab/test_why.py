@@ -1,15 +1,14 @@
-"""`weave why` names the cause of each fault of the library. It blames nothing in a healthy network.
-
-The routers only observe here. Otherwise they would repair many faults at once.
-"""
+"""On each kind of path, `weave why` names the cause of each fault, and blames nothing else."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
 import pytest
 
+from tests.lab.encrypted_lab import until
 from tests.lab.faults import (
     connection_faults,
     healthy,
@@ -19,13 +18,14 @@ from tests.lab.faults import (
     pod_faults,
     policy_faults,
     route_faults,
+    router_faults,
     service_faults,
 )
 from tests.lab.faults.fault import Fault, Variation
-from tests.lab.faults.scene import Stage, lab_with_npc
+from tests.lab.faults.paths import ENCRYPTED, PATHS, Path
+from tests.lab.faults.scene import Stage
 from tests.waiting import wait_until
 from weave.router.v1.inspection_pb2 import InspectionQuestion
-from weave_lab import Lab, LabSpec
 
 pytestmark = pytest.mark.lab
 
@@ -48,70 +48,83 @@ FAULTS = [
     *route_faults.FAULTS,
     *connection_faults.FAULTS,
     *service_faults.FAULTS,
+    *router_faults.FAULTS,
 ]
-VARIATIONS = healthy.VARIATIONS
+VARIATIONS = [*healthy.VARIATIONS, *router_faults.VARIATIONS]
 CONCLUSION = "The connection fails: "
 
 
-def sampled(cases):
-    """Every third case runs for each push, and the others at night."""
+# Packets that stay on one node take no path. Only the flow cache treats them differently.
+ALSO_ON_ONE_NODE = ("vxlan", "cache")
+SAMPLE = ("other node", "nothing listens there", "foreign route to another node")
+
+
+def matrix(cases):
+    """Each push runs a third of the cases over VXLAN and a few encrypted. The night runs all."""
     return [
-        pytest.param(case, id=case.name, marks=[pytest.mark.nightly] if number % 3 else [])
+        pytest.param(
+            path,
+            case,
+            id=f"{path.name}-{case.name}",
+            marks=[] if is_sampled else [pytest.mark.nightly],
+        )
+        for path in PATHS
         for number, case in enumerate(cases)
+        if path.name in case.only or not case.only
+        if case.node in ("n2", "n3") or path.name in ALSO_ON_ONE_NODE
+        for is_sampled in [
+            {"vxlan": number % 3 == 0, ENCRYPTED: case.name in SAMPLE}.get(path.name)
+        ]
     ]
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    spec = LabSpec(
-        name="t-why",
-        nodes=3,
-        address_range="10.32.0.0/12,fd00:32::/48",
-        host="kubernetes",
-        environment={"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": "mesh"},
-        arguments={"router": ("--drift=observe",)},
-    )
-    with lab_with_npc(spec) as made:
-        yield made
+def stage_on() -> Iterator[Callable[[Path], Stage]]:
+    """One lab at a time. It stays until a test needs another path."""
+    stages: dict[str, Stage] = {}
+    with ExitStack() as stack:
+
+        def stage(path: Path) -> Stage:
+            if path.name not in stages:
+                stages.clear()
+                stack.close()
+                stages[path.name] = Stage(stack.enter_context(path.lab()))
+            until(lambda: path.why_not_taken(stages[path.name].lab))
+            return stages[path.name]
+
+        yield stage
 
 
-@pytest.fixture(scope="module")
-def stage(lab: Lab) -> Stage:
-    return Stage(lab)
-
-
-@pytest.mark.parametrize("fault", sampled(FAULTS))
-def test_why_names_the_cause(lab: Lab, stage: Stage, fault: Fault) -> None:
+def names_the_cause(stage: Stage, fault: Fault) -> None:
     with stage.scene(fault.node) as made:
         wait_until(made.connects)
         fault.cause(made)
         wait_until(lambda: not made.connects())
 
-        status, text = made.why_names(lab.node(fault.asked), fault.blame, CONCLUSION)
+        status, text = made.why_names(stage.lab.node(fault.asked), fault.blame, CONCLUSION)
 
     conclusion = text.partition(CONCLUSION)[2]
     assert fault.blame in conclusion, text
     assert status == 1
 
 
-@pytest.mark.parametrize("variation", sampled(VARIATIONS))
-def test_why_blames_nothing_while_the_connection_works(
-    lab: Lab, stage: Stage, variation: Variation
-) -> None:
+def blames_nothing(stage: Stage, variation: Variation) -> None:
     with stage.scene(variation.node) as made:
         variation.cause(made)
         wait_until(made.connects)
 
-        status, text = made.why_names(lab.node(variation.asked), variation.shown)
+        status, text = made.why_names(stage.lab.node(variation.asked), variation.shown)
 
     assert "STOP" not in text, text
-    assert variation.shown in text
+    assert "\n?" not in text, text
+    assert text.count("\nnote ") <= variation.notes, text
+    assert variation.shown in text, text
     assert "No fault was found" in text
     assert status == 0
 
 
-def test_routers_survive_questions_that_make_no_sense(lab: Lab, stage: Stage) -> None:
-    with stage.scene("n2") as made:
+def test_routers_survive_questions_that_make_no_sense(stage_on) -> None:
+    with stage_on(PATHS[0]).scene("n2") as made:
         address = made.target.address
         questions = [
             b"\xff\xff\xff",
@@ -128,4 +141,10 @@ def test_routers_survive_questions_that_make_no_sense(lab: Lab, stage: Stage) ->
 
     assert "ok    program" in text, text
     assert status == 0
-    assert "Traceback" not in lab.node("n2").log("router")
+    assert "Traceback" not in made.far.log("router")
+
+
+@pytest.mark.parametrize(("path", "case"), matrix([*VARIATIONS, *FAULTS]))
+def test_verdict(stage_on, path: Path, case: Fault | Variation) -> None:
+    check = names_the_cause if isinstance(case, Fault) else blames_nothing
+    check(stage_on(path), case)

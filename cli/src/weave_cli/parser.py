@@ -129,7 +129,7 @@ def _add_why(verbs: Any) -> None:
     asked = add_verb(
         verbs,
         "why",
-        lambda n, a: why(n, a.source, a.destination, a.port, is_live=a.live),
+        lambda n, a: why(n, a.source, a.destination, a.port, is_live=a.live, run_dir=a.run_dir),
         "find out why a connection fails. Exit status 0: no fault, 1: a fault, 2: no answer",
         is_long=True,
     )

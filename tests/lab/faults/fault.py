@@ -22,6 +22,8 @@ class Fault:
     blame: str
     node: str = "n1"
     asked: str = "n1"
+    # The names of the paths on which it can occur. Empty: all.
+    only: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,3 +35,6 @@ class Variation:
     node: str = "n1"
     asked: str = "n1"
     shown: str = ""
+    # How many lines may point out something that does not stop this connection.
+    notes: int = 0
+    only: tuple[str, ...] = ()

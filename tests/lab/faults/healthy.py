@@ -77,12 +77,6 @@ def _small_link(scene: Scene) -> None:
     check([*link, "1400"])
 
 
-def _by_ipv6(scene: Scene) -> None:
-    scene.silence()
-    scene.listen("::")
-    scene.words = (scene.words[0], scene.target.addresses[1])
-
-
 def _to_itself(scene: Scene) -> None:
     scene.source = scene.target
     scene.words = (f"default/{scene.target.name}", scene.target.address)
@@ -107,7 +101,7 @@ def _overlap(scene: Scene) -> None:
 
 
 def _other_secret(scene: Scene) -> None:
-    """Only the agents need the secret."""
+    """Without encryption and relays, only the agents need the secret."""
     scene.far.kill("gossip")
     scene.far.start("gossip", environment={"WEAVE_PASSWORD": "another-secret-than-the-others"})
     scene.afterwards.callback(scene.far.start, "gossip")
@@ -171,6 +165,13 @@ def _small_route(scene: Scene) -> None:
     scene.is_spoiled = True
 
 
+def _without_npc(scene: Scene) -> None:
+    """The router of the other node knows the name, too."""
+    scene.near.kill("npc")
+    scene.afterwards.callback(scene.near.start, "npc")
+    scene.words = (scene.words[0], f"default/{scene.target.name}")
+
+
 def _ping(scene: Scene) -> None:
     scene.protocol = "ICMP"
 
@@ -188,7 +189,7 @@ VARIATIONS = [
     Variation("listens on its address only", _listen("own")),
     Variation("listens on all IPv6 addresses", _listen("::")),
     Variation("listens on a mapped address", _listen("::ffff:0.0.0.0")),
-    Variation("a proxy redirects the port", _redirect),
+    Variation("a proxy redirects the port", _redirect, notes=1),
     Variation("a proxy redirects by iptables-legacy", _old_redirect),
     Variation("a proxy on another node redirects", _old_redirect, node="n2"),
     Variation("policy allows it", _policy),
@@ -203,9 +204,9 @@ VARIATIONS = [
     ),
     Variation("smaller packets", _source("ip link set eth0 mtu 1300")),
     Variation("to itself", _to_itself),
-    Variation("IPv6", _by_ipv6),
-    Variation("IPv6 to another node", _by_ipv6, node="n2"),
-    Variation("IPv6, asked there", _by_ipv6, node="n2", asked="n2"),
+    Variation("IPv6", Scene.use_ipv6),
+    Variation("IPv6 to another node", Scene.use_ipv6, node="n2"),
+    Variation("IPv6, asked there", Scene.use_ipv6, node="n2", asked="n2"),
     Variation("from the node", _from_node),
     Variation("from the node to another", _from_node, node="n2"),
     Variation("outside", nothing, node=OUTSIDE),
@@ -217,7 +218,7 @@ VARIATIONS = [
     Variation("live through a Service", _live_service, node="n2", shown="the answer on n2"),
     Variation("UDP", Scene.use_udp, shown="no rule of this node stops a packet"),
     Variation("UDP to another node", Scene.use_udp, node="n2", shown="ok    program"),
-    Variation("old UDP connection", _old_datagrams, node="n2", shown="which no pod has"),
+    Variation("old UDP connection", _old_datagrams, node="n2", shown="which no pod has", notes=1),
     Variation("ping", _ping, node="n2", shown="answers a ping of default/web"),
     Variation("live over UDP", _live_udp, node="n2", shown="the answer on n2"),
     Variation("live to the outside", _live, node=OUTSIDE, shown="leaves through eth0"),
@@ -225,11 +226,21 @@ VARIATIONS = [
     Variation("firewall drops another port", _other_port_closed, node="n2"),
     Variation("masquerade of all packets", _masquerade_all, node="n2"),
     Variation("strict reverse path filter", _strict_filter, node="n2"),
-    Variation("relay", _relay, node="n2", shown="packets reach n2 through n3"),
+    Variation("relay", _relay, node="n2", shown="packets reach n2 through n3", only=("vxlan",)),
+    Variation(
+        "name without npc", _without_npc, "n2", shown="ok    program", notes=1, only=("vxlan",)
+    ),
     Variation("small route", _small_route),
     # The router needs a few seconds to notice it.
     Variation("small link", _small_link, node="n2", shown="No fault was found"),
     Variation("firewall rejects unknown packets", _other_firewall),
     Variation("network of the host around the range", _overlap),
-    Variation("other secret", _other_secret, node="n2", shown="the agents do not reach n2 ("),
+    Variation(
+        "other secret",
+        _other_secret,
+        node="n2",
+        shown="the agents do not reach n2 (",
+        notes=1,
+        only=("vxlan", "direct", "fallback", "cache"),
+    ),
 ]

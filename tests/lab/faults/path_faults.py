@@ -2,26 +2,39 @@
 
 from __future__ import annotations
 
-from tests.lab.faults.fault import Cause, Fault
+from tests.debian_kernel.underlay import ALL_UDP, firewall
+from tests.lab.encrypted_lab import wire
+from tests.lab.faults.fault import Fault
 from tests.lab.faults.node_faults import wall
 from tests.lab.faults.scene import PORT, Scene
 from tests.waiting import wait_until
 
 
-def refuse(scene: Scene, node: str, match: str) -> None:
-    """A firewall of a node drops some packets on their way in."""
-    hook = "type filter hook input priority -5;"
-    rules = f"table inet shut {{ chain i {{ {hook} {match} drop; }} ; }}"
+def refuse(scene: Scene, node: str, match: str, hook: str = "input") -> None:
+    """A firewall of a node drops some of its packets."""
+    rules = (
+        f"table inet shut {{ chain i {{ type filter hook {hook} priority -5; {match} drop; }} ; }}"
+    )
     scene.run(scene.lab.node(node), f"nft '{rules}'", undo="nft delete table inet shut")
 
 
-def _refuse(node: str, match: str) -> Cause:
-    return lambda scene: refuse(scene, node, match)
+def _silenced(node: str, hook: str, only: tuple[str, ...] = ()) -> Fault:
+    """A firewall of a node drops all ports that a tunnel can take."""
+    match = "udp dport 6783-6786"
+
+    def cause(scene: Scene) -> None:
+        # On a direct path only IPv6 takes the tunnel.
+        scene.use_ipv6()
+        refuse(scene, node, match, hook)
+
+    who, way = node.replace("n1", "this node"), "incoming" if hook == "input" else "outgoing"
+    blame = f"chain inet shut i of {who} drops an {way} tunnel packet by the rule `{match} drop`"
+    return Fault(f"{who} drops {way} tunnel packets", cause, blame, "n2", only=only)
 
 
-def _refuse_here(scene: Scene) -> None:
-    """A firewall of the node drops what the tunnel sends."""
-    wall(scene, scene.near, "type filter hook output priority 0", "udp dport 6783-6784 drop")
+def _blocked_between(scene: Scene) -> None:
+    scene.has_disturbed = True
+    scene.afterwards.enter_context(firewall(wire(scene.lab), f"oifname n2 {ALL_UDP}", "fault"))
 
 
 def _hide_small_route(scene: Scene) -> None:
@@ -79,13 +92,13 @@ FAULTS = [
     Fault("asked there", Scene.silence, f"nothing listens on TCP {PORT}", "n2", "n2"),
     Fault("interface there is down", _interface_down, "interface eth0 of default/db", "n2"),
     Fault("pod there is deleted", _deleted, "no pod has the address", "n2"),
+    _silenced("n2", "input"),
+    _silenced("n1", "output"),
+    _silenced("n2", "output", ("vxlan", "sleeve", "wireguard")),
+    _silenced("n1", "input", ("vxlan", "sleeve", "wireguard")),
     Fault(
-        "other node refuses the tunnel",
-        _refuse("n2", "udp dport 6784"),
-        "do not reach n2, but its agent answers",
-        "n2",
+        "network drops the tunnel", _blocked_between, "but its agent answers", "n2", only=("vxlan",)
     ),
-    Fault("this node refuses the tunnel", _refuse_here, "ip wall f refuses UDP 6784", "n2"),
     Fault("too small a route, in secret", _hide_small_route, "and only smaller ones arrive"),
     Fault("masquerade between pods", _masquerade, "changes the source of the packet to", "n2"),
     Fault("firewall there drops one port", _firewall_there, "chain ip wall f of n2 drops", "n2"),

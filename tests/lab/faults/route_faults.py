@@ -7,6 +7,8 @@ from tests.lab.faults.node_faults import device_to
 from tests.lab.faults.scene import Scene
 
 _WRONG_MAC = "02:00:00:00:00:09"
+# The paths whose packets take a VXLAN device.
+WITH_FDB = ("vxlan", "relay", "fallback", "wireguard", "cache")
 
 
 def _near(script: str, undo: str) -> Cause:
@@ -37,12 +39,18 @@ def _wrong_neighbour(scene: Scene) -> None:
     scene.is_spoiled = True
 
 
+def next_hop(scene: Scene) -> tuple[str, str, str]:
+    """Device, gateway and MAC address of packets to the target."""
+    route = scene.near.exec(["ip", "route", "get", scene.target.address]).stdout.split()
+    device, gateway = route[route.index("dev") + 1], route[route.index("via") + 1]
+    known = scene.near.exec(["ip", "neigh", "show", gateway, "dev", device]).stdout.split()
+    return device, gateway, known[known.index("lladdr") + 1]
+
+
 def _wrong_tunnel_neighbour(scene: Scene) -> None:
     """Probes of the router do not need this entry."""
-    device, gateway = "vxlan-6784", scene.far.address
-    known = scene.near.exec(["ip", "neigh", "show", gateway, "dev", device]).stdout.split()
+    device, gateway, right = next_hop(scene)
     entry = f"ip neigh replace {gateway} dev {device} nud permanent lladdr"
-    right = known[known.index("lladdr") + 1]
     scene.run(scene.near, f"{entry} {_WRONG_MAC}", undo=f"{entry} {right}")
 
 
@@ -88,7 +96,9 @@ FAULTS = [
     Fault("link of the target is down", _target_link, "connection of default/db", "n2"),
     Fault("no forwarding from one link", _closed_link, "does not forward packets of default/web"),
     Fault("wrong neighbour", _wrong_neighbour, f"to the hardware address {_WRONG_MAC}"),
-    Fault("wrong neighbour there", _wrong_tunnel_neighbour, "does not reach n2", "n2"),
+    Fault(
+        "wrong neighbour there", _wrong_tunnel_neighbour, "does not reach n2", "n2", only=WITH_FDB
+    ),
     Fault("wide prefix in the pod", _wide_prefix, "on its own link"),
     Fault("source has the target's address", _own_copy, "leave the pod through lo", "n2"),
     Fault("rule in the pod", _rule_in_pod, "cannot send to"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import subprocess
 import sys
 import time
@@ -45,8 +46,10 @@ _SCRIPTS = {
     "UDP": "exec 3<>/dev/udp/$0/$1; echo >&3; read -u 3",
     "ICMP": "ping -c 1 $0",
 }
-_ANSWER_S = "0.3"
-_SOON_S = 40.0
+# A virtual machine without hardware support needs a multiple of all times.
+SLOWNESS = int(os.environ.get("WHY_SLOWNESS", "1"))
+_ANSWER_S = str(0.3 * SLOWNESS)
+_SOON_S = 40.0 * SLOWNESS
 
 
 @dataclass
@@ -66,6 +69,8 @@ class Scene:
     is_large: bool = False
     # Ask with `--live`.
     is_live: bool = False
+    # False: ask without capabilities, as in the container `weave`.
+    has_rights: bool = True
     # The pods are no longer as they were.
     is_spoiled: bool = False
     # A node was not as it should be.
@@ -104,6 +109,12 @@ class Scene:
         self.listen(kind="UDP")
         self.protocol = "UDP"
         wait_until(self.connects)
+
+    def use_ipv6(self) -> None:
+        """Replaces the program by one for IPv6, and asks for that address."""
+        self.silence()
+        self.listen("::")
+        self.words = (self.words[0], self.target.addresses[1])
 
     def listen_on_node(self, port: int) -> None:
         """Starts a program on the node of the source, and asks for it."""
@@ -149,7 +160,9 @@ class Scene:
         options = ["--live"] if self.is_live and port is None else []
         known = "" if self.protocol == "ICMP" else f"{self.port}/{self.protocol}"
         asked = known if port is None else port
-        done = node.exec(["weave", "why", *options, *self.words, asked])
+        rights = [] if self.has_rights else ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+        done = node.exec([*rights, "weave", "why", *options, *self.words, asked])
+        assert "Traceback" not in done.stderr, done.stderr
         return done.returncode, done.stdout + done.stderr
 
     def why_names(self, node: Node, blame: str, after: str = "") -> tuple[int, str]:
@@ -188,20 +201,25 @@ def request(node: Node, method: str, path: str, item: dict[str, Any] | None = No
 def lab_with_npc(spec: LabSpec) -> Iterator[Lab]:
     """A lab that enforces network policies. Its API server has the namespace `default`."""
     with Lab.create(spec) as made:
-        request(made.node("n1"), "POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
-        # So the API server has ClusterNetworkPolicy.
-        request(made.node("n1"), "POST", _GROUP, {"metadata": {"name": "v1alpha2"}})
-        for node in made.nodes():
-            node.launch("npc")
+        launch_npc(made)
         made.start()
         yield made
+
+
+def launch_npc(lab: Lab) -> None:
+    """Prepares the API server, and starts npc on each node without waiting."""
+    request(lab.node("n1"), "POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
+    # So the API server has ClusterNetworkPolicy.
+    request(lab.node("n1"), "POST", _GROUP, {"metadata": {"name": "v1alpha2"}})
+    for node in lab.nodes():
+        node.launch("npc")
 
 
 class Stage:
     """Gives each test two pods. Pods that a test has not changed serve the next one, too."""
 
     def __init__(self, lab: Lab) -> None:
-        self._lab = lab
+        self.lab = lab
         self._numbers = count(1)
         self._unchanged: dict[str, tuple[Pod, Pod]] = {}
 
@@ -212,7 +230,7 @@ class Stage:
         is_known = node in self._unchanged
         source, target = self._unchanged.pop(node) if is_known else self._add(node)
         with contextlib.ExitStack() as afterwards:
-            made = Scene(self._lab, source, target, afterwards, (_name(source), target.address))
+            made = Scene(self.lab, source, target, afterwards, (_name(source), target.address))
             if target_node == OUTSIDE:
                 made.words, made.port = (_name(source), OUTSIDE), OUTSIDE_PORT
             afterwards.callback(made.silence)
@@ -228,8 +246,8 @@ class Stage:
     def _add(self, node: str) -> tuple[Pod, Pod]:
         number = next(self._numbers)
         return (
-            add_pod(self._lab.node("n1"), f"web-{number}", "web"),
-            add_pod(self._lab.node(node), f"db-{number}", "db"),
+            add_pod(self.lab.node("n1"), f"web-{number}", "web"),
+            add_pod(self.lab.node(node), f"db-{number}", "db"),
         )
 
 

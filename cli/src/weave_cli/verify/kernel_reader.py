@@ -1,6 +1,6 @@
 """Reads the kernel with pyroute2, which shares no code with the services (docs/adr/0005).
 
-Only `weave verify` imports it. The import takes longer than most other commands.
+It is imported only when needed, because that takes longer than most other commands.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _UNICAST, _LOCAL = 1, 2
 _REFUSING = {6: "a blackhole route", 7: "an unreachable route", 8: "a route that prohibits it"}
 _NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
 
-# (device, hardware address) -> the end of the tunnel
-_Ends = Mapping[tuple[str, str], Prefix]
+# VXLAN device -> hardware address -> the end of the tunnel
+_Ends = Mapping[str, Mapping[str, Prefix]]
 
 
 def look(destinations: Iterable[Prefix]) -> Seen:
@@ -41,7 +41,7 @@ def look(destinations: Iterable[Prefix]) -> Seen:
             for entry in kernel.get_neighbours(family=family)
             if (mac := entry.get_attr("NDA_LLADDR"))
         }
-        ends = _tunnel_ends(kernel, names)
+        ends = _tunnel_ends(kernel, links)
         return Seen(
             devices={names[link["index"]]: link["state"] == "up" for link in links},
             addresses=frozenset(
@@ -53,12 +53,16 @@ def look(destinations: Iterable[Prefix]) -> Seen:
         )
 
 
-def _tunnel_ends(kernel: Any, names: Mapping[int, str]) -> dict[tuple[str, str], Prefix]:
-    entries = kernel.fdb("dump")
+def _tunnel_ends(kernel: Any, links: Iterable[Any]) -> _Ends:
+    entries = list(kernel.fdb("dump"))
     return {
-        (names.get(entry["ifindex"], ""), entry.get_attr("NDA_LLADDR")): Prefix.parse(end)
-        for entry in entries
-        if (end := entry.get_attr("NDA_DST"))
+        link.get_attr("IFLA_IFNAME"): {
+            entry.get_attr("NDA_LLADDR"): Prefix.parse(end)
+            for entry in entries
+            if entry["ifindex"] == link["index"] and (end := entry.get_attr("NDA_DST"))
+        }
+        for link in links
+        if link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") == "vxlan"
     }
 
 
@@ -85,5 +89,4 @@ def _hop(
         return Hop(device)
     address = Prefix.parse(gateway)
     mac = neighbours.get((device, address), "")
-    is_tunnel = any(device == name for name, _ in ends)
-    return Hop(device, ends.get((device, mac)) if is_tunnel else address)
+    return Hop(device, ends[device].get(mac) if device in ends else address)

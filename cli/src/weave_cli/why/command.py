@@ -4,39 +4,75 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from weave_cli import traffic
 from weave_cli.failure import Unusable
 from weave_cli.text import printable
-from weave_cli.why import connection, listener, outdated, pod, services, tracing, way
+from weave_cli.why import (
+    connection,
+    listener,
+    offline,
+    outdated,
+    pod,
+    services,
+    tracing,
+    tunnel,
+    way,
+)
 from weave_cli.why.facts import Case, Place, nickname
-from weave_cli.why.reading import read
+from weave_cli.why.reading import RouterDown, read
 from weave_cli.why.steps import Result, Step
 from weave_client import Node
 
 
 def why(
-    node: Node, source: str, destination: str, port: str, *, is_live: bool = False
+    node: Node,
+    source: str,
+    destination: str,
+    port: str,
+    *,
+    is_live: bool = False,
+    run_dir: Path | None = None,
 ) -> tuple[str, int]:
-    """The steps of a connection and the conclusion. Exit status 1: something stops it."""
-    protocol, number = traffic.parse(port)
-    case = read(node, (source, destination), protocol, number, is_live=is_live)
+    """The steps of a connection and the conclusion. Exit status 1: something stops it.
+
+    `run_dir`: that of `node`, if this process runs there and so can read its kernel.
+    """
+    asked = (source, destination), *traffic.parse(port)
+    question = " ".join(filter(None, ("weave why", source, destination, port)))
+    try:
+        return _answer(node, read(node, *asked, is_live=is_live), question, is_live=is_live)
+    except RouterDown as down:
+        if run_dir is None:
+            raise
+        with offline.without_router(run_dir, str(down)) as kernel:
+            case = read(kernel, *asked, is_live=is_live)
+            case = replace(case, is_offline=True, hop=offline.hop(case))
+            return _answer(kernel, case, question, is_live=is_live)
+
+
+def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[str, int]:
     if not case.is_here:
         there = next((nickname(case.answers, end.peer) for end in case.ends if end.peer), "")
         advice = f": run the command on {there}" if there else ""
         raise Unusable(f"neither end is on this node{advice}")
-    question = " ".join(filter(None, ("weave why", source, destination, port)))
     found = list(steps(case, question))
     is_explained = any(step.is_blocking and step.part != connection.PART for step in found)
     if connection.ends_there(case) and not is_explained:
         # This takes longer.
         case = replace(case, trace=tracing.follow(node, case))
         found = list(steps(case, question))
-    is_proven = case.trace is not None and case.trace.is_proof
-    if is_proven:
+    if tunnel.is_silent(case):
+        case = replace(case, drops=tunnel.drops(node, case))
+        found = list(steps(case, question))
+    if case.is_proven:
         # What seems to stop the connection concerns others.
+        doubts = Result.STOPS, Result.OPEN
         found = [
-            replace(each, result=Result.OPEN) if each.is_blocking and not each.is_partial else each
+            replace(each, result=Result.NOTE)
+            if each.result in doubts and not each.is_partial
+            else each
             for each in found
         ]
     elif is_explained and not is_live:
@@ -44,11 +80,13 @@ def why(
         found = [step for step in found if step.part != connection.PART]
     is_stopped = any(step.is_blocking for step in found)
     lines = [str(case), "", *map(_line, found), "", *(connection.lines(case) if is_live else ())]
-    if is_proven and not is_stopped:
+    if case.is_proven and not is_stopped:
         lines.append("No fault was found: the connection works.")
     else:
         lines += conclusion(found)
         lines += () if is_stopped or is_live else _hint(case)
+    if case.is_offline:
+        lines.append("The router of this node is down: start it, and read its log.")
     return "\n".join(map(printable, lines)), int(is_stopped)
 
 
@@ -60,6 +98,7 @@ def steps(case: Case, question: str) -> Iterator[Step]:
     if case.source_sandbox:
         yield from pod.steps(case, case.source_sandbox, case.destination)
         yield from listener.firewall(case.source_sandbox)
+    yield from tunnel.steps(case)
     yield from way.this_node(case)
     yield from way.policies(case)
     yield from way.path(case)

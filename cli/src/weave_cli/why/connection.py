@@ -25,6 +25,7 @@ def ends_there(case: Case) -> bool:
     return (
         trace is not None
         and trace.far is None
+        and not case.is_far_router_down
         and case.protocol != "UDP"
         and case.source.place is Place.POD
         and case.destination.place is Place.REMOTE_POD
@@ -32,6 +33,24 @@ def ends_there(case: Case) -> bool:
         and trace.response.sent.end == Packet.END_LEFT
         and not _is_diverted(case, trace.response.sent)
     )
+
+
+def is_lost_between(case: Case) -> bool:
+    """Whether the packet or its answer left one node, and was not seen on the other."""
+    trace = case.trace
+    if trace is None or trace.response.sent.end != Packet.END_LEFT or trace.response.answer.end:
+        return False
+    if trace.far is None:
+        return case.is_far_router_down and case.protocol != "UDP"
+    return _is_lost_there(trace) or trace.far.answer.end == Packet.END_LEFT
+
+
+def far_router(case: Case, symptom: str, part: str = PART) -> Step:
+    """The verdict if nothing on this node explains a failure, and the other router is down."""
+    assert case.remote is not None
+    name = case.node_of(case.remote)
+    advice = f"Start it, and read its log. `weave why` on {name} reads the kernel there without it"
+    return stops(part, f"the router of {name} is down or does not answer, and {symptom}", advice)
 
 
 def _packets(case: Case, trace: Trace) -> Iterator[tuple[str, Packet, str]]:
@@ -81,7 +100,7 @@ def steps(case: Case) -> Iterator[Step]:
         text = f"{case.destination} answers no ping. Services and many hosts never do"
         yield unclear(PART, text, "Name a port")
         return
-    faults = (_fault(packet, node, what) for node, packet, what in _packets(case, trace))
+    faults = (fault(packet, node, what) for node, packet, what in _packets(case, trace))
     yield (
         _elsewhere(case, trace.response) or next(filter(None, faults), None) or _reply(case, trace)
     )
@@ -111,7 +130,8 @@ def _is_diverted(case: Case, sent: Packet) -> bool:
     return (address, sent.port) != (case.destination.address, case.port)
 
 
-def _fault(packet: Packet, node: str, what: str) -> Step | None:
+def fault(packet: Packet, node: str, what: str) -> Step | None:
+    """What stops a traced packet on a node. None: nothing does."""
     last = packet.chains[-1] if packet.chains else Packet.Chain()
     match packet.end:
         case Packet.END_DROPPED:
@@ -137,14 +157,15 @@ def _reply(case: Case, trace: Trace) -> Step:
         case reply if not sent.end:
             return _unseen(case, sent, is_silent=reply == Response.REPLY_SILENT)
         case Response.REPLY_REFUSED:
-            return _refusal(case, sent)
+            refusal = _refusal(case, sent)
+            return far_router(case, refusal.text) if case.is_far_router_down else refusal
         case Response.REPLY_SILENT if case.protocol != "UDP" or _is_lost_there(trace):
             return _silence(case, trace)
         case Response.REPLY_SILENT:
             return passes(PART, f"no rule of this node stops a packet from {case.source}")
         case _:
             text = f"{_gone(sent)}, but {there} is unreachable there"
-            return stops(PART, text, _ROUTES)
+            return _beyond(case, text)
 
 
 def _unseen(case: Case, sent: Packet, *, is_silent: bool) -> Step:
@@ -194,6 +215,9 @@ def _silence(case: Case, trace: Trace) -> Step:
             )
         text = f"the packet leaves this node through {sent.interface}, but does not reach {node}"
         return stops(PART, text, _between(case))
+    if trace.far and is_lost_between(case):
+        text = f"the answer leaves {case.node_of(case.destination)}, but does not reach this node"
+        return stops(PART, text, _between(case))
     last = trace.far.sent if trace.far else sent
     if case.destination.place is Place.POD or trace.far:
         if last.unseen_chains:
@@ -201,7 +225,11 @@ def _silence(case: Case, trace: Trace) -> Step:
             return stops(PART, text, _FIREWALL)
         text = f"the packet enters {case.destination}, but no answer comes back"
         return stops(PART, text, "Look at the program and at firewall rules in the pod")
-    return stops(PART, f"{_gone(sent)}, but {there} does not answer", _ROUTES)
+    return _beyond(case, f"{_gone(sent)}, but {there} does not answer")
+
+
+def _beyond(case: Case, text: str) -> Step:
+    return far_router(case, text) if case.is_far_router_down else stops(PART, text, _ROUTES)
 
 
 def _is_lost_there(trace: Trace) -> bool:

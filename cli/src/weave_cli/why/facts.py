@@ -7,9 +7,11 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from weave.gossip.v1 import gossip_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import inspection_pb2, router_pb2
 from weave_cli.answers import Answers
+from weave_cli.verify.seen import Hop
 from weave_cli.why.trial import Trial
 from weave_model.prefix import Family, Prefix
 
@@ -105,6 +107,15 @@ class Trace:
 
 
 @dataclass(frozen=True, slots=True)
+class Drop:
+    """A packet of a tunnel that does not pass the rules of a node."""
+
+    node: str
+    direction: str
+    packet: router_pb2.TracedPacket
+
+
+@dataclass(frozen=True, slots=True)
 class Case:
     """One connection and all facts about it. An empty `protocol` stands for ICMP."""
 
@@ -134,6 +145,25 @@ class Case:
     outdated: tuple[str, ...] = ()
     # The source that the policies of the destination judge. None: it is `source`.
     masqueraded_as: End | None = None
+    # The path of the other node to this one. None: unknown.
+    path_back: Path | None = None
+    # The other node was asked about its pod, and no answer came.
+    is_far_router_down: bool = False
+    drops: tuple[Drop, ...] = ()
+    # The router of this node is down, so the facts come from the kernel.
+    is_offline: bool = False
+    # Then: where the kernel sends packets to the other node.
+    hop: Hop | None = None
+
+    @property
+    def remote(self) -> End | None:
+        """The end that is a pod of another node."""
+        return next((end for end in self.ends if end.place is Place.REMOTE_POD), None)
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether the connection was tried, and works."""
+        return self.trace is not None and self.trace.is_proof
 
     @property
     def is_here(self) -> bool:
@@ -172,6 +202,11 @@ def nickname(answers: Answers, peer: str) -> str:
     """The readable name of a peer."""
     known = answers.gossip.peers if answers.gossip else ()
     return next((each.nickname for each in known if each.name == peer and each.nickname), peer)
+
+
+def addresses_of(peer: gossip_pb2.GetStatusResponse.PeerLinks) -> list[Prefix]:
+    """The underlay addresses of a peer."""
+    return [Prefix.parse(text) for text in peer.underlay_addresses]
 
 
 def path_to(answers: Answers, peer: str) -> Path | None:

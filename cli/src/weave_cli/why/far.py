@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Collection, Generator, Iterator
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -12,10 +12,10 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from weave.gossip.v1 import gossip_pb2
-from weave.router.v1 import inspection_pb2
+from weave.router.v1 import inspection_pb2, router_pb2
 from weave_cli.why.ends import name_of
-from weave_cli.why.facts import End, Sandbox
-from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
+from weave_cli.why.facts import End, Path, Sandbox
+from weave_client import ANSWER_TIMEOUT_S, Node, NotFound, ServiceError, errors_of
 from weave_model.prefix import Prefix
 
 TOPIC_QUESTIONS = "inspections"
@@ -24,6 +24,8 @@ TOPIC_ANSWERS = "inspected"
 _ANSWER_S = 3.0
 # The other router waits for its turn and for the connection.
 _TRACE_S = 8.0
+# The time to send one question, of perhaps a thousand.
+_SEND_S = 0.005
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,17 +37,40 @@ class Far:
     sandbox: Sandbox | None = None
     # Faults that stop the packets of all its pods.
     faults: tuple[str, ...] = ()
+    # Its path to this node.
+    path: Path | None = None
 
 
 def ask(node: Node, end: End, other: End, *, is_bound: bool) -> Far | None:
     """Asks the peer that owns the address of `end`. None: it does not answer."""
     question = inspection_pb2.InspectionQuestion(address=end.bare, other=other.bare, bound=is_bound)
-    with contextlib.closing(_answers(node, end.peer, question, _ANSWER_S)) as answers:
-        answer = next(answers, None)
+    answer = _first(node, end.peer, question, _ANSWER_S)
     try:
         return _read(end, answer) if answer else None
     except ValueError:
-        return None
+        return Far(True)
+
+
+def find(node: Node, peers: Collection[str], pod: str) -> tuple[list[Prefix], set[str]]:
+    """The addresses of the pod with this name, and the peers that have not answered."""
+    question, silent = inspection_pb2.InspectionQuestion(pod=pod), set(peers)
+    with contextlib.closing(_answers(node, peers, question, _ANSWER_S)) as answers:
+        for peer, answer in answers:
+            silent.discard(peer)
+            if name_of(answer.item) == pod:
+                with contextlib.suppress(ValueError):
+                    return list(map(Prefix.parse, answer.item.attachment.addresses)), silent
+            if not silent:
+                break
+    return [], silent
+
+
+def trace_tunnel(
+    node: Node, peer: str, request: router_pb2.TraceTunnelRequest, limit_s: float
+) -> router_pb2.TraceTunnelResponse:
+    """Router.TraceTunnel on another node. The result is empty if that node cannot trace."""
+    answer = _first(node, peer, inspection_pb2.InspectionQuestion(tunnel=request), limit_s)
+    return answer.tunnel if answer else router_pb2.TraceTunnelResponse()
 
 
 @contextlib.contextmanager
@@ -55,33 +80,47 @@ def watch(
     """Lets the node of `end` trace a connection, which the caller begins meanwhile. The result is a
     function that waits for the trace and returns it. None: the node cannot trace."""
     question = inspection_pb2.InspectionQuestion(address=end.bare, other=other.bare, traced=ports)
-    with contextlib.closing(_answers(node, end.peer, question, _TRACE_S)) as answers:
+    with contextlib.closing(_answers(node, [end.peer], question, _TRACE_S)) as told:
+        answers = (answer for _, answer in told)
         first = next(answers, None)
         yield lambda: next(answers, None) if first and first.tracing else None
 
 
-def _answers(
+def _first(
     node: Node, peer: str, question: inspection_pb2.InspectionQuestion, limit_s: float
-) -> Generator[inspection_pb2.InspectionAnswer]:
-    """The answers of another router. They end after the time limit or an error."""
-    question.id = int.from_bytes(os.urandom(8), "big")
+) -> inspection_pb2.InspectionAnswer | None:
+    with contextlib.closing(_answers(node, [peer], question, limit_s)) as answers:
+        return next((answer for _, answer in answers), None)
+
+
+def _send(node: Node, peer: str, question: inspection_pb2.InspectionQuestion) -> bool:
     request = gossip_pb2.SendRequest(
         peer=peer, topic=TOPIC_QUESTIONS, payload=question.SerializeToString()
     )
+    with contextlib.suppress(NotFound), errors_of("gossip"):
+        node.gossip.Send(request, timeout=ANSWER_TIMEOUT_S)
+        return True
+    return False
+
+
+def _answers(
+    node: Node, peers: Collection[str], question: inspection_pb2.InspectionQuestion, limit_s: float
+) -> Generator[tuple[str, inspection_pb2.InspectionAnswer]]:
+    """The answers of other routers, by peer. They end after the time limit or an error."""
+    question.id = int.from_bytes(os.urandom(8), "big")
     stream: Any = None
     try:
         receiving = gossip_pb2.ReceiveRequest(topic=TOPIC_ANSWERS)
-        stream = node.gossip.Receive(receiving, timeout=limit_s)
+        stream = node.gossip.Receive(receiving, timeout=limit_s + _SEND_S * len(peers))
         # From now on, no answer is lost.
         stream.initial_metadata()
-        with errors_of("gossip"):
-            node.gossip.Send(request, timeout=ANSWER_TIMEOUT_S)
-        for message in stream:
-            if message.source != peer:
+        asked = {peer for peer in peers if _send(node, peer, question)}
+        for message in stream if asked else ():
+            if message.source not in asked:
                 continue
             answer = inspection_pb2.InspectionAnswer.FromString(message.payload)
             if answer.id == question.id:
-                yield answer
+                yield message.source, answer
     except (ServiceError, grpc.RpcError, DecodeError):
         return
     finally:
@@ -89,10 +128,10 @@ def _answers(
             stream.cancel()
 
 
-def _read(end: End, answer: inspection_pb2.InspectionAnswer) -> Far | None:
+def _read(end: End, answer: inspection_pb2.InspectionAnswer) -> Far:
     """Raises ValueError for an invalid address."""
     if not answer.HasField("item"):
-        return None if answer.problem else Far(False, faults=tuple(answer.faults))
+        return Far(bool(answer.problem), faults=tuple(answer.faults))
     for listener in answer.view.listeners:
         Prefix.parse(listener.address)
     sandbox, view = None, answer.view if answer.HasField("view") else None
@@ -100,4 +139,5 @@ def _read(end: End, answer: inspection_pb2.InspectionAnswer) -> Far | None:
     if view or answer.problem:
         pod = replace(end, item=answer.item, name=name_of(answer.item))
         sandbox = Sandbox(pod, answer.differences, view, answer.problem)
-    return Far(True, sandbox, tuple(answer.faults))
+    path = answer.path if answer.HasField("path") else None
+    return Far(True, sandbox, tuple(answer.faults), path)

@@ -25,6 +25,12 @@ def steps(case: Case, sandbox: Sandbox) -> Iterator[Step]:
     chains = ", ".join(view.chains)
     if case.protocol not in _PROTOCOLS:
         return
+    if not view.HasField("first"):
+        # Nobody could look into the pod.
+        if case.trial is Trial.REFUSED:
+            text = f"nothing listens on {case.traffic} in {pod}, or a firewall refuses connections"
+            yield stops(_PART, text, "Start the program, or let it listen on all addresses")
+        return
     same = [each for each in view.listeners if each.protocol == case.protocol]
     on_port = [each for each in same if each.port == case.port]
     if sockets := receiving(case, sandbox):

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from weave_cli.why import far
 from weave_cli.why.ends import Ends
 from weave_cli.why.facts import Case, End, Place, Translation
-from weave_cli.why.steps import Step, unclear
+from weave_cli.why.steps import Result, Step
 from weave_client import Node, ServiceError
 from weave_model.prefix import Prefix
 
@@ -41,7 +41,9 @@ def steps(case: Case) -> Iterator[Step]:
     """Only connections from now on use the current pod."""
     for address in case.outdated:
         text = f"{case.source} still has a UDP connection to {address}, which no pod has"
-        yield unclear("service", text, "Restart the client, or delete the entry with `conntrack`")
+        yield Step(
+            "service", Result.NOTE, text, "Restart the client, or delete the entry with `conntrack`"
+        )
 
 
 def _is_unused(node: Node, end: End, source: End) -> bool:

@@ -10,7 +10,7 @@ from weave_cli.why.steps import Step, passes, stops, unclear
 from weave_model.prefix import Family
 
 _NEW_POD = "Delete the pod, so that a new one gets a complete interface"
-_TUNNELS = "vxlan"
+_TUNNELS = ("vxlan", "weave-wg")
 # Settings of the node, and of the node's end of the pod's link.
 _FORWARDING = {
     Family.IPV4: ("net.ipv4.ip_forward", "net.ipv4.conf.{}.forwarding"),
@@ -44,6 +44,10 @@ def steps(case: Case, sandbox: Sandbox, other: End) -> Iterator[Step]:
         yield unclear(part, f"the router cannot look into the sandbox: {sandbox.problem}")
     elif other.address == pod.address:
         yield passes(part, f"{pod} reaches itself without the node")
+    elif not sandbox.view.HasField("first"):
+        yield from _on_host(case, pod, sandbox.view, other)
+        text = f"the command may not enter {pod}, and does not see firewall rules"
+        yield unclear(part, text, "With the rights of root on the node it does: see docs/why.md")
     else:
         found = _hops(case, sandbox, sandbox.view, other)
         yield from found or [passes(part, _way(item, sandbox.view, other))]
@@ -127,18 +131,22 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
             f" on {node} drops its packets as spoofed"
         )
         return [stops("guard", text, "An administrator can allow its network with `gatewayPods`")]
+    path = case.path_back if far is pod else path_to(case.answers, far.peer)
+    if path is not None and path.transport == pb.TRANSPORT_BLOCKED:
+        # The router itself holds these packets back. The step about the path says why.
+        return [unclear("routes", f"the router of {node} has no route for {there}")]
     if hop.refusal:
         return [stops("routes", f"{node} does not forward {there}: {hop.refusal}", _ROUTES)]
     if far.place is Place.POD:
         assert other.item is not None
         is_right = hop.interface == other.item.host_interface
-        if is_right and hop.mac and hop.mac != other.item.attachment.mac:
+        if is_right and hop.mac and other.item.attachment.mac not in ("", hop.mac):
             text = f"{node} sends packets for {other} to the hardware address {hop.mac}"
             return [stops("routes", text, f"The pod has {other.item.attachment.mac}")]
     elif far.place is Place.REMOTE_POD and other.place in (Place.POD, Place.REMOTE_POD):
-        path = path_to(case.answers, far.peer)
-        is_direct = path is not None and path.kind == pb.PATH_KIND_DIRECT
-        is_right = is_direct or hop.interface.startswith(_TUNNELS)
+        is_right = (
+            path is None or path.kind == pb.PATH_KIND_DIRECT or hop.interface.startswith(_TUNNELS)
+        )
     else:
         is_right = True
     back = f"packets from {other} that arrive through {hop.interface}"

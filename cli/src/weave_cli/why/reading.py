@@ -11,12 +11,16 @@ from weave_cli.answers import Answers, ask
 from weave_cli.failure import Unusable
 from weave_cli.why import far, masquerade, outdated, tracing, trial
 from weave_cli.why.ends import Ends, pair
-from weave_cli.why.facts import Case, End, Place, Sandbox
+from weave_cli.why.facts import Case, End, Place, Sandbox, nickname
 from weave_cli.why.listener import receiving
 from weave_cli.why.services import translate
 from weave_cli.why.trial import Trial
 from weave_client import ANSWER_TIMEOUT_S, Node, NotFound, ServiceError, errors_of
 from weave_model.prefix import Prefix
+
+
+class RouterDown(Unusable):
+    """The router of this node does not answer."""
 
 
 def read(
@@ -25,7 +29,7 @@ def read(
     """All facts. `is_live`: also those of a connection that the source begins. Raises Unusable."""
     answers = ask(node, "gossip", "ipam", "router", "cni")
     if answers.router is None:
-        raise Unusable(answers.problems["router"])
+        raise RouterDown(answers.problems["router"])
     with errors_of("router"):
         request = router_pb2.ListAttachmentsRequest()
         items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
@@ -35,9 +39,10 @@ def read(
     if policies is not None:
         told = policies.source_address, policies.destination_address
         known = [[Prefix.parse(address)] for address in told]
-    for word, found in zip(words, known, strict=True):
-        if not found:
-            raise Unusable(f"{word} is not on this node: use its address. {problem}".rstrip())
+    known = [
+        found or _on_other_nodes(node, answers, word)
+        for word, found in zip(words, known, strict=True)
+    ]
     source, destination = (
         _named(ends.find(address), word)
         for address, word in zip(pair(known, words), words, strict=True)
@@ -73,6 +78,20 @@ def read(
         lost_size = tracing.lost_size(node, case)
         return replace(case, trial=Trial.ACCEPTED, lost_size=lost_size)
     return replace(case, trial=_trial(case))
+
+
+def _on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
+    """The addresses of a pod, from the routers of all peers. Raises Unusable."""
+    gossip = answers.gossip
+    if gossip is None:
+        raise Unusable(f"{pod} is not on this node: use its address. {answers.problems['gossip']}")
+    peers = [peer.name for peer in gossip.peers if peer.name != gossip.name]
+    addresses, silent = far.find(node, peers, pod)
+    if addresses:
+        return addresses
+    names = ", ".join(sorted(nickname(answers, peer) for peer in silent))
+    reason = f"; no answer came from the router of {names}" if silent else ""
+    raise Unusable(f"found no pod {pod}{reason}: check its name, or use its address")
 
 
 def _after_masquerade(node: Node, ends: Ends, case: Case) -> Case:
@@ -121,31 +140,36 @@ def _policies(
 
 def _with_sandboxes(node: Node, case: Case) -> Case:
     """Adds what the routers of both nodes say about the pods."""
-    source, sender, faults = _examined(node, case.source, case.destination, is_bound=False)
+    source, sender, told = _examined(node, case.source, case.destination, is_bound=False)
     destination, receiver, more = _examined(node, case.destination, case.source, is_bound=True)
+    answered = ((case.source, told), (case.destination, more))
+    first = told or more
     return replace(
         case,
         source=source,
         destination=destination,
         source_sandbox=sender,
         destination_sandbox=receiver,
-        far_faults=tuple((case.node_of(case.source), each) for each in faults)
-        + tuple((case.node_of(case.destination), each) for each in more),
+        far_faults=tuple(
+            (case.node_of(end), fault) for end, each in answered if each for fault in each.faults
+        ),
+        path_back=first.path if first else None,
+        is_far_router_down=bool(case.remote and case.answers.gossip and not first),
     )
 
 
 def _examined(
     node: Node, end: End, other: End, *, is_bound: bool
-) -> tuple[End, Sandbox | None, Sequence[str]]:
-    """The end as its node knows it, its sandbox, and faults of another node."""
+) -> tuple[End, Sandbox | None, far.Far | None]:
+    """The end as its node knows it, its sandbox, and the answer of another node."""
     if end.place is Place.POD:
-        return end, _sandbox(node, end, other, is_bound=is_bound), ()
+        return end, _sandbox(node, end, other, is_bound=is_bound), None
     told = far.ask(node, end, other, is_bound=is_bound) if end.place is Place.REMOTE_POD else None
     if told is None:
-        return end, None, ()
+        return end, None, None
     if told.sandbox is not None:
-        return told.sandbox.end, told.sandbox, told.faults
-    return end if told.is_used else replace(end, place=Place.UNUSED), None, told.faults
+        return told.sandbox.end, told.sandbox, told
+    return end if told.is_used else replace(end, place=Place.UNUSED), None, told
 
 
 def _trial(case: Case) -> Trial:

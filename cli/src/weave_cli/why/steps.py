@@ -13,6 +13,8 @@ class Result(enum.Enum):
     STOPS = "STOP"
     # It may matter, but the facts do not decide it.
     OPEN = "?"
+    # Worth knowing, but not the reason for a failure of this connection.
+    NOTE = "note"
     # Only another node knows.
     ELSEWHERE = "ask"
 

@@ -71,7 +71,8 @@ def follow(node: Node, case: Case) -> Trace:
         port=case.port,
     )
     request = _request(case, ports.source_port)
-    if source.place is not Place.POD or destination.place is not Place.REMOTE_POD:
+    is_between_nodes = source.place is Place.POD and destination.place is Place.REMOTE_POD
+    if not is_between_nodes or case.is_far_router_down:
         return _connect(node, request)
     with far.watch(node, destination, source, ports) as result:
         began = time.monotonic()

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_cli import text
-from weave_cli.why import masquerade
+from weave_cli.why import masquerade, offline
+from weave_cli.why.connection import far_router
 from weave_cli.why.facts import Case, Path, Place, nickname, path_to
 from weave_cli.why.steps import Result, Step, passes, stops, stops_some, unclear
 
@@ -66,7 +67,8 @@ def this_node(case: Case) -> Iterator[Step]:
     is_outside = any(end.place in (Place.OUTSIDE, Place.REMOTE_NODE) for end in case.ends)
     found = False
     for problem in router.problems:
-        if not is_remote and problem.kind.startswith(_ONLY_REMOTE):
+        # With few nodes, one router that is down can silence all tunnels.
+        if (not is_remote or case.is_far_router_down) and problem.kind.startswith(_ONLY_REMOTE):
             continue
         if problem.stops_pods or (is_outside and problem.kind == "outside-blocked"):
             found = True
@@ -79,7 +81,10 @@ def this_node(case: Case) -> Iterator[Step]:
         yield full
     for name, fault in case.far_faults:
         yield stops("other node", f"{name} says: {fault}", "docs/troubleshooting.md explains it")
-    if not found:
+    if case.is_offline:
+        text = "the router of this node is down, so the command has read the kernel itself"
+        yield Step("node", Result.NOTE, text)
+    elif not found:
         yield passes("node", "the router's test packets pass")
 
 
@@ -101,6 +106,9 @@ def _full_table(case: Case) -> Step | None:
 
 def path(case: Case) -> Iterator[Step]:
     """The path to the node of the other end."""
+    if case.hop is not None:
+        yield from _path_without_router(case, offline.path(case, case.hop))
+        return
     for end in case.ends:
         if end.place is not Place.REMOTE_POD:
             continue
@@ -115,10 +123,21 @@ def path(case: Case) -> Iterator[Step]:
             yield unclear("mesh", text, "See `weave status connections`")
 
 
+def _path_without_router(case: Case, in_kernel: Step) -> Iterator[Step]:
+    """The other router still probes this node."""
+    yield in_kernel
+    back = case.path_back
+    if case.remote and back and back.state == pb.PATH_STATE_FAILED:
+        text = f"{case.node_of(case.remote)} does not reach this node: {back.last_error}"
+        yield stops("path", text, "Look at the firewalls on and between the nodes")
+
+
 def _path(case: Case, name: str, found: Path) -> Step:
     if found.state == pb.PATH_STATE_FAILED:
         if found.last_error.startswith("refused here"):
             return stops("path", f"packets to and from {name} are {found.last_error}")
+        if _is_in_mesh(case, found.peer) and case.is_far_router_down:
+            return far_router(case, f"its tunnel is silent: {found.last_error}", "path")
         if _is_in_mesh(case, found.peer):
             return stops(
                 "path",
@@ -180,6 +199,8 @@ def elsewhere(case: Case, question: str) -> Iterator[Step]:
         if end.place is Place.REMOTE_POD and sandbox is None:
             name = nickname(case.answers, end.peer)
             told = f"{end} is on {name}, and only {name} can examine it"
+            if case.is_far_router_down:
+                told += ": its router does not answer"
             yield Step(part, Result.ELSEWHERE, told, f"Run on {name}: `{question}`")
         elif end.place is Place.OUTSIDE and not end.is_example and not is_tried:
             told = f"no pod and no node has the address {end}, so this node cannot examine it"

@@ -2,7 +2,8 @@
 
 Only members of the mesh can ask. One question is answered at a time, and at most ten a second. An
 answer needs a comparison with the kernel, which takes long on a node with many routes. So the
-router spends at most a quarter of its time on answers.
+router spends at most a quarter of its time on answers. Traces take seconds, in which the router
+only waits. They have a queue of their own, or the router would seem to be down meanwhile.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING
 
 from google.protobuf.message import DecodeError
@@ -41,17 +42,26 @@ log.addFilter(once_per(60))
 
 async def answer_questions(service: RouterService, gossip: GossipAsyncStub) -> None:
     """Answers forever."""
-    waiting = WaitingQuestions()
+    waiting, traces = WaitingQuestions(), WaitingQuestions()
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(_receive(gossip, waiting))
+        tasks.create_task(_receive(gossip, waiting, traces))
+        tasks.create_task(_answer(service, gossip, traces))
         tasks.create_task(_answer(service, gossip, waiting))
 
 
-async def _receive(gossip: GossipAsyncStub, waiting: WaitingQuestions) -> None:
+async def _receive(
+    gossip: GossipAsyncStub, waiting: WaitingQuestions, traces: WaitingQuestions
+) -> None:
     """Takes all questions at once. Those in the stream could not take turns."""
     async with aclosing(replication.messages(gossip, TOPIC_QUESTIONS)) as questions:
-        async for question in questions:
-            waiting.add(question)
+        async for message in questions:
+            with suppress(DecodeError):
+                question = inspection_pb2.InspectionQuestion.FromString(message.payload)
+                (traces if _is_trace(question) else waiting).add(message)
+
+
+def _is_trace(question: inspection_pb2.InspectionQuestion) -> bool:
+    return question.HasField("traced") or question.HasField("tunnel")
 
 
 async def _answer(
@@ -60,14 +70,10 @@ async def _answer(
     loop = asyncio.get_running_loop()
     while True:
         message = await waiting.take()
-        try:
-            question = inspection_pb2.InspectionQuestion.FromString(message.payload)
-        except DecodeError:
-            continue
+        question = inspection_pb2.InspectionQuestion.FromString(message.payload)
         began = loop.time()
         await _respond(service, gossip, message.source, question)
-        # During a trace, the router only waits.
-        spent_s = 0.0 if question.HasField("traced") else loop.time() - began
+        spent_s = 0.0 if _is_trace(question) else loop.time() - began
         await asyncio.sleep(max(_PAUSE_S, _PAUSE_FACTOR * spent_s))
 
 
@@ -78,7 +84,7 @@ async def _respond(
     question: inspection_pb2.InspectionQuestion,
 ) -> None:
     try:
-        async for answer in _answers(service, question):
+        async for answer in _answers(service, peer, question):
             await _send(gossip, peer, question, answer)
         return
     except DomainError as error:
@@ -91,13 +97,25 @@ async def _respond(
 
 
 async def _answers(
-    service: RouterService, question: inspection_pb2.InspectionQuestion
+    service: RouterService, peer: str, question: inspection_pb2.InspectionQuestion
 ) -> AsyncIterator[inspection_pb2.InspectionAnswer]:
     if question.HasField("traced"):
         async for answer in service.tracer.watch(question):
             yield answer
+    elif question.HasField("tunnel"):
+        found = await service.tracer.trace_tunnel(question.tunnel)
+        yield inspection_pb2.InspectionAnswer(tunnel=found)
+    elif question.pod:
+        listed = await service.ListAttachments(pb.ListAttachmentsRequest(), None)
+        named = (
+            item
+            for item in listed.items
+            for workload in [item.attachment.workload]
+            if item.sandbox_exists and question.pod == f"{workload.namespace}/{workload.name}"
+        )
+        yield inspection_pb2.InspectionAnswer(item=next(named, None))
     else:
-        yield await answer_to(service, question)
+        yield await answer_to(service, peer, question)
 
 
 async def _send(
@@ -118,12 +136,13 @@ async def _send(
 
 
 async def answer_to(
-    service: RouterService, question: inspection_pb2.InspectionQuestion
+    service: RouterService, peer: str, question: inspection_pb2.InspectionQuestion
 ) -> inspection_pb2.InspectionAnswer:
     """What this node knows about one of its pods. Raises DomainError."""
     status = await service.GetStatus(pb.GetStatusRequest(), None)
     answer = inspection_pb2.InspectionAnswer(
-        faults=[problem.text for problem in status.problems if problem.stops_pods]
+        faults=[problem.text for problem in status.problems if problem.stops_pods],
+        path=next((path for path in status.paths if path.peer == peer), None),
     )
     listed = await service.ListAttachments(pb.ListAttachmentsRequest(), None)
     for item in listed.items:

@@ -109,6 +109,12 @@ class RouterService(RouterServicer):
         """See the proto."""
         return await self.tracer.trace(request)
 
+    async def TraceTunnel(
+        self, request: pb.TraceTunnelRequest, context: Any
+    ) -> pb.TraceTunnelResponse:
+        """See the proto."""
+        return await self.tracer.trace_tunnel(request)
+
     async def ReadFirewall(
         self, request: pb.ReadFirewallRequest, context: Any
     ) -> pb.ReadFirewallResponse:

@@ -87,7 +87,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         )
         pods = kernel.probe_pods()
         place = ProbePlace(router.node, kernel, pods, router.attacher.locks)
-        tracer = ConnectionTracer(router.node, place, kernel.connections())
+        tracer = ConnectionTracer(router.node.attachments, place.turn, kernel.connections())
         service = RouterService(
             router, Translator(place, pods), tracer, FirewallReader(), config.state_dir
         )

@@ -25,17 +25,17 @@ _sym_db = _symbol_database.Default()
 from weave.router.v1 import router_pb2 as weave_dot_router_dot_v1_dot_router__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n weave/router/v1/inspection.proto\x12\x0fweave.router.v1\x1a\x1cweave/router/v1/router.proto\"}\n\x12InspectionQuestion\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\r\n\x05other\x18\x03 \x01(\t\x12\r\n\x05\x62ound\x18\x04 \x01(\x08\x12,\n\x06traced\x18\x05 \x01(\x0b\x32\x1c.weave.router.v1.TracedPorts\"B\n\x0bTracedPorts\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x13\n\x0bsource_port\x18\x02 \x01(\r\x12\x0c\n\x04port\x18\x03 \x01(\r\"\xd9\x02\n\x10InspectionAnswer\x12\n\n\x02id\x18\x01 \x01(\x04\x12;\n\x04item\x18\x02 \x01(\x0b\x32-.weave.router.v1.ListAttachmentsResponse.Item\x12>\n\x0b\x64ifferences\x18\x03 \x03(\x0b\x32).weave.router.v1.CheckResponse.Difference\x12.\n\x04view\x18\x04 \x01(\x0b\x32 .weave.router.v1.InspectResponse\x12\x0f\n\x07problem\x18\x05 \x01(\t\x12\x0e\n\x06\x66\x61ults\x18\x06 \x03(\t\x12\x0f\n\x07tracing\x18\x07 \x01(\x08\x12+\n\x04sent\x18\x08 \x01(\x0b\x32\x1d.weave.router.v1.TracedPacket\x12-\n\x06\x61nswer\x18\t \x01(\x0b\x32\x1d.weave.router.v1.TracedPacketb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n weave/router/v1/inspection.proto\x12\x0fweave.router.v1\x1a\x1cweave/router/v1/router.proto\"\xbf\x01\n\x12InspectionQuestion\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\r\n\x05other\x18\x03 \x01(\t\x12\r\n\x05\x62ound\x18\x04 \x01(\x08\x12,\n\x06traced\x18\x05 \x01(\x0b\x32\x1c.weave.router.v1.TracedPorts\x12\x33\n\x06tunnel\x18\x06 \x01(\x0b\x32#.weave.router.v1.TraceTunnelRequest\x12\x0b\n\x03pod\x18\x07 \x01(\t\"B\n\x0bTracedPorts\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x13\n\x0bsource_port\x18\x02 \x01(\r\x12\x0c\n\x04port\x18\x03 \x01(\r\"\xc6\x03\n\x10InspectionAnswer\x12\n\n\x02id\x18\x01 \x01(\x04\x12;\n\x04item\x18\x02 \x01(\x0b\x32-.weave.router.v1.ListAttachmentsResponse.Item\x12>\n\x0b\x64ifferences\x18\x03 \x03(\x0b\x32).weave.router.v1.CheckResponse.Difference\x12.\n\x04view\x18\x04 \x01(\x0b\x32 .weave.router.v1.InspectResponse\x12\x0f\n\x07problem\x18\x05 \x01(\t\x12\x0e\n\x06\x66\x61ults\x18\x06 \x03(\t\x12\x0f\n\x07tracing\x18\x07 \x01(\x08\x12+\n\x04sent\x18\x08 \x01(\x0b\x32\x1d.weave.router.v1.TracedPacket\x12-\n\x06\x61nswer\x18\t \x01(\x0b\x32\x1d.weave.router.v1.TracedPacket\x12\x34\n\x06tunnel\x18\n \x01(\x0b\x32$.weave.router.v1.TraceTunnelResponse\x12\x35\n\x04path\x18\x0b \x01(\x0b\x32\'.weave.router.v1.GetStatusResponse.Pathb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'weave.router.v1.inspection_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_INSPECTIONQUESTION']._serialized_start=83
-  _globals['_INSPECTIONQUESTION']._serialized_end=208
-  _globals['_TRACEDPORTS']._serialized_start=210
-  _globals['_TRACEDPORTS']._serialized_end=276
-  _globals['_INSPECTIONANSWER']._serialized_start=279
-  _globals['_INSPECTIONANSWER']._serialized_end=624
+  _globals['_INSPECTIONQUESTION']._serialized_start=84
+  _globals['_INSPECTIONQUESTION']._serialized_end=275
+  _globals['_TRACEDPORTS']._serialized_start=277
+  _globals['_TRACEDPORTS']._serialized_end=343
+  _globals['_INSPECTIONANSWER']._serialized_start=346
+  _globals['_INSPECTIONANSWER']._serialized_end=800
 # @@protoc_insertion_point(module_scope)

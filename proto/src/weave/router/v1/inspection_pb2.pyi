@@ -32,6 +32,8 @@ class InspectionQuestion(_message.Message):
     OTHER_FIELD_NUMBER: _builtins.int
     BOUND_FIELD_NUMBER: _builtins.int
     TRACED_FIELD_NUMBER: _builtins.int
+    TUNNEL_FIELD_NUMBER: _builtins.int
+    POD_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     """Each question of one node has another number."""
     address: _builtins.str
@@ -40,11 +42,17 @@ class InspectionQuestion(_message.Message):
     """The other end."""
     bound: _builtins.bool
     """As in InspectRequest."""
+    pod: _builtins.str
+    """"shop/web". Not empty: the answer has only the item of this pod, if the receiver has it."""
     @_builtins.property
     def traced(self) -> Global___TracedPorts:
         """Present: the kernel shall trace a connection from `other` to `address`, and no other packets. The
         router answers twice: when the trace begins, and after three seconds.
         """
+
+    @_builtins.property
+    def tunnel(self) -> _router_pb2.TraceTunnelRequest:
+        """Present: the router only traces these tunnels."""
 
     def __init__(
         self,
@@ -54,10 +62,12 @@ class InspectionQuestion(_message.Message):
         other: _builtins.str = ...,
         bound: _builtins.bool = ...,
         traced: Global___TracedPorts | None = ...,
+        tunnel: _router_pb2.TraceTunnelRequest | None = ...,
+        pod: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["traced", b"traced"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["traced", b"traced", "tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "bound", b"bound", "id", b"id", "other", b"other", "traced", b"traced"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "bound", b"bound", "id", b"id", "other", b"other", "pod", b"pod", "traced", b"traced", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -107,6 +117,8 @@ class InspectionAnswer(_message.Message):
     TRACING_FIELD_NUMBER: _builtins.int
     SENT_FIELD_NUMBER: _builtins.int
     ANSWER_FIELD_NUMBER: _builtins.int
+    TUNNEL_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     problem: _builtins.str
     """The reason why the router has no answer. With an item, only the sandbox is missing."""
@@ -128,6 +140,12 @@ class InspectionAnswer(_message.Message):
 
     @_builtins.property
     def answer(self) -> _router_pb2.TracedPacket: ...
+    @_builtins.property
+    def tunnel(self) -> _router_pb2.TraceTunnelResponse: ...
+    @_builtins.property
+    def path(self) -> _router_pb2.GetStatusResponse.Path:
+        """The path to the node that asks. Absent: the router knows none, or is older."""
+
     def __init__(
         self,
         *,
@@ -140,10 +158,12 @@ class InspectionAnswer(_message.Message):
         tracing: _builtins.bool = ...,
         sent: _router_pb2.TracedPacket | None = ...,
         answer: _router_pb2.TracedPacket | None = ...,
+        tunnel: _router_pb2.TraceTunnelResponse | None = ...,
+        path: _router_pb2.GetStatusResponse.Path | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "item", b"item", "sent", b"sent", "view", b"view"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "item", b"item", "path", b"path", "sent", b"sent", "tunnel", b"tunnel", "view", b"view"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "differences", b"differences", "faults", b"faults", "id", b"id", "item", b"item", "problem", b"problem", "sent", b"sent", "tracing", b"tracing", "view", b"view"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "differences", b"differences", "faults", b"faults", "id", b"id", "item", b"item", "path", b"path", "problem", b"problem", "sent", b"sent", "tracing", b"tracing", "tunnel", b"tunnel", "view", b"view"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

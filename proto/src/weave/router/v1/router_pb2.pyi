@@ -812,6 +812,54 @@ class TraceConnectionResponse(_message.Message):
 Global___TraceConnectionResponse: _TypeAlias = TraceConnectionResponse  # noqa: Y015
 
 @_typing.final
+class TraceTunnelRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESSES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other ends: "192.0.2.7". At most 64."""
+
+    def __init__(
+        self,
+        *,
+        addresses: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TraceTunnelRequest: _TypeAlias = TraceTunnelRequest  # noqa: Y015
+
+@_typing.final
+class TraceTunnelResponse(_message.Message):
+    """An absent packet: none was dropped in this direction."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INCOMING_FIELD_NUMBER: _builtins.int
+    OUTGOING_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def incoming(self) -> Global___TracedPacket: ...
+    @_builtins.property
+    def outgoing(self) -> Global___TracedPacket: ...
+    def __init__(
+        self,
+        *,
+        incoming: Global___TracedPacket | None = ...,
+        outgoing: Global___TracedPacket | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["incoming", b"incoming", "outgoing", b"outgoing"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incoming", b"incoming", "outgoing", b"outgoing"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TraceTunnelResponse: _TypeAlias = TraceTunnelResponse  # noqa: Y015
+
+@_typing.final
 class TracedPacket(_message.Message):
     """The way of one packet through the chains of nftables on one node."""
 

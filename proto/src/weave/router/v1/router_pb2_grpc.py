@@ -69,6 +69,11 @@ class RouterStub:
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.TranslateRequest.SerializeToString,
                 response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.TranslateResponse.FromString,
                 _registered_method=True)
+        self.TraceTunnel = channel.unary_unary(
+                '/weave.router.v1.Router/TraceTunnel',
+                request_serializer=weave_dot_router_dot_v1_dot_router__pb2.TraceTunnelRequest.SerializeToString,
+                response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.TraceTunnelResponse.FromString,
+                _registered_method=True)
         self.TraceConnection = channel.unary_unary(
                 '/weave.router.v1.Router/TraceConnection',
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.TraceConnectionRequest.SerializeToString,
@@ -181,6 +186,15 @@ class RouterServicer:
         """Sends the first packet of a connection from a pod of the router, and returns where the rules of this
         node lead it. The packet reaches no program and does not leave the node. Errors:
         INVALID_ARGUMENT (address, protocol, port), UNAVAILABLE (no test is possible now).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def TraceTunnel(self, request, context):
+        """Traces the outer packets of tunnels for up to six seconds, and returns those that rules of other
+        programs drop. Sends nothing. Errors: INVALID_ARGUMENT (addresses), UNAVAILABLE (no trace is
+        possible now).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -302,6 +316,11 @@ def add_RouterServicer_to_server(servicer, server):
                     servicer.Translate,
                     request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.TranslateRequest.FromString,
                     response_serializer=weave_dot_router_dot_v1_dot_router__pb2.TranslateResponse.SerializeToString,
+            ),
+            'TraceTunnel': grpc.unary_unary_rpc_method_handler(
+                    servicer.TraceTunnel,
+                    request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.TraceTunnelRequest.FromString,
+                    response_serializer=weave_dot_router_dot_v1_dot_router__pb2.TraceTunnelResponse.SerializeToString,
             ),
             'TraceConnection': grpc.unary_unary_rpc_method_handler(
                     servicer.TraceConnection,
@@ -538,6 +557,33 @@ class Router:
             '/weave.router.v1.Router/Translate',
             weave_dot_router_dot_v1_dot_router__pb2.TranslateRequest.SerializeToString,
             weave_dot_router_dot_v1_dot_router__pb2.TranslateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def TraceTunnel(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weave.router.v1.Router/TraceTunnel',
+            weave_dot_router_dot_v1_dot_router__pb2.TraceTunnelRequest.SerializeToString,
+            weave_dot_router_dot_v1_dot_router__pb2.TraceTunnelResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -72,6 +72,11 @@ class RouterStub:
     node lead it. The packet reaches no program and does not leave the node. Errors:
     INVALID_ARGUMENT (address, protocol, port), UNAVAILABLE (no test is possible now).
     """
+    TraceTunnel: _grpc.UnaryUnaryMultiCallable[_router_pb2.TraceTunnelRequest, _router_pb2.TraceTunnelResponse]
+    """Traces the outer packets of tunnels for up to six seconds, and returns those that rules of other
+    programs drop. Sends nothing. Errors: INVALID_ARGUMENT (addresses), UNAVAILABLE (no trace is
+    possible now).
+    """
     TraceConnection: _grpc.UnaryUnaryMultiCallable[_router_pb2.TraceConnectionRequest, _router_pb2.TraceConnectionResponse]
     """Begins a connection in a sandbox of this node and closes it at once. Returns the chains of
     nftables on this node that the first packet and the first answer pass. The kernel traces no other
@@ -156,6 +161,11 @@ class RouterAsyncStub(RouterStub):
     """Sends the first packet of a connection from a pod of the router, and returns where the rules of this
     node lead it. The packet reaches no program and does not leave the node. Errors:
     INVALID_ARGUMENT (address, protocol, port), UNAVAILABLE (no test is possible now).
+    """
+    TraceTunnel: _aio.UnaryUnaryMultiCallable[_router_pb2.TraceTunnelRequest, _router_pb2.TraceTunnelResponse]  # type: ignore[assignment]
+    """Traces the outer packets of tunnels for up to six seconds, and returns those that rules of other
+    programs drop. Sends nothing. Errors: INVALID_ARGUMENT (addresses), UNAVAILABLE (no trace is
+    possible now).
     """
     TraceConnection: _aio.UnaryUnaryMultiCallable[_router_pb2.TraceConnectionRequest, _router_pb2.TraceConnectionResponse]  # type: ignore[assignment]
     """Begins a connection in a sandbox of this node and closes it at once. Returns the chains of
@@ -280,6 +290,17 @@ class RouterServicer(metaclass=_abc_1.ABCMeta):
         """Sends the first packet of a connection from a pod of the router, and returns where the rules of this
         node lead it. The packet reaches no program and does not leave the node. Errors:
         INVALID_ARGUMENT (address, protocol, port), UNAVAILABLE (no test is possible now).
+        """
+
+    @_abc_1.abstractmethod
+    def TraceTunnel(
+        self,
+        request: _router_pb2.TraceTunnelRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_router_pb2.TraceTunnelResponse, _abc.Awaitable[_router_pb2.TraceTunnelResponse]]:
+        """Traces the outer packets of tunnels for up to six seconds, and returns those that rules of other
+        programs drop. Sends nothing. Errors: INVALID_ARGUMENT (addresses), UNAVAILABLE (no trace is
+        possible now).
         """
 
     @_abc_1.abstractmethod

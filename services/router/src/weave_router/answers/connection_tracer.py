@@ -1,4 +1,4 @@
-"""Answers Router.TraceConnection, and traces connections that begin on other nodes."""
+"""Answers Router.TraceConnection and TraceTunnel, and traces connections of other nodes."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ import asyncio
 import contextlib
 import errno
 import socket
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 
 from weave.router.v1 import inspection_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Absent, Conflict, Invalid, NotReady
 from weave_router.answers.translator import read_endpoint
-from weave_router.checks.probe_place import ProbePlace
+from weave_router.core.attach.attachments import Attachments
+from weave_router.core.rules import tunnel_trace
 from weave_router.core.rules.packet_trace import Endpoint, Step, Verdict, names
 from weave_router.core.rules.packet_way import End, Way, ways
 from weave_router.kernel.firewall import device_chains
@@ -21,7 +22,6 @@ from weave_router.kernel.pods.entry import open_sandbox
 from weave_router.kernel.pods.namespace import OpenedNamespace
 from weave_router.kernel.probes.first_packets import Attempt, Protocol, Reply
 from weave_router.kernel.probes.traced_connections import TracedConnections
-from weave_router.node.node import Node
 from weave_runtime.cancelling import in_thread
 from weave_runtime.messages import read_address, read_key, write_address
 
@@ -30,6 +30,11 @@ _MAX_CHAINS = 100
 _MAX_BYTES = 0xFFFF
 # The other router may wait for its turn. Then a connection that does not succeed takes 1.5 s.
 _WATCH_S = 3.0
+# While tunnels are silent, the router's own search for the cause takes up to ten seconds.
+_TUNNEL_TURN_S = 15.0
+# Without a session, WireGuard sends a packet every five seconds.
+_TUNNEL_LOOKS, _LOOK_S = 24, 0.25
+_MAX_ADDRESSES = 64
 _REPLIES = {
     Reply.ACCEPTED: pb.TraceConnectionResponse.REPLY_ACCEPTED,
     Reply.REFUSED: pb.TraceConnectionResponse.REPLY_REFUSED,
@@ -58,9 +63,15 @@ _IMPOSSIBLE = (
 class ConnectionTracer:
     """Lets the kernel trace single connections. Belongs to one event loop."""
 
-    def __init__(self, node: Node, place: ProbePlace, connections: TracedConnections) -> None:
-        self._node = node
-        self._place = place
+    def __init__(
+        self,
+        attachments: Attachments,
+        turn: Callable[..., contextlib.AbstractAsyncContextManager[object]],
+        connections: TracedConnections,
+    ) -> None:
+        """`turn` waits until no other trace runs, see `ProbePlace.turn`."""
+        self._attachments = attachments
+        self._turn = turn
         self._connections = connections
 
     async def trace(self, request: pb.TraceConnectionRequest) -> pb.TraceConnectionResponse:
@@ -78,11 +89,11 @@ class ConnectionTracer:
         def connect() -> pb.TraceConnectionResponse:
             with self._sandbox(key) as sandbox:
                 reply, steps = self._begin(sandbox, attempt)
-            record = self._node.attachments.get(key) if key else None
+            record = self._attachments.get(key) if key else None
             sent, answer = self._write(steps, record.link if record else "")
             return pb.TraceConnectionResponse(reply=_REPLIES[reply], sent=sent, answer=answer)
 
-        async with self._place.turn():
+        async with self._turn():
             return await in_thread(connect)
 
     async def watch(
@@ -95,7 +106,7 @@ class ConnectionTracer:
         target = _read_endpoint(protocol, question.address, ports.port)
         if source[0].family is not target[0].family:
             raise Invalid(f"{question.other} and {question.address} are of different families")
-        async with self._place.turn():
+        async with self._turn():
             trace = await in_thread(lambda: self._connections.watch(protocol, source, target))
             try:
                 yield inspection_pb2.InspectionAnswer(tracing=True)
@@ -105,13 +116,38 @@ class ConnectionTracer:
             sent, answer = await in_thread(lambda: self._write(steps))
         yield inspection_pb2.InspectionAnswer(sent=sent, answer=answer)
 
+    async def trace_tunnel(self, request: pb.TraceTunnelRequest) -> pb.TraceTunnelResponse:
+        """See the proto. Raises DomainError."""
+        if not 0 < len(request.addresses) <= _MAX_ADDRESSES:
+            raise Invalid(f"addresses: use 1 to {_MAX_ADDRESSES}")
+        addresses = {read_address(each, "addresses") for each in request.addresses}
+        steps: list[Step] = []
+
+        def stopped() -> list[Way | None]:
+            return [tunnel_trace.stopped(steps, hook) for hook in tunnel_trace.HOOKS]
+
+        async with self._turn(_TUNNEL_TURN_S):
+            trace = await in_thread(lambda: self._connections.watch_tunnels(addresses))
+            try:
+                for _ in range(_TUNNEL_LOOKS):
+                    await asyncio.sleep(_LOOK_S)
+                    steps += trace.take()
+                    if any(map(tunnel_trace.is_decisive, stopped())):
+                        break
+            finally:
+                steps += trace.steps()
+        incoming, outgoing = await in_thread(
+            lambda: [self._packet(way) if way else None for way in stopped()]
+        )
+        return pb.TraceTunnelResponse(incoming=incoming, outgoing=outgoing)
+
     @contextlib.contextmanager
     def _sandbox(self, key: AttachmentKey | None) -> Iterator[OpenedNamespace | None]:
         """The sandbox that begins the connection. None: the node itself begins it."""
         if key is None:
             yield None
             return
-        record = self._node.attachments.get(key)
+        record = self._attachments.get(key)
         if record is None:
             raise Absent(f"{key} is not attached")
         if record.identity is None:

@@ -64,10 +64,10 @@ class ProbePlace:
         self._locks = locks
 
     @contextlib.asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
+    async def turn(self, limit_s: float = _TURN_S) -> AsyncIterator[None]:
         """Waits until no other test runs, but not for long. Raises NotReady."""
         try:
-            async with asyncio.timeout(_TURN_S):
+            async with asyncio.timeout(limit_s):
                 await self.in_use.acquire()
         except TimeoutError as error:
             raise NotReady(

@@ -11,6 +11,7 @@ from weave_router.core.state import KernelState, LinkKind, Sysctl
 
 _CONF = "net/ipv4/conf/"
 _FORWARDING = "/forwarding"
+HOST_FORWARDING = {Family.IPV4: "net/ipv4/ip_forward", Family.IPV6: "net/ipv6/conf/all/forwarding"}
 # RFC 3704 section 2.4: any route back is enough. Overrides a strict setting for all devices.
 _LOOSE = "2"
 _OFF = "0"
@@ -123,10 +124,7 @@ def _tracking(options: Options) -> tuple[str, ...]:
 def _of_host(options: Options) -> Iterable[Sysctl]:
     """Settings of the whole host. They are set and never restored."""
     families = {universe.family for universe in options.universes}
-    if Family.IPV4 in families:
-        yield Sysctl("net/ipv4/ip_forward", "1")
-    if Family.IPV6 in families:
-        yield Sysctl("net/ipv6/conf/all/forwarding", "1")
+    yield from (Sysctl(path, "1") for family, path in HOST_FORWARDING.items() if family in families)
     if options.direct:
         # A peer may send directly while the route back to it still uses the tunnel.
         for name in sorted(set(options.uplinks)):

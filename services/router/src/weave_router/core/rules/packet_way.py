@@ -61,6 +61,11 @@ def ways(steps: Iterable[Step]) -> tuple[Way | None, Way | None]:
     return sent, answer
 
 
+def ways_from(steps: Iterable[Step], start: Place) -> list[Way]:
+    """All packets whose trace began at this place."""
+    return [_way(p) for p in _packets(steps) if p[0].is_ours and p[0].chain.chain == start]
+
+
 def _packets(steps: Iterable[Step]) -> list[list[Step]]:
     """The steps of each packet. The kernel uses the number of a packet again after its end."""
     found: list[list[Step]] = []

@@ -74,6 +74,10 @@ class Trace:
         """The journeys of the selected packets. Raises NftablesError or OSError."""
         return packet_trace.journeys(self.steps())
 
+    def take(self) -> list[Step]:
+        """The messages so far. The trace goes on, and does not return them again."""
+        return _steps(self._listener)
+
     def steps(self) -> list[Step]:
         """Ends the trace like `end`, and returns all its messages."""
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from weave_model.prefix import Family, Prefix
@@ -32,21 +33,33 @@ def look(record: Record, destination: Prefix, *, is_bound: bool) -> View:
     `is_bound`: the packet has the address of the pod. Otherwise the sandbox's kernel chooses.
     Blocks. Raises NoSuchNamespace, NoEntry, KernelRefused.
     """
-    source = next((a for a in record.attachment.addresses if a.family is destination.family), None)
     path = record.attachment.netns_path
     with (
         for_pod(f"cannot inspect the sandbox of {record.key}"),
         open_sandbox(path, record.identity) as sandbox,
     ):
-        from_program = source if is_bound else None
+        from_program = _source(record, destination) if is_bound else None
         first, found, is_cut, chains = namespace.run_inside(
             sandbox, partial(_inside, destination, from_program)
         )
-        with NetlinkSocket() as socket:
-            second = _on_host(socket, record.link, source, destination)
-            answer = _on_host(socket, second.interface, destination, source)
+        view = look_at_host(record, destination)
+    return replace(view, first=first, listeners=found, is_cut=is_cut, chains=chains)
+
+
+def look_at_host(record: Record, destination: Prefix) -> View:
+    """The part of `look` that needs no capability. Raises OSError."""
+    source = _source(record, destination)
+    with NetlinkSocket() as socket:
+        second = _on_host(socket, record.link, source, destination)
+        answer = _on_host(socket, second.interface, destination, source)
     tracked, limit = sysctl.tracking_load()
-    return View(first, second, answer, found, is_cut, chains, tracked, limit)
+    return View(
+        Hop(), second, answer, (), is_cut=True, chains=(), tracked=tracked, tracking_limit=limit
+    )
+
+
+def _source(record: Record, destination: Prefix) -> Prefix | None:
+    return next((a for a in record.attachment.addresses if a.family is destination.family), None)
 
 
 def _on_host(

@@ -7,12 +7,13 @@ with the process, also if the process is killed.
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
+from weave_router.core.rules import tunnel_trace
 from weave_router.core.rules.packet_trace import Endpoint, Place, Step
 from weave_router.kernel import sysctl
 from weave_router.kernel.firewall.nftables import Nftables, rule_text
@@ -65,6 +66,10 @@ class TracedConnections:
         """Starts to trace one connection that arrives at this node, in both directions. Raises
         NftablesError or OSError."""
         return self._trace(Place.PREROUTING, protocol, source, target)
+
+    def watch_tunnels(self, addresses: Collection[Prefix]) -> Trace:
+        """Starts to trace the tunnels to these addresses. Raises NftablesError or OSError."""
+        return Trace(self._nft, tunnel_trace.starts(addresses), is_owned=True)
 
     def rule(self, step: Step) -> str:
         """The text of the rule that decided. Empty: there is none."""
