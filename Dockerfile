@@ -4,7 +4,7 @@ ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS build
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends python3 python3-venv gcc libc6-dev make clang libbpf-dev \
-    libssl-dev libgcrypt20-dev $([ "$(dpkg --print-architecture)" != amd64 ] || echo libipsec-mb-dev)
+    libssl-dev
 COPY services/cni-shim/exec /exec
 COPY services/router/bpf /bpf
 COPY services/sleeve/packets /packets
@@ -21,11 +21,10 @@ RUN python3 -m venv --without-pip /own \
 
 FROM ${BASE}
 # setpriv is in Debian's base. The router loads libnftables, and libbpf for its fast path. Python brings libcrypto,
-# which the packet loops of sleeve need. They also need libgcrypt, and on amd64 intel-ipsec-mb (13 MB).
+# which the packet loops of sleeve need.
 # The CA certificates are for Redis and OTLP over TLS.
 RUN apt-get update -q \
- && apt-get install -q -y --no-install-recommends python3 ca-certificates libnftables1 libbpf1 libgcrypt20 \
-      $([ "$(dpkg --print-architecture)" != amd64 ] || echo libipsec-mb1) \
+ && apt-get install -q -y --no-install-recommends python3 ca-certificates libnftables1 libbpf1 \
  && apt-get clean \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
       /usr/lib/python3.11/lib2to3 /usr/lib/python3.11/pydoc_data /usr/lib/python3.11/distutils /usr/share/perl* \

@@ -3,9 +3,9 @@ CC ?= cc
 # Checksums take half as long as with -O2. The other flags save the calls of small functions in other files.
 CFLAGS ?= -O3 -flto -fno-semantic-interposition
 STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror -fPIC
-SOURCES := secrets.c device.c table.c held.c waiting.c cipher.c aes.c wide.c code.c handshake.c ip.c split.c merge.c envelope.c offer.c unit.c outgoing.c incoming.c pace.c loop.c
-HEADERS := device.h table.h held.h waiting.h cipher.h aes.h wide.h code.h handshake.h ip.h split.h merge.h envelope.h offer.h unit.h pace.h loop.h
-LIBRARIES := -lcrypto -lgcrypt -pthread $(if $(filter x86_64-%,$(shell $(CC) -dumpmachine)),-lIPSec_MB)
+SOURCES := secrets.c device.c table.c held.c waiting.c cipher.c former.c handshake.c ip.c split.c merge.c envelope.c outgoing.c incoming.c pace.c loop.c
+HEADERS := device.h table.h held.h waiting.h cipher.h former.h handshake.h ip.h split.h merge.h envelope.h pace.h loop.h
+LIBRARIES := -lcrypto -pthread
 
 build/sleeve.so: $(SOURCES) $(HEADERS) Makefile
 	@mkdir -p build
@@ -14,7 +14,7 @@ build/sleeve.so: $(SOURCES) $(HEADERS) Makefile
 # For tests: random input for all decoders. Memory errors and undefined behaviour end the program.
 build/fuzz: fuzz.c $(SOURCES) $(HEADERS) Makefile
 	@mkdir -p build
-	$(CC) $(STRICT) -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -Wl,--wrap=wide_chacha -o $@.$$$$ fuzz.c $(filter-out incoming.c outgoing.c,$(SOURCES)) $(LIBRARIES) && mv $@.$$$$ $@
+	$(CC) $(STRICT) -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -o $@.$$$$ fuzz.c $(filter-out incoming.c outgoing.c,$(SOURCES)) $(LIBRARIES) && mv $@.$$$$ $@
 
 build/restarts: restarts.c $(SOURCES) $(HEADERS) Makefile
 	@mkdir -p build

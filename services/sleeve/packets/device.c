@@ -238,7 +238,7 @@ void device_keep_alive(struct device *device, uint32_t peer)
 	if (session) {
 		const union address *to = &device->table->peers[peer].address;
 		uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-		cipher_seal(cipher, session->sending, (struct message_header){MESSAGE_DATA, session->remote, number}, message, 0);
+		cipher_seal(cipher, session->sending, session->remote, number, message, 0);
 		sendto(device->udp, message, sizeof message, MSG_DONTWAIT, &to->any,
 		       to->any.sa_family == AF_INET6 ? sizeof to->v6 : sizeof to->v4);
 		traffic_sent(&device->table->peers[peer].traffic, 1, 0, now);

@@ -2,7 +2,6 @@
  * sanitizers or of `check`. Half of the input is nearly right, so that it gets past the first checks. */
 #include "incoming.c"
 #include "outgoing.c"
-#include "wide.h"
 
 #include <fcntl.h>
 #include <linux/virtio_net.h>
@@ -28,13 +27,6 @@ static uint32_t draw(uint32_t below)
 	state ^= state << 25;
 	state ^= state >> 27;
 	return (uint32_t)((state * 0x2545f4914f6cdd1dull) >> 33) % below;
-}
-
-/* The linker leads cipher.c here. So each library opens what the other one has sealed, if the processor allows both. */
-__typeof__(wide_chacha) __real_wide_chacha;
-bool __wrap_wide_chacha(bool encrypts, const uint8_t key[32], const uint8_t nonce[12], uint8_t *text, int length, uint8_t *tag)
-{
-	return draw(2) && __real_wide_chacha(encrypts, key, nonce, text, length, tag);
 }
 
 static void draw_bytes(uint8_t *bytes, int length)
@@ -147,6 +139,23 @@ static void fuzz_merge(uint8_t *packet, struct merge *merge)
 
 static const uint8_t vxlan[ENVELOPE] = {[0] = 0x45, [9] = 17, [12] = 10, [22] = VXLAN_PORT >> 8, [23] = VXLAN_PORT & 0xff, [28] = 8};
 
+/* Writes a message as the former release does (former.h). */
+static int former_seal(const uint8_t *key, struct message_header header, uint8_t *message, int length)
+{
+	const uint8_t start[16] = {1, 0, 0, 0, (uint8_t)header.type};
+	uint8_t derived[KEY] = {0}, nonce[12] = {0}, *text = message + MESSAGE_HEADER;
+	int written, rest;
+	memcpy(message, &header, MESSAGE_HEADER);
+	memcpy(nonce + 4, message + 8, 8);
+	EVP_CIPHER_CTX *context = EVP_CIPHER_CTX_new();
+	check(EVP_EncryptInit_ex(context, EVP_chacha20(), NULL, key, start) && EVP_EncryptUpdate(context, derived, &written, derived, KEY));
+	check(EVP_EncryptInit_ex(context, EVP_aes_256_ocb(), NULL, derived, nonce));
+	check(EVP_EncryptUpdate(context, text, &written, text, length) && EVP_EncryptFinal_ex(context, text + written, &rest));
+	check(EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, MESSAGE_TAG, text + length));
+	EVP_CIPHER_CTX_free(context);
+	return MESSAGE_HEADER + length + MESSAGE_TAG;
+}
+
 /* Datagrams from the network: noise, forged ones, and true ones with any content, also that of units. */
 static void fuzz_receive(struct device *device, struct incoming *incoming, struct cipher *cipher)
 {
@@ -176,10 +185,9 @@ static void fuzz_receive(struct device *device, struct incoming *incoming, struc
 	/* A cipher must notice that the key is another one. */
 	if (!draw(8))
 		session->receiving[draw(KEY)]++;
-	if (!draw(8))
-		cipher_forget(cipher);
 	const struct message_header header = {MESSAGE_DATA + draw(3), session->index, session->sent++};
-	int sealed = cipher_seal(cipher, session->receiving, header, message, length);
+	int sealed = header.type == MESSAGE_DATA ? cipher_seal(cipher, session->receiving, header.index, header.number, message, length) :
+						   former_seal(session->receiving, header, message, length);
 	bool is_forged = draw(2);
 	if (is_forged && draw(8))
 		message[draw((uint32_t)sealed)] ^= (uint8_t)(1 + draw(255));
@@ -209,7 +217,7 @@ static void fuzz_send(struct device *device, struct outgoing *outgoing)
 		damage(frame, BEFORE + length);
 	memcpy(device->table->peers[0].envelope, vxlan, draw(2) ? ENVELOPE : 0);
 	device->table->ranges[0].first[15] = 0;
-	session->offer = (draw(4) ? 0 : OFFER_UNITS) | (draw(2) ? 0 : OFFER_AES);
+	session->offer = (uint8_t)draw(256);
 	send_frame(device, outgoing, BEFORE + length);
 	if (draw(8))
 		return;
@@ -217,35 +225,12 @@ static void fuzz_send(struct device *device, struct outgoing *outgoing)
 	int count = 0;
 	for (int at = 0; at < outgoing->used; at += outgoing->each, count++) {
 		int left = outgoing->used - at, whole = left < outgoing->each ? left : outgoing->each;
+		check(message_parse(outgoing->batch + at, whole).type == MESSAGE_DATA);
 		check(cipher_open(outgoing->cipher, session->sending, outgoing->batch + at, whole, outgoing->batch + at + MESSAGE_HEADER) >= 0);
 	}
 	check(count == outgoing->count);
 	outgoing->used = outgoing->count = 0;
 	outgoing->is_full = false;
-}
-
-/* libcrypto has AES-256-OCB, too. It must open what libgcrypt has sealed, with the key that cipher.c describes. */
-static void fuzz_aes(struct cipher *cipher, uint8_t *message, uint8_t *text)
-{
-	const struct message_header header = {MESSAGE_UNIT + draw(2), 0, draw(UINT32_MAX)};
-	uint8_t key[KEY], derived[KEY] = {0}, *sealed = message + MESSAGE_HEADER;
-	/* The number of the block comes before the nonce. Block 0 is the key of Poly1305. */
-	const uint8_t start[16] = {1, 0, 0, 0, (uint8_t)header.type};
-	uint8_t nonce[12] = {0};
-	int length = (int)draw(draw(16) ? 2000 : 60000), written, rest;
-	draw_bytes(key, KEY);
-	draw_bytes(text, length);
-	memcpy(sealed, text, (size_t)length);
-	cipher_seal(cipher, key, header, message, length);
-	memcpy(nonce + 4, message + 8, 8);
-
-	EVP_CIPHER_CTX *other = EVP_CIPHER_CTX_new();
-	check(EVP_EncryptInit_ex(other, EVP_chacha20(), NULL, key, start) && EVP_EncryptUpdate(other, derived, &written, derived, KEY));
-	check(EVP_DecryptInit_ex(other, EVP_aes_256_ocb(), NULL, derived, nonce));
-	check(EVP_CIPHER_CTX_ctrl(other, EVP_CTRL_AEAD_SET_TAG, MESSAGE_TAG, sealed + length));
-	check(EVP_DecryptUpdate(other, sealed, &written, sealed, length) && EVP_DecryptFinal_ex(other, sealed + written, &rest) > 0);
-	check(!memcmp(sealed, text, (size_t)length));
-	EVP_CIPHER_CTX_free(other);
 }
 
 /* The window against a list of all numbers. */
@@ -304,8 +289,6 @@ int main(int count, char **arguments)
 			fuzz_window();
 		else if (input % 100 == 1)
 			fuzz_merge(packet, &merge);
-		else if (input % 100 == 2)
-			fuzz_aes(cipher, frame, packet);
 		else if (input % 3 == 0)
 			fuzz_send(&device, outgoing);
 		else if (input % 3 == 1)

@@ -1,10 +1,10 @@
 /* From the peers to the TUN device. The kernel gives many datagrams of one sender at once (UDP_GRO). */
 #include "cipher.h"
+#include "former.h"
 #include "handshake.h"
 #include "loop.h"
 #include "merge.h"
-#include "offer.h"
-#include "unit.h"
+#include "split.h"
 
 #include <errno.h>
 #include <netinet/udp.h>
@@ -51,7 +51,7 @@ static void deliver(const struct device *device, struct merge *merge)
 	merge_clear(merge);
 }
 
-/* Gives the kernel the packets of a unit. `ip`: the packet in VXLAN that contains all of them. */
+/* Gives the kernel the packets of a unit (former.h). `ip`: the packet in VXLAN that contains all of them. */
 static void deliver_unit(const struct device *device, struct merge *merge, uint8_t *packet, const struct ip *ip, int size)
 {
 	const struct table *table = device->table;
@@ -122,10 +122,9 @@ static void take(struct device *device, struct incoming *incoming, struct sessio
 	if (!is_data || table_owner(table, ip.source, ip.is_v6) != session->peer)
 		return;
 	if (type == MESSAGE_UNIT) {
-		deliver_unit(device, &incoming->merge, packet, &ip, unit_size(packet, plain));
+		deliver_unit(device, &incoming->merge, packet, &ip, get16(packet + plain - 2));
 		return;
 	}
-	offer_read(packet, ip.length, plain, &session->offer);
 	struct ip inner;
 	bool is_marked = incoming->ecn == ECN_CONGESTED;
 	/* Only packets of TCP are merged. The VXLAN device gets the others, such as probes, and those for other nodes. */
@@ -251,9 +250,4 @@ struct received incoming_turn(struct device *device, struct incoming *incoming, 
 	/* The kernel works longer on two frames than on one, so packets that are here go together. */
 	deliver(device, &incoming->merge);
 	return (struct received){incoming->authentic, is_drained};
-}
-
-void incoming_forget(struct incoming *incoming)
-{
-	cipher_forget(incoming->cipher);
 }

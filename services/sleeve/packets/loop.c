@@ -2,11 +2,8 @@
  * This thread finds it without waking another one. A second thread takes over the sending when both directions are busy. */
 #include "loop.h"
 
-#include "code.h"
 #include "pace.h"
 
-#include <gcrypt.h>
-#include <openssl/crypto.h>
 #include <poll.h>
 #include <sched.h>
 #include <stdlib.h>
@@ -15,8 +12,6 @@
 
 enum { TUN, UDP, SOURCES };
 enum { BUSY_BYTES = 32 << 10, CALM_MS = 20 };
-/* Each direction keeps its last key for about this time. So the key does not outlive its session for long. */
-enum { KEEP_MS = 1000 };
 
 struct sender {
 	struct device *device;
@@ -111,20 +106,11 @@ void device_carry_packets(struct device *device)
 	struct pace pace = {0};
 	if (sender.ended < 0)
 		abort();
-	/* Both libraries have set up their ciphers now. */
-	code_release((void *)OPENSSL_init_crypto);
-	code_release((void *)gcry_check_version);
-	int64_t forgot_at = 0;
-	for (bool has_keys = false, has_backlog = false;;) {
-		has_keys = wait_for(sources, &pace, has_backlog ? PACE_BACKLOG_MS : has_keys ? KEEP_MS : -1);
+	for (bool has_backlog = false;;) {
+		bool has_packets = wait_for(sources, &pace, has_backlog ? PACE_BACKLOG_MS : -1);
 		has_backlog = choose_policy(&pace, 0, has_backlog);
-		if (!has_keys || device_now() - forgot_at >= KEEP_MS * 1000000ll) {
-			held->used_at = forgot_at = device_now();
-			incoming_forget(incoming);
-			if (sources[TUN].fd != sender.ended)
-				outgoing_forget(sender.outgoing);
-		}
-		if (!has_keys)
+		held->used_at = device_now();
+		if (!has_packets)
 			continue;
 		int received = receive(device, incoming, sources, &pace);
 		/* While the second thread has the TUN device, this one waits for its end instead. */

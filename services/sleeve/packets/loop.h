@@ -14,12 +14,8 @@ void outgoing_close(struct outgoing *outgoing);
  * `is_light`: the first packet leaves before the next read (pace.h). */
 int outgoing_turn(struct device *device, struct outgoing *outgoing, bool is_light);
 
-/* Erases the copy of the last key (cipher.h). */
-void outgoing_forget(struct outgoing *outgoing);
-
 struct incoming *incoming_open(struct device *device, void *memory);
 void incoming_close(struct incoming *incoming);
-void incoming_forget(struct incoming *incoming);
 
 struct received {
 	int bytes;	 /* of authentic messages */

@@ -1,10 +1,9 @@
 /* From the TUN device to the peers. The kernel takes up to 64 datagrams at once and divides them (UDP_SEGMENT), which
  * costs a sixth of single calls. All of them but the last have the same length. */
 #include "cipher.h"
+#include "former.h"
 #include "loop.h"
-#include "offer.h"
 #include "split.h"
-#include "unit.h"
 
 #include <errno.h>
 #include <linux/virtio_net.h>
@@ -38,7 +37,7 @@ struct outgoing {
 	int ecn;      /* of all packets */
 	uint8_t batch[LONGEST_BATCH + LONGEST_FRAME];
 	uint8_t *frame; /* from the TUN device. Its IP header begins with 0 when the frame is done */
-	bool is_unit;	/* the headers of a unit have replaced the start of the frame, which is in `start` */
+	bool is_unit;	/* the former release (former.h) has moved the start of the frame to `start` */
 	/* A kill can end a read half-way, but only if a page of the frame is not in memory. */
 	bool is_locked, is_whole;
 	uint8_t start[IP_AT];
@@ -99,11 +98,11 @@ static int padded(int length, int mtu)
 	return full <= mtu ? full : length < mtu ? mtu : length;
 }
 
-static int seal(struct outgoing *o, struct session *session, enum message_type type, const uint8_t *text, uint8_t *message, int length)
+static int seal(struct outgoing *o, struct session *session, uint8_t *message, int length)
 {
 	/* The number is in the table before its first use. So a next process never repeats it. */
 	uint64_t number = __atomic_fetch_add(&session->sent, 1, __ATOMIC_SEQ_CST);
-	length = cipher_seal_from(o->cipher, session->sending, (struct message_header){type, session->remote, number}, text, message, length);
+	length = cipher_seal(o->cipher, session->sending, session->remote, number, message, length);
 	held_order();
 	return length;
 }
@@ -134,34 +133,9 @@ static bool send_next(struct device *device, struct outgoing *o, struct split *s
 		o->to = device->table->peers[session->peer].address;
 	}
 	memset(message + MESSAGE_HEADER + plain, 0, (size_t)(full - plain));
-	uint8_t offer = offer_for(&o->to);
-	offer_write(message + MESSAGE_HEADER, plain, full, offer);
-	o->used += seal(o, session, offer & session->offer & OFFER_AES ? MESSAGE_AES : MESSAGE_DATA, message + MESSAGE_HEADER, message, full);
+	o->used += seal(o, session, message, full);
 	o->is_full = length < o->each;
 	o->count++;
-	return true;
-}
-
-/* Sends all packets in one message. False if it cannot carry them. */
-static bool send_unit(struct device *device, struct outgoing *o, const struct split *split, struct session *session,
-		      const uint8_t *envelope)
-{
-	const union address *to = &device->table->peers[session->peer].address;
-	if (!envelope || !(offer_for(to) & session->offer & OFFER_UNITS) || split_longest(split) == split->length)
-		return false;
-	if (split->size < LEAST_PAYLOAD)
-		return false;
-	uint8_t *message = o->batch, *packet = o->frame + IP_AT;
-	memcpy(o->start, o->frame, IP_AT);
-	held_order();
-	o->is_unit = true;
-	held_order();
-	int text = unit_write(packet, split->length, split->size, envelope);
-	if (!text)
-		return false;
-	flush(device, o);
-	int length = seal(o, session, MESSAGE_UNIT, packet - ENVELOPE, message, text);
-	put(device->udp, to, message, (size_t)length, (uint16_t)length, o->ecn);
 	return true;
 }
 
@@ -223,11 +197,8 @@ static void send_frame(struct device *device, struct outgoing *outgoing, int len
 	outgoing->peer = owner;
 	outgoing->ecn = ecn;
 	int packets = 0;
-	if (send_unit(device, outgoing, &split, session, envelope))
-		packets = 1;
-	else
-		while (send_next(device, outgoing, &split, session, envelope))
-			packets++;
+	while (send_next(device, outgoing, &split, session, envelope))
+		packets++;
 	traffic_sent(&peer->traffic, packets, split.length, now);
 }
 
@@ -321,9 +292,4 @@ int outgoing_turn(struct device *device, struct outgoing *outgoing, bool is_ligh
 	/* Datagrams leave together only if their packets were already there together. */
 	flush(device, outgoing);
 	return bytes;
-}
-
-void outgoing_forget(struct outgoing *outgoing)
-{
-	cipher_forget(outgoing->cipher);
 }

@@ -1,21 +1,11 @@
-/* The ciphers of the handshake, for Python (ciphers.py). The library libcrypto is here anyway. Another one, such as that
- * of the package `cryptography`, would take 5 MB of memory. All functions return 1, or 0 if the input is forged. */
-#include <malloc.h>
+/* The ciphers of the handshake, for Python (ciphers.py). They come from libcrypto, as that of the packets does.
+ * All functions return 1, or 0 if the input is forged. */
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <string.h>
 
 enum { KEY = 32, TAG = 16 };
-
-/* Saves the memory for texts of errors and for old names of ciphers. Has no effect after another use of libcrypto. */
-int secrets_set_up(void)
-{
-	/* All threads share one heap, and large buffers take only the pages that are written. */
-	mallopt(M_ARENA_MAX, 1);
-	mallopt(M_MMAP_THRESHOLD, 32 << 10);
-	return OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CRYPTO_STRINGS | OPENSSL_INIT_NO_ADD_ALL_CIPHERS, NULL);
-}
 
 /* X25519 (RFC 7748). */
 int secrets_public_key(const uint8_t *private_key, uint8_t *public_key)

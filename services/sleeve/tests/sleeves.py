@@ -27,7 +27,7 @@ class Sleeve:
         self.private = name.encode().center(32, b"-")
         self.key = CIPHERS.key_pair(self.private).public
         self.block = Prefix.parse(block)
-        self._library = library
+        self.library = library
         self._path = folder / f"{name}.sock"
         self._server = socket.socket(socket.AF_UNIX)
         self._server.bind(str(self._path))
@@ -54,7 +54,7 @@ class Sleeve:
 
     def start_idle(self) -> None:
         """Starts a process, which waits for a device."""
-        options = [str(self._path), str(self._library)]
+        options = [str(self._path), str(self.library)]
         self.process = subprocess.Popen([sys.executable, "-m", "weave_sleeve", *options])
         self.accept(b"new")
 

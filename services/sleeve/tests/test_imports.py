@@ -11,8 +11,6 @@ import pytest
 from weave_model.prefix import Prefix
 from weave_sleeve.router_link import parse_block
 
-LATE = "from weave_sleeve.__main__ import import_on_first_use; import_on_first_use('inspect')"
-
 
 def run(*lines: str) -> str:
     # Without `site`, no tool of this environment imports anything.
@@ -25,20 +23,11 @@ def run(*lines: str) -> str:
 
 def test_process_imports_no_large_module() -> None:
     large = {"argparse", "asyncio", "logging", "pathlib", "typing"}
-    if sys.version_info < (3, 12):
-        # `inspect` imports these.
-        large |= {"ast", "dis"}
 
-    imported = run(LATE, "import sys, weave_sleeve.process", "print(*sys.modules)").split()
+    imported = run("import sys, weave_sleeve.process", "print(*sys.modules)").split()
 
     assert "weave_sleeve.tunnel" in imported
     assert not large.intersection(imported)
-
-
-def test_late_module_works_when_it_is_used() -> None:
-    printed = run(LATE, "import inspect", "print(inspect.isclass(int), inspect.ismodule(int))")
-
-    assert printed == "True False\n"
 
 
 @pytest.mark.parametrize("text", ["10.32.0.0/12", "10.0.0.1", "0.0.0.0/0", "fd00::/64", "fe80::1"])

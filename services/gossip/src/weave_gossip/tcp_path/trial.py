@@ -20,7 +20,7 @@ PAUSE_S = 60.0
 _BEGIN, _ANSWER, _TYPE = b"\1\0\0\0", b"\2\0\0\0", slice(0, 4)
 HANDSHAKE_BYTES = {_BEGIN: 148, _ANSWER: 92}
 _INDEX, _REPEATED_IN_ANSWER = slice(4, 8), slice(8, 12)
-# Packets have this type, or a higher one between two processes of sleeve.
+# Packets have this type, or a higher one from the sleeve of an earlier release.
 _PACKET = 4
 
 
