@@ -29,7 +29,7 @@ RUN apt-get update -q \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
       /usr/lib/python3.11/lib2to3 /usr/lib/python3.11/pydoc_data /usr/lib/python3.11/distutils /usr/share/perl* \
       /var/lib/dpkg/*-old
-COPY images/compile-python images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve /usr/libexec/weave/
+COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve /usr/libexec/weave/
 # Router and npc start as users of their own, and Kubernetes grants no ambient capabilities. A setpriv that only the
 # service's group may run hands them on, and forbids any further gain.
 RUN /usr/libexec/weave/make-users \
@@ -53,7 +53,6 @@ COPY --from=build /own/bin/weave /usr/lib/weave/bin/weave
 # because a release sets the times of all files.
 RUN python3 -m compileall -f -q -j 2 --invalidation-mode unchecked-hash /usr/lib/python3 /usr/lib/python3.11 /usr/lib/weave/lib \
       >/dev/null || true
-RUN /usr/lib/weave/bin/python -B -X no_debug_ranges /usr/libexec/weave/compile-python --unchecked
 ARG VERSION
 ENV PATH=/usr/lib/weave/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
     LANG=C.UTF-8 PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1

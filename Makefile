@@ -56,8 +56,6 @@ build: setup ## Compile the CNI executable, the fast path, the loops of sleeve a
 	@$(MAKE) --no-print-directory -C services/sleeve/packets
 	@$(MAKE) --no-print-directory -C services/gossip/copier
 	@$(BIN)/python -m compileall -q $(SOURCES)
-	@# The services of a lab use the same byte code as those of the image.
-	@PYTHONPYCACHEPREFIX=$(CURDIR)/.venv/bytecode $(BIN)/python -B -X no_debug_ranges images/compile-python
 
 front-end: $(FRONT_END) ## Install the library of the page of `weave web`, with npm
 

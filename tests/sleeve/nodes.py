@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import subprocess
 import sys
 import tempfile
@@ -15,7 +14,6 @@ from tests.debian_kernel.encrypted_nodes import arrange, encrypt, exchange_keys,
 from tests.debian_kernel.pings import reaches
 from tests.kernel.cluster import Cluster, Node, cluster
 from tests.waiting import wait_until
-from weave_lab.services import byte_code
 from weave_netlink import tun
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
@@ -40,11 +38,7 @@ class Carriers:
         """Starts the process of a node. It needs no privilege, and may be in any namespace."""
         library = str(PACKETS / "build" / "sleeve.so")
         options = [str(self.socket(number)), library]
-        # As in images/start-sleeve.
-        start = "from weave_sleeve.__main__ import main; main()"
-        self.running[number] = subprocess.Popen(
-            [sys.executable, "-c", start, *options], env=os.environ | byte_code()
-        )
+        self.running[number] = subprocess.Popen([sys.executable, "-m", "weave_sleeve", *options])
 
     def kill(self, number: int) -> None:
         """Ends the process of a node without a warning."""

@@ -6,7 +6,6 @@ import contextlib
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -59,9 +58,6 @@ class Node(Machine):
         # With this file STATUS succeeds before an ADD does (docs/adr/0003).
         (self.layout.run_dir / "cni" / "restarting").unlink(missing_ok=True)
         variables = self._service_variables(environment)
-        if python not in ("", sys.executable):
-            # The byte code of `make build` is only that of this installation.
-            variables.pop("PYTHONPYCACHEPREFIX", None)
         for service in services.selected(name):
             if self.service_process(service.name) is not None:
                 continue
@@ -205,7 +201,7 @@ class Node(Machine):
         return service_view.command(read_only_sysctls=is_read_only, account=account)
 
     def _service_variables(self, environment: Mapping[str, str] | None) -> dict[str, str]:
-        extra = {**services.byte_code(), **self.service_environment, **(environment or {})}
+        extra = {**self.service_environment, **(environment or {})}
         return services.base_environment(self.layout.lab, extra)
 
     def _end(self, name: str, number: signal.Signals) -> None:

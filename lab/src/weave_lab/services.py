@@ -132,12 +132,6 @@ def base_environment(lab: str, extra: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def byte_code() -> dict[str, str]:
-    """The variables that give a service the short byte code of `make build`, if it is there."""
-    folder = Path(sys.prefix, "bytecode")
-    return {"PYTHONPYCACHEPREFIX": str(folder)} if folder.is_dir() else {}
-
-
 def _ensure_owned(path: Path, uid: int, gid: int, mode: int) -> None:
     path.mkdir(parents=True, exist_ok=True)
     os.chown(path, uid, gid)

@@ -5,17 +5,14 @@ from __future__ import annotations
 import os
 import sys
 
-from weave_runtime.late_imports import defer_rare_modules
+from weave_gossip.config import Config
+from weave_gossip.wiring import run
+from weave_runtime import process
+from weave_runtime.config import load_or_exit
 
 
 def main() -> int:
     """Returns the exit status: 0 stopped on request, 1 failed, 2 bad options."""
-    defer_rare_modules()
-    from weave_gossip.config import Config
-    from weave_gossip.wiring import run
-    from weave_runtime import process
-    from weave_runtime.config import load_or_exit
-
     config = load_or_exit(Config, sys.argv[1:], os.environ, prog="python -m weave_gossip")
     return process.run(run, config, service="gossip")
 

@@ -5,17 +5,14 @@ from __future__ import annotations
 import os
 import sys
 
-from weave_runtime.late_imports import defer_rare_modules
+from weave_ipam.config import Config
+from weave_ipam.wiring import run
+from weave_runtime import process
+from weave_runtime.config import load_or_exit
 
 
 def main() -> int:
     """Reads the options, and returns the exit status."""
-    defer_rare_modules()
-    from weave_ipam.config import Config
-    from weave_ipam.wiring import run
-    from weave_runtime import process
-    from weave_runtime.config import load_or_exit
-
     config = load_or_exit(Config, sys.argv[1:], os.environ, prog="python -m weave_ipam")
     return process.run(run, config, service="ipam", has_fast_loop=True)
 

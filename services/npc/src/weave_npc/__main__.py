@@ -5,18 +5,15 @@ from __future__ import annotations
 import os
 import sys
 
-from weave_runtime.late_imports import defer_rare_modules
+from weave_npc.config import Config
+from weave_npc.turned_off import clean
+from weave_npc.wiring import run
+from weave_runtime import process
+from weave_runtime.config import load_or_exit
 
 
 def main() -> int:
     """Reads the options and runs the service until it exits."""
-    defer_rare_modules()
-    from weave_npc.config import Config
-    from weave_npc.turned_off import clean
-    from weave_npc.wiring import run
-    from weave_runtime import process
-    from weave_runtime.config import load_or_exit
-
     config = load_or_exit(Config, sys.argv[1:], os.environ, prog="python -m weave_npc")
     return process.run(
         clean if config.turned_off else run, config, service="npc", has_fast_loop=True

@@ -5,17 +5,14 @@ from __future__ import annotations
 import os
 import sys
 
-from weave_runtime.late_imports import defer_rare_modules
+from weave_router.config import Config, with_implied_options
+from weave_router.wiring import run
+from weave_runtime import process
+from weave_runtime.config import load_or_exit
 
 
 def main() -> int:
     """Reads the options, and returns the exit status."""
-    defer_rare_modules()
-    from weave_router.config import Config, with_implied_options
-    from weave_router.wiring import run
-    from weave_runtime import process
-    from weave_runtime.config import load_or_exit
-
     environ = with_implied_options(os.environ)
     config = load_or_exit(Config, sys.argv[1:], environ, prog="python -m weave_router")
     return process.run(run, config, service="router", has_fast_loop=True)
