@@ -14,7 +14,7 @@ PIP_COMPILE := ../$(BIN)/pip-compile --quiet --upgrade --generate-hashes --no-em
 PYTEST := $(BIN)/python -m pytest
 # Stored byte code halves the time that each worker needs to collect the tests.
 TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --tier
-# COMPILED=1: the simulations with compiled cores, the same results in less than half the time. The first run compiles for a few minutes.
+# COMPILED=1: the simulations with compiled cores, the same results in less time. The first run compiles for a few minutes.
 compiled = $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && ../../../$(BIN)/python
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
@@ -136,7 +136,7 @@ bench-mesh: setup ## 25 real gossip processes find each other and idle, with and
 sim: setup ## Simulate faults in meshes of 50 peers: SEED=1234 SEEDS=50 runs the seeds 1234 to 1283
 	$(SIM_PYTHON) -m tests.sim --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),50) --workers $(WORKERS) $(ARGS)
 
-sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/mesh.md: SEED=1234 SEEDS=3; COMPILED=1 takes half the time
+sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/mesh.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)
 
 bench-pods: setup build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource

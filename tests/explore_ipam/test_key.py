@@ -17,6 +17,8 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import Claim, Epoch
 
+pytestmark = pytest.mark.nightly
+
 OTHER = PeerName(bytes([2, 0, 0, 0, 0, 2]))
 FENCE = Fence(OTHER, Epoch(1), OTHER)
 

@@ -12,7 +12,7 @@ from tests.explore_ipam.search import explore
 from tests.explore_ipam.service import Records, Service
 from tests.sim_ipam.test_planted import claims_wait_for_no_peer, rivals_both_claim
 
-pytestmark = pytest.mark.sim
+pytestmark = [pytest.mark.sim, pytest.mark.nightly]
 
 REMOVALS = Budget(crashes=1, removals=2)
 
