@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+
 from weave_gossip.core.messages import Hello
-from weave_gossip.ed25519 import PrivateKey, is_signed
 from weave_model.peer import PeerName
 
 _HELLO_LABEL = b"weave hello 1\0"
@@ -15,8 +17,8 @@ class Ed25519Signer:
 
     def __init__(self, seed: bytes, *, is_new: bool) -> None:
         """`seed`: 32 random bytes, which are the private key."""
-        self._private = PrivateKey(seed)
-        self.key = self._private.public
+        self._private = Ed25519PrivateKey.from_private_bytes(seed)
+        self.key = self._private.public_key().public_bytes_raw()
         self.is_new = is_new
 
     def sign(self, data: bytes) -> bytes:
@@ -26,6 +28,15 @@ class Ed25519Signer:
     def verify(self, key: bytes, signature: bytes, data: bytes) -> bool:
         """See Signer."""
         return is_signed(key, signature, data)
+
+
+def is_signed(key: bytes, signature: bytes, data: bytes) -> bool:
+    """Whether the signature was made with this key. False if `key` is not a valid key."""
+    try:
+        Ed25519PublicKey.from_public_bytes(key).verify(signature, data)
+    except (InvalidSignature, ValueError):
+        return False
+    return True
 
 
 def hello_bytes(hello: Hello, greeting_digest: bytes) -> bytes:

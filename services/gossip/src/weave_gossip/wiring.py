@@ -24,7 +24,7 @@ from weave_gossip.errors import StartError
 from weave_gossip.greeting import Greeting
 from weave_gossip.kernel_identity import name_in_kernel
 from weave_gossip.known_hosts import KnownHosts
-from weave_gossip.link.credentials import request_credentials
+from weave_gossip.link.credentials import make_credentials
 from weave_gossip.link.gate import Lane
 from weave_gossip.link.listener import Listener, bind
 from weave_gossip.link.tls import make_contexts
@@ -108,9 +108,10 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             is_encrypted=config.is_protected,
             discovery=not config.no_discovery,
         )
-        credentials = await request_credentials(
-            config.password_set, config.cluster_id, str(loaded.name)
-        )
+        credentials = [
+            await asyncio.to_thread(make_credentials, secret, config.cluster_id, str(loaded.name))
+            for secret in config.password_set
+        ]
         contexts = {each.key_id: make_contexts(each) for each in credentials}
         log_start(config, settings, loaded)
         if config.secret_warning:

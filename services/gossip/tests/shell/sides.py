@@ -10,8 +10,7 @@ from dataclasses import dataclass, field
 from weave_gossip.core.keys.signatures import KEY_BYTES, Signer
 from weave_gossip.core.messages import Hello, Refusal
 from weave_gossip.greeting import Greeting
-from weave_gossip.link.certificate import issue
-from weave_gossip.link.credentials import Credentials
+from weave_gossip.link.credentials import Credentials, make_credentials
 from weave_gossip.link.tls import TlsContexts
 from weave_gossip.signing import Ed25519Signer
 from weave_model.peer import PeerName
@@ -53,9 +52,7 @@ class FakeSide:
 @functools.cache
 def credentials(secret: str, cluster_id: str = "", name: str = "") -> Credentials:
     """Makes the credentials of the service. This is slow, so it happens only once."""
-    issued = issue({"secret": secret, "cluster_id": cluster_id, "name": name})
-    key_id, pair_value = (bytes.fromhex(issued[each]) for each in ("key_id", "pair_value"))
-    return Credentials(key_id, issued["authority"], issued["chain"], pair_value)
+    return make_credentials(secret, cluster_id, name)
 
 
 def peer_name(number: int) -> PeerName:

@@ -1,29 +1,27 @@
-"""Signatures from libcrypto, compared with those of the package `cryptography`."""
+"""Keys and signatures, compared with those that release 7e9261b2 made."""
 
 from __future__ import annotations
 
-import ctypes
-
 import pytest
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from weave_gossip.ed25519 import PrivateKey, is_signed
+from weave_gossip.signing import Ed25519Signer, is_signed
 
 SEED = bytes(range(32))
 DATA = b"a\0document"
-KEY = PrivateKey(SEED).public
-SIGNATURE = PrivateKey(SEED).sign(DATA)
+KEY = bytes.fromhex("03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8")
+SIGNATURE = bytes.fromhex(
+    "95b75f9ccdc11fea6dd76758d556eeb429e979aca7f18dded0219cb18359cf00"
+    "140c33b7308e774a1e3bf409cfab5a4b6917105c96340c9593241c49ab65bd0a"
+)
 # RFC 8032, 5.1: the order of the group.
 ORDER = 2**252 + 27742317777372353535851937790883648493
 
 
-@pytest.mark.parametrize("data", [b"", DATA, bytes(100_000)], ids=["empty", "short", "long"])
-def test_key_signs_as_another_library_does(data: bytes) -> None:
-    ours, other = PrivateKey(SEED), Ed25519PrivateKey.from_private_bytes(SEED)
+def test_stored_key_signs_as_before() -> None:
+    signer = Ed25519Signer(SEED, is_new=False)
 
-    assert ours.public == other.public_key().public_bytes_raw()
-    assert ours.sign(data) == other.sign(data)
-    assert is_signed(ours.public, other.sign(data), data)
+    assert (signer.key, signer.sign(DATA)) == (KEY, SIGNATURE)
+    assert is_signed(KEY, SIGNATURE, DATA)
 
 
 @pytest.mark.parametrize(
@@ -46,13 +44,10 @@ def test_key_signs_as_another_library_does(data: bytes) -> None:
     ],
     ids=range(9),
 )
-def test_wrong_input_is_refused_and_leaves_no_error_for_tls(
-    key: bytes, signature: bytes, data: bytes
-) -> None:
+def test_wrong_input_is_refused(key: bytes, signature: bytes, data: bytes) -> None:
     assert not is_signed(key, signature, data)
-    assert ctypes.CDLL("libcrypto.so.3").ERR_peek_error() == 0
 
 
 def test_seed_of_another_size_is_refused() -> None:
-    with pytest.raises(ValueError, match="32 bytes, not 31"):
-        PrivateKey(SEED[1:])
+    with pytest.raises(ValueError, match="32 bytes"):
+        Ed25519Signer(SEED[1:], is_new=False)

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import sys
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,9 +13,9 @@ from cryptography import x509
 
 from services.gossip.tests.shell.sides import credentials
 from weave_gossip.core.messages import RefusalCode
-from weave_gossip.errors import LinkError, StartError
+from weave_gossip.errors import LinkError
 from weave_gossip.link.certificate import authority_certificate, peer_certificate
-from weave_gossip.link.credentials import request_credentials
+from weave_gossip.link.credentials import make_credentials
 from weave_gossip.link.framing import PlainStream
 from weave_gossip.link.secret import derive_key
 from weave_gossip.link.tls import TlsContexts, TlsStream, make_contexts
@@ -182,35 +180,10 @@ async def test_tls_stream_ends_after_its_last_byte(make_streams: MakeStreams) ->
         await listener.read_exactly(1)
 
 
-@pytest.mark.slow
-async def test_credentials_process_gets_the_secret_not_as_an_argument() -> None:
-    one, other = await request_credentials(["secret", "other"], "", "one")
+def test_credentials_fit_their_secret_and_hide_their_key() -> None:
+    one, other = (make_credentials(secret, "", "one") for secret in ("secret", "other"))
 
     assert one.key_id == KEY.key_id
     assert other.key_id == derive_key("other", "").key_id
     assert "PRIVATE" not in repr(one)
     assert make_contexts(one).dialling.verify_mode is ssl.CERT_REQUIRED
-
-
-async def test_credentials_need_no_process_without_a_secret(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(sys, "executable", "/nonexistent")
-
-    assert await request_credentials([], "", "one") == []
-
-
-async def test_credentials_error_names_the_reason(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    broken = tmp_path / "python"
-    broken.write_text(
-        "#!/bin/sh\ncat > /dev/null\necho 'Traceback' >&2\necho 'no luck' >&2\nexit 1\n"
-    )
-    broken.chmod(0o755)
-    monkeypatch.setattr(sys, "executable", str(broken))
-
-    with pytest.raises(
-        StartError, match="could not create certificates for encrypted links: no luck"
-    ):
-        await request_credentials(["secret"], "", "one")

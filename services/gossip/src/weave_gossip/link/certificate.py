@@ -1,41 +1,19 @@
 """Creates the TLS certificates of a peer. The certificate authority is derived from the shared
-secret.
-
-credentials.py runs this as a short-lived process (`python -m weave_gossip.link.certificate`). The
-service needs its certificates once, so it does not have to keep the libraries for them in memory.
-Secrets come over standard input, never as arguments.
-"""
+secret."""
 
 from __future__ import annotations
 
 import datetime as dt
-import json
-import sys
-from collections.abc import Mapping
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from weave_gossip.link.secret import derive_key
-
 # Certificates never expire, because clocks of peers may be wrong: a node that boots in 1970 must be
 # able to join. RFC 5280, section 4.1.2.5: this last moment means "no expiry".
 _NOT_BEFORE = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 _NOT_AFTER = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
-
-
-def issue(request: Mapping[str, str]) -> dict[str, str]:
-    """Takes {secret, cluster_id, name}. Returns {key_id, pair_value (hexadecimal), authority, chain
-    (PEM)}."""
-    key = derive_key(request["secret"], request["cluster_id"])
-    return {
-        "key_id": key.key_id.hex(),
-        "pair_value": key.pair_value.hex(),
-        "authority": authority_certificate(key.authority).decode(),
-        "chain": peer_certificate(key.authority, request["name"]).decode(),
-    }
 
 
 def authority_certificate(authority: int) -> bytes:
@@ -114,7 +92,3 @@ def _authority_name(key: ec.EllipticCurvePrivateKey) -> x509.Name:
     # change of the secret.
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key()).digest.hex()
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"weave mesh {identifier}")])
-
-
-if __name__ == "__main__":
-    json.dump([issue(request) for request in json.load(sys.stdin)], sys.stdout)

@@ -27,7 +27,6 @@ from weave_gossip.codec.handshake import (
     encode_verdict,
 )
 from weave_gossip.core.messages import Hello, Refusal, RefusalCode
-from weave_gossip.ed25519 import is_signed
 from weave_gossip.errors import LinkError
 from weave_gossip.greeting import Agreement, Greeting, greeting_digest, judge
 from weave_gossip.link.framing import (
@@ -41,7 +40,7 @@ from weave_gossip.link.framing import (
     read_message,
 )
 from weave_gossip.link.tls import TlsContexts, TlsStream
-from weave_gossip.signing import hello_bytes
+from weave_gossip.signing import hello_bytes, is_signed
 from weave_model.peer import PeerName
 
 # ADR 0001. Enough for two round trips of a second each on a busy machine.

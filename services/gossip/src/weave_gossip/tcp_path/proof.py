@@ -7,10 +7,9 @@ from typing import NamedTuple
 
 from weave_gossip.codec.handshake import decode_path_proof, encode_path_proof, encode_verdict
 from weave_gossip.core.messages import Refusal, RefusalCode
-from weave_gossip.ed25519 import is_signed
 from weave_gossip.link.framing import MAX_GREETING_BYTES, PlainStream, encode_message, read_message
 from weave_gossip.link.handshake import Greeted, Side, step
-from weave_gossip.signing import path_bytes
+from weave_gossip.signing import is_signed, path_bytes
 from weave_model.peer import PeerName
 
 
