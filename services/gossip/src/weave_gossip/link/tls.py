@@ -1,14 +1,8 @@
-"""TLS 1.3 over an existing stream. Both sides have a certificate.
-
-asyncio's `start_tls` cannot be used. It drops bytes that the stream reader has already buffered:
-the first TLS record is lost when it arrives together with the greeting. It also needs 256 KiB per
-connection.
-"""
+"""TLS 1.3 over an existing stream. Both sides have a certificate."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import ssl
 from dataclasses import dataclass
@@ -18,6 +12,7 @@ from weave_gossip.core.messages import Refusal, RefusalCode
 from weave_gossip.errors import LinkError
 from weave_gossip.link.credentials import Credentials
 from weave_gossip.link.framing import PlainStream
+from weave_runtime.tls import TlsSession
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,37 +26,28 @@ class TlsContexts:
 
 
 class TlsStream:
-    """An encrypted byte stream."""
+    """A TLS session as a ByteStream, with the errors of links."""
 
     def __init__(self, plain: PlainStream, context: ssl.SSLContext, *, server_side: bool) -> None:
         self._plain = plain
-        self._incoming = ssl.MemoryBIO()
-        self._outgoing = ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
+        self._tls = TlsSession(context, plain.read_some, plain.write, server_side=server_side)
+        self._certificate: dict[str, Any] = {}
         # In TLS 1.3 the dialling side ends its handshake before the other side has checked its
         # certificate. The first bytes that arrive prove that the certificate was accepted.
         self._is_proven = False
 
     async def handshake(self) -> None:
         """Runs the TLS handshake. Raises LinkError: SECRET_WRONG for a refused certificate."""
-        while True:
-            try:
-                self._tls.do_handshake()
-            except ssl.SSLWantReadError:
-                self._flush()
-                await self._receive()
-            except ssl.SSLError as error:
-                # Sends the alert, which tells the other side the reason.
-                self._flush()
-                raise LinkError(_refusal_for(error)) from error
-            else:
-                self._flush()
-                return
+        try:
+            self._certificate = await self._tls.handshake()
+        except ssl.SSLError as error:
+            raise LinkError(_refusal_for(error)) from error
+        except EOFError as error:
+            raise asyncio.IncompleteReadError(b"", None) from error
 
     def peer_common_name(self) -> str:
         """The name in the verified certificate of the other side."""
-        certificate = self._tls.getpeercert() or {}
-        for attributes in certificate.get("subject", ()):
+        for attributes in self._certificate.get("subject", ()):
             for attribute in attributes:
                 if isinstance(attribute, tuple) and attribute[0] == "commonName":
                     return str(attribute[1])
@@ -73,11 +59,7 @@ class TlsStream:
         missing = count
         while missing:
             try:
-                chunk = self._tls.read(missing)
-            except ssl.SSLWantReadError:
-                self._flush()
-                await self._receive()
-                continue
+                chunk = await self._tls.read(missing)
             except ssl.SSLError as error:
                 raise LinkError(_refusal_for(error, is_proven=self._is_proven)) from error
             if not chunk:
@@ -104,9 +86,7 @@ class TlsStream:
 
     def write(self, data: bytes) -> None:
         """See ByteStream."""
-        if data:
-            self._tls.write(data)
-            self._flush()
+        self._tls.write(data)
 
     async def drain(self) -> None:
         """See ByteStream."""
@@ -114,26 +94,12 @@ class TlsStream:
 
     def finish(self) -> None:
         """See ByteStream."""
-        # `unwrap` sends "close notify" and then fails, because the answer is not here yet.
-        with contextlib.suppress(ssl.SSLError):
-            self._tls.unwrap()
-        self._flush()
+        self._tls.finish()
         self._plain.finish()
 
     def abort(self) -> None:
         """See ByteStream."""
         self._plain.abort()
-
-    def _flush(self) -> None:
-        pending = self._outgoing.read()
-        if pending:
-            self._plain.write(pending)
-
-    async def _receive(self) -> None:
-        data = await self._plain.read_some()
-        if not data:
-            raise asyncio.IncompleteReadError(b"", None)
-        self._incoming.write(data)
 
 
 def _refusal_for(error: ssl.SSLError, *, is_proven: bool = False) -> Refusal:
