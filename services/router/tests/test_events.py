@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 
 from weave_model.prefix import Prefix
-from weave_netlink import wire
+from weave_netlink import addresses, wire
 from weave_netlink.wire import Message, Request
 from weave_router.core import naming
 from weave_router.core.rules import ruleset
 from weave_router.core.state import Address, Link, LinkKind, Neighbour, Route, Rule
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.host.events import NftablesEvents, RouteEvents
-from weave_router.kernel.netlink import addresses, links, neighbours, routes, rules
+from weave_router.kernel.netlink import links, neighbours, routes, rules
 
 OWN_PORT, OTHER_PORT = 77, 78
 EVERYTHING = Concern.STATE | Concern.UPLINKS | Concern.OVERLAPS

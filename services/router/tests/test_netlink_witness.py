@@ -15,9 +15,9 @@ from pyroute2.netlink.rtnl.ndmsg import ndmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from weave_model.prefix import Family, Prefix
+from weave_netlink import conntrack, conntrack_search
 from weave_netlink.wire import Request, frame, split_messages
 from weave_router.core.changes.diff import Add
-from weave_router.core.rules.connections import Connection
 from weave_router.core.state import (
     Address,
     FdbEntry,
@@ -31,7 +31,7 @@ from weave_router.core.state import (
     Vxlan,
 )
 from weave_router.kernel.host.encode import requests
-from weave_router.kernel.netlink import connections, links, listeners
+from weave_router.kernel.netlink import links, listeners
 
 INDEX = 7
 SEQUENCE = 1
@@ -169,17 +169,17 @@ def test_remove_names_the_tracked_connection_that_was_read(
     entry.encode()
 
     (read_entry,) = split_messages(bytes(entry.data))
-    tracked = connections.decode(read_entry)
+    tracked = conntrack.decode(read_entry.payload)
 
     assert tracked is not None
-    assert tracked.connection == Connection(
-        *map(Prefix.parse, (*ends, *reply_ends)), protocol=17, reply_source_port=53
-    )
-    assert not connections.leads_to_mesh(read_entry.payload)
-    assert {Prefix.parse(end).to_bytes() for end in (*ends, *reply_ends)} <= connections.mentioned(
-        read_entry.payload
-    )
-    message = read(connections.remove(tracked), nfct_msg)
+    assert tracked.original == (*(Prefix.parse(end).to_bytes() for end in ends), 17, 5000, 53)
+    assert tracked.reply == (*(Prefix.parse(end).to_bytes() for end in reply_ends), 17, 53, 1024)
+    assert conntrack_search.port_pattern([6783, 53]).search(read_entry.payload)
+    assert not conntrack_search.port_pattern([6783, 1024]).search(read_entry.payload)
+    assert {
+        Prefix.parse(end).to_bytes() for end in (*ends, *reply_ends)
+    } <= conntrack_search.mentioned(read_entry.payload)
+    message = read(conntrack.remove(tracked, ""), nfct_msg)
     assert message["header"]["type"] == CT_DELETE
     assert message["nfgen_family"] == family
     assert NFCTAttrTuple.from_netlink(family, message.get_attr("CTA_TUPLE_ORIG")) == original
@@ -193,7 +193,7 @@ def test_decode_ignores_entries_without_addresses() -> None:
 
     (message,) = split_messages(bytes(entry.data))
 
-    assert connections.decode(message) is None
+    assert conntrack.decode(message.payload) is None
 
 
 @pytest.mark.parametrize(("protocol", "state"), [("TCP", SS_LISTEN), ("UDP", SS_CLOSE)])

@@ -12,20 +12,23 @@ from weave_netlink import wire
 from weave_netlink.wire import Request
 
 _SUBSYSTEM = 1
-_UPDATE, _GET = _SUBSYSTEM << 8, _SUBSYSTEM << 8 | 1
+_UPDATE, _GET, _DELETE = (_SUBSYSTEM << 8 | number for number in range(3))
 _FAMILIES = {4: 2, 16: 10}
-_ORIGINAL, _REPLY, _STATE, _ID, _ZONE, _LABELS, _LABELS_MASK = 1, 2, 4, 12, 18, 22, 23
+ORIGINAL, _REPLY, _STATE, _ID, _ZONE, _LABELS, _LABELS_MASK = 1, 2, 4, 12, 18, 22, 23
 # The kernel counts packets and bytes only if net.netfilter.nf_conntrack_acct is 1.
 _COUNTERS = (9, 10)
-_ENDS, _PORTS = 1, 2
+ENDS, _PORTS = 1, 2
 # The length and the type at the start of a message.
 _START = struct.Struct("=IH")
-# Behind the header and struct nfgenmsg.
-_ATTRIBUTES = wire.HEADER.size + 4
+# Family, version and resource.
+_NFGENMSG = struct.Struct("=BBH")
+_ATTRIBUTES = wire.HEADER.size + _NFGENMSG.size
 # The attribute of a source by the length of its address. That of the destination is the next.
-_SOURCES = {4: 1, 16: 3}
-_PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
-_TCP, _TCP_STATE = 1, 1
+SOURCES = {4: 1, 16: 3}
+_PROTOCOL, SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
+_TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
+# struct nf_ct_tcp_flags: the value and the mask of IP_CT_TCP_FLAG_BE_LIBERAL.
+_LIBERAL = b"\x08\x08"
 # linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT.
 _OPEN = (3, 4, 5)
 # By family: the position of the client's port in the attribute of the original direction. Before it
@@ -33,6 +36,24 @@ _OPEN = (3, 4, 5)
 _CLIENT_PORT = {family: 28 + 2 * octets for octets, family in _FAMILIES.items()}
 # In the attribute of the reply direction, the client's port is the last part.
 _CLIENT_PORT_BYTES = 8
+
+
+class Direction(NamedTuple):
+    """The tuple of one direction. Ports are 0 for protocols without them."""
+
+    source: bytes
+    destination: bytes
+    protocol: int
+    source_port: int
+    destination_port: int
+
+
+class Entry(NamedTuple):
+    """One tracked connection, and all attributes of its message."""
+
+    original: Direction
+    reply: Direction
+    attributes: dict[int, bytes]
 
 
 class Ends(NamedTuple):
@@ -110,8 +131,12 @@ class GroupReader:
         if len(self._groups) == self._limit:
             self.left_out += 1
             return None
-        found = wire.parse_attributes(message, _ATTRIBUTES)
-        ends = _ends(found[_ORIGINAL], found[_REPLY])
+        entry = decode(message[wire.HEADER.size :])
+        if entry is None:
+            return None
+        there, back, found = entry
+        asked = there.destination, there.destination_port
+        ends = Ends(there.source, back.source, back.protocol, back.source_port, *asked)
         if not self._wanted(ends):
             return None
         layout = self._layouts[len(message)] = _Layout(message)
@@ -134,7 +159,7 @@ class _Layout:
             # The common part has the headers of all attributes. So messages with equal common parts
             # have the same layout.
             common.append(_common_part(kind & wire.TYPE_MASK, size, client_port))
-            is_handle = kind & wire.TYPE_MASK in (_ORIGINAL, _ZONE, _ID)
+            is_handle = kind & wire.TYPE_MASK in (ORIGINAL, _ZONE, _ID)
             handle.append(f"{size}s" if is_handle else f"{size}x")
             # The number of bytes is the last part.
             is_counter = kind & wire.TYPE_MASK in _COUNTERS
@@ -150,18 +175,18 @@ class _Layout:
 
 def _common_part(kind: int, size: int, client_port: int) -> str:
     """The format of an attribute, without what differs between the connections of a group."""
-    if kind == _ORIGINAL and size > client_port:
+    if kind == ORIGINAL and size > client_port:
         rest = size - client_port - _CLIENT_PORT_BYTES
         return f"{client_port}s{_CLIENT_PORT_BYTES}x{rest}s"
     if kind == _REPLY:
         return f"{size - _CLIENT_PORT_BYTES}s{_CLIENT_PORT_BYTES}x"
-    if kind in (_ORIGINAL, _STATE, _LABELS):
+    if kind in (ORIGINAL, _STATE, _LABELS):
         return f"{size}s"
     return f"{wire.ATTRIBUTE.size}s{size - wire.ATTRIBUTE.size}x"
 
 
-def dump(address_bytes: int) -> Request:
-    """All entries of the family with this address length.
+def dump(address_bytes: int = 0) -> Request:
+    """All entries of the family with this address length. 0: of both.
 
     The kernel can filter entries by address. But for IPv6 it returns the wrong ones (Linux 6.18).
     """
@@ -180,19 +205,47 @@ def set_labels(groups: Iterable[Group], mask: bytes, labels: bytes) -> list[Requ
     ]
 
 
-def _ends(original: bytes, reply: bytes) -> Ends:
-    there, back = map(wire.parse_attributes, (original, reply))
-    near, far = wire.parse_attributes(there[_ENDS]), wire.parse_attributes(back[_ENDS])
-    asked, ports = (wire.parse_attributes(each[_PORTS]) for each in (there, back))
-    source = next(kind for kind in _SOURCES.values() if kind in near)
-    return Ends(
-        near[source],
-        far[source],
-        ports[_PROTOCOL][0],
-        _port(ports.get(_SOURCE_PORT)),
-        near[source + 1],
-        _port(asked.get(_DESTINATION_PORT)),
-    )
+def decode(payload: bytes) -> Entry | None:
+    """The entry in the payload of a message. None: it has no readable addresses."""
+    found = wire.parse_attributes(payload, _NFGENMSG.size)
+    original, reply = _direction(found.get(ORIGINAL, b"")), _direction(found.get(_REPLY, b""))
+    return Entry(original, reply, found) if original and reply else None
+
+
+def remove(entry: Entry, subject: object) -> Request:
+    """Removes one entry. Succeeds if the entry has ended, even if another one has replaced it."""
+    return Request(_DELETE, 0, _naming(entry), subject, (errno.ENOENT,))
+
+
+def loosen(entry: Entry, subject: object) -> Request:
+    """Lets a TCP connection pass whatever its sequence numbers are. Succeeds if it has ended."""
+    flags = (wire.attribute(kind, _LIBERAL) for kind in _TCP_FLAGS)
+    state = wire.nested(_STATE, wire.nested(_TCP, *flags))
+    return Request(_UPDATE, 0, _naming(entry) + state, subject, (errno.ENOENT,))
+
+
+def _naming(entry: Entry) -> bytes:
+    found = entry.attributes
+    # Without the tuple the kernel would remove all entries.
+    parts = [_header(len(entry.original.source)), wire.nested(ORIGINAL, found[ORIGINAL])]
+    parts += (wire.attribute(kind, found[kind]) for kind in (_ZONE, _ID) if kind in found)
+    return b"".join(parts)
+
+
+def _direction(payload: bytes) -> Direction | None:
+    parts = wire.parse_attributes(payload)
+    ends = wire.parse_attributes(parts.get(ENDS, b""))
+    ports = wire.parse_attributes(parts.get(_PORTS, b""))
+    for source in SOURCES.values():
+        if source in ends and source + 1 in ends:
+            return Direction(
+                ends[source],
+                ends[source + 1],
+                ports.get(_PROTOCOL, b"\0")[0],
+                _port(ports.get(SOURCE_PORT)),
+                _port(ports.get(_DESTINATION_PORT)),
+            )
+    return None
 
 
 def _port(payload: bytes | None) -> int:
@@ -206,4 +259,4 @@ def _is_open(state: bytes) -> bool:
 
 
 def _header(address_bytes: int) -> bytes:
-    return struct.pack("=BBH", _FAMILIES[address_bytes], 0, 0)
+    return _NFGENMSG.pack(_FAMILIES[address_bytes] if address_bytes else 0, 0, 0)

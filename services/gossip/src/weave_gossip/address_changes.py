@@ -7,22 +7,18 @@ import errno
 import socket
 from typing import Any
 
+from weave_netlink import addresses
 from weave_netlink.listener import Listener, Overrun
 from weave_runtime.waits import is_set_within
 
 _NETLINK_ROUTE = 0
-# linux/rtnetlink.h: RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR.
-_ADDRESS_GROUPS = 0x10 | 0x100
-# The scope in `struct ifaddrmsg`. Each new pod gives the host an address of scope link.
-_SCOPE_BYTE = 3
-_SCOPE_LINK = 253
 
 
 class AddressChanges:
     """Events of the kernel about addresses that other hosts can reach. Belongs to one loop."""
 
     def __init__(self) -> None:
-        self._listener = Listener(_NETLINK_ROUTE, _ADDRESS_GROUPS, buffer_bytes=0)
+        self._listener = Listener(_NETLINK_ROUTE, addresses.GROUPS, buffer_bytes=0)
         self._changed = asyncio.Event()
         asyncio.get_running_loop().add_reader(self._listener.fileno(), self._read)
 
@@ -43,7 +39,9 @@ class AddressChanges:
         except Overrun:
             self._changed.set()
             return
-        if any(message.payload[_SCOPE_BYTE] < _SCOPE_LINK for message in messages):
+        # Each new pod gives the host an address of scope link.
+        found = filter(None, map(addresses.decode, messages))
+        if any(each.scope < addresses.SCOPE_LINK for each in found):
             self._changed.set()
 
 

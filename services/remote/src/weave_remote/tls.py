@@ -32,7 +32,7 @@ class TlsStream:
         try:
             return await self._tls.handshake()
         except EOFError as error:
-            raise ConnectionResetError("the client has closed the connection") from error
+            raise ConnectionResetError("the TLS handshake failed: the client has left") from error
 
     async def read(self) -> bytes:
         """The next bytes. Empty at the end of the connection."""

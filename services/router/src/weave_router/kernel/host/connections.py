@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from weave_model.prefix import Prefix
+from weave_netlink import conntrack, conntrack_search
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_netlink.wire import Request
+from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import (
     Connection,
     Masquerade,
@@ -18,8 +20,8 @@ from weave_router.core.rules.connections import (
 )
 from weave_router.errors import KernelRefused
 from weave_router.kernel import sysctl
-from weave_router.kernel.netlink import connections
-from weave_router.kernel.netlink.connections import Tracked
+
+_MESH_PORTS = conntrack_search.port_pattern(CLOSED_PORTS)
 
 
 class TrackedConnections:
@@ -40,14 +42,14 @@ class TrackedConnections:
         involved = frozenset(addresses)
         wanted = {address.to_bytes() for address in involved}
         return self._remove(
-            lambda data: not wanted.isdisjoint(connections.mentioned(data)),
+            lambda data: not wanted.isdisjoint(conntrack_search.mentioned(data)),
             lambda connection: involves(connection, involved),
         )
 
     def remove_forbidden(self, universes: Collection[Prefix], peers: Collection[Prefix]) -> int:
         """See `Tracking`."""
         return self._remove(
-            connections.leads_to_mesh,
+            lambda data: _MESH_PORTS.search(data) is not None,
             lambda connection: is_forbidden(connection, universes, peers),
         )
 
@@ -56,7 +58,7 @@ class TrackedConnections:
         own = self._own_addresses()
 
         def matters(datagram: bytes) -> bool:
-            ends = connections.untranslated(datagram)
+            ends = conntrack_search.untranslated(datagram)
             return any(masquerade.lacks(_between(*pair), own) for pair in ends)
 
         return self._remove(matters, lambda connection: masquerade.lacks(connection, own))
@@ -66,7 +68,7 @@ class TrackedConnections:
         return self._change(
             lambda _: True,
             lambda connection: is_between_pods(connection, universes),
-            connections.loosen,
+            conntrack.loosen,
         )
 
     def begun(self) -> Mapping[Prefix, int]:
@@ -74,12 +76,12 @@ class TrackedConnections:
         found: Counter[bytes] = Counter()
 
         def count(datagram: bytes) -> bool:
-            found.update(connections.beginners(datagram))
+            found.update(conntrack_search.beginners(datagram))
             return False
 
         with self._lock:
             try:
-                for _ in self._socket.skim(connections.dump(), count):
+                for _ in self._socket.skim(conntrack.dump(), count):
                     pass
             except OSError as error:
                 raise _no_access(error) from error
@@ -91,7 +93,7 @@ class TrackedConnections:
         room = most
 
         def matters(datagram: bytes) -> bool:
-            return room > 0 and any(left.get(raw) for raw in connections.beginners(datagram))
+            return room > 0 and any(left.get(raw) for raw in conntrack_search.beginners(datagram))
 
         def is_meant(connection: Connection) -> bool:
             nonlocal room
@@ -111,18 +113,20 @@ class TrackedConnections:
     def _remove(
         self, matters: Callable[[bytes], bool], is_meant: Callable[[Connection], bool]
     ) -> int:
-        return self._change(matters, is_meant, connections.remove)
+        return self._change(matters, is_meant, conntrack.remove)
 
     def _change(
         self,
         matters: Callable[[bytes], bool],
         is_meant: Callable[[Connection], bool],
-        change: Callable[[Tracked], Request],
+        change: Callable[[conntrack.Entry, Connection], Request],
     ) -> int:
         with self._lock:
             try:
-                found = self._found(matters, is_meant)
-                failures = self._socket.execute([change(each) for each in found])
+                found = [
+                    change(entry, each) for entry, each in self._read(matters) if is_meant(each)
+                ]
+                failures = self._socket.execute(found)
             except OSError as error:
                 raise _no_access(error) from error
         if failures:
@@ -132,12 +136,16 @@ class TrackedConnections:
             )
         return len(found)
 
-    def _found(
-        self, matters: Callable[[bytes], bool], is_meant: Callable[[Connection], bool]
-    ) -> list[Tracked]:
-        messages = self._socket.skim(connections.dump(), matters)
-        entries = (connections.decode(each) for each in messages if matters(each.payload))
-        return [each for each in entries if each and is_meant(each.connection)]
+    def _read(
+        self, matters: Callable[[bytes], bool]
+    ) -> Iterator[tuple[conntrack.Entry, Connection]]:
+        for message in self._socket.skim(conntrack.dump(), matters):
+            if matters(message.payload) and (entry := conntrack.decode(message.payload)):
+                there, back, _ = entry
+                ends = there.source, there.destination, back.source, back.destination
+                hosts = (Prefix.from_bytes(raw, len(raw) * 8) for raw in ends)
+                port = back.source_port
+                yield entry, Connection(*hosts, protocol=back.protocol, reply_source_port=port)
 
 
 def _no_access(error: OSError) -> KernelRefused:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from weave_netlink import addresses
 from weave_netlink.wire import Request
 from weave_router.core.changes.diff import Add, Change, Operation, Remove
 from weave_router.core.state import (
@@ -16,7 +17,7 @@ from weave_router.core.state import (
     Route,
     Rule,
 )
-from weave_router.kernel.netlink import addresses, links, neighbours, routes, rules
+from weave_router.kernel.netlink import links, neighbours, routes, rules
 
 # Returns the index of a device by its name. Raises OSError if there is none.
 Index = Callable[[str], int]

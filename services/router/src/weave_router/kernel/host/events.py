@@ -10,14 +10,14 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
-from weave_netlink import wire
+from weave_netlink import addresses, wire
 from weave_netlink.wire import Message
 from weave_router.core import naming
 from weave_router.core.planner.overlap import overlaps
 from weave_router.core.rules import ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
 from weave_router.kernel.event_source import Concern
-from weave_router.kernel.netlink import addresses, links, neighbours, netconf, queues, routes, rules
+from weave_router.kernel.netlink import links, neighbours, netconf, queues, routes, rules
 
 # Multicast groups of NETLINK_ROUTE (linux/rtnetlink.h), as bits of a bind mask.
 ROUTE_GROUPS = sum(1 << (group - 1) for group in (1, 3, 4, 5, 7, 8, 9, 11, 19, 24, 25))

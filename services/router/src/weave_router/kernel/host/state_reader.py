@@ -7,6 +7,8 @@ from functools import partial
 from typing import TypeVar
 
 from weave_model.prefix import Family, Prefix
+from weave_netlink import addresses
+from weave_netlink.addresses import FoundAddress
 from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.wire import Message, Request
 from weave_router.core import naming
@@ -30,8 +32,7 @@ from weave_router.kernel.api import OldWeave
 from weave_router.kernel.firewall.foreign import ForeignChains
 from weave_router.kernel.firewall.table import WeaveTable
 from weave_router.kernel.host.host_routes import host_routes
-from weave_router.kernel.netlink import addresses, links, neighbours, netconf, routes, rules
-from weave_router.kernel.netlink.addresses import FoundAddress
+from weave_router.kernel.netlink import links, neighbours, netconf, routes, rules
 from weave_router.kernel.netlink.links import FoundLink
 
 T = TypeVar("T")

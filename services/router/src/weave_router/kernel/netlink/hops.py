@@ -7,11 +7,11 @@ import struct
 
 from weave_model.prefix import Prefix
 from weave_netlink import wire
+from weave_netlink.addresses import AF
 from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.wire import Request
 from weave_router.core.attach.view import Hop
 from weave_router.kernel.netlink import links, neighbours, routes
-from weave_router.kernel.netlink.addresses import AF
 
 _RTMSG = struct.Struct("=BBBBBBBBI")
 _RTA_DST = 1

@@ -7,9 +7,9 @@ import struct
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
+from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.attach.view import Listener
-from weave_router.kernel.netlink.addresses import AF, FAMILY
 
 NETLINK_SOCK_DIAG = 4
 PROTOCOLS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
+from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import ROUTE_PROTOCOL
-from weave_router.kernel.netlink.addresses import AF, FAMILY
 from weave_router.kernel.netlink.rules import RTM_DELRULE, RTM_NEWRULE
 
 _FIB_RULE = struct.Struct("=BBBBBBBBI")

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
+from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import FdbEntry, Neighbour
-from weave_router.kernel.netlink.addresses import AF, FAMILY
 
 RTM_NEWNEIGH = 28
 RTM_DELNEIGH = 29

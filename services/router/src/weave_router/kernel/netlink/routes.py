@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
+from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import MAIN_TABLE, ROUTE_METRIC, ROUTE_PROTOCOL, Route, RouteKind
-from weave_router.kernel.netlink.addresses import AF, FAMILY
 
 RTM_NEWROUTE = 24
 RTM_DELROUTE = 25

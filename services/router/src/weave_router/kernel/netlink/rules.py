@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
+from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import ROUTE_PROTOCOL, Rule
-from weave_router.kernel.netlink.addresses import AF, FAMILY
 
 RTM_NEWRULE = 32
 RTM_DELRULE = 33

@@ -13,6 +13,7 @@ from socket import if_nametoindex
 
 from weave_model.attachment import Route
 from weave_model.prefix import Family, Prefix
+from weave_netlink import addresses
 from weave_netlink.socket import NetlinkError, NetlinkSocket, TooMany
 from weave_netlink.wire import Message, Request
 from weave_router.core import naming
@@ -20,7 +21,7 @@ from weave_router.core.attach.sandbox import Sandbox, SandboxFound, lost
 from weave_router.core.mtu import MIN_IPV6_MTU
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Neighbour, RouteKind
 from weave_router.kernel import sysctl
-from weave_router.kernel.netlink import addresses, links, neighbours, routes
+from weave_router.kernel.netlink import links, neighbours, routes
 from weave_router.kernel.netlink.links import FoundLink
 from weave_router.kernel.netlink.routes import FoundRoute
 from weave_router.kernel.pod_link import PodLink

@@ -14,6 +14,8 @@ from weave_netlink.wire import Message, Request
 RTM_NEWADDR = 20
 RTM_DELADDR = 21
 RTM_GETADDR = 22
+# RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR.
+GROUPS = 0x10 | 0x100
 
 _IFADDR = struct.Struct("=BBBBI")
 _IFA_ADDRESS = 1
