@@ -41,6 +41,7 @@ from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.planner.wireguard import Found, Tunnel
 from weave_router.core.rules.closed_ports import wireguard_port
 from weave_router.core.shared_keys import MeshSecret, pair_key
+from weave_router.testing.paths import with_peers, with_wireguard
 from weave_sleeve.core.device import Device, PeerOptions
 from weave_sleeve.core.effects import Send
 
@@ -138,7 +139,7 @@ def _add_peers(node: Node) -> list[Peer]:
     ]
     owners = [node.name] * (_BLOCKS - len(peers)) + [peer.name for peer in peers]
     rings = {each.family: ring(each, *owners) for each in (UNIVERSE4, UNIVERSE6)}
-    node.inputs = replace(node.inputs, peers=(node.peer, *peers), rings=rings)
+    node.inputs = with_peers(replace(node.inputs, rings=rings), peers)
     node.reconcile()
     return peers
 
@@ -150,7 +151,7 @@ def _encrypt(node: Node, peers: Sequence[Peer], keys: Sequence[bytes]) -> list[T
         peer.name: tuple(Prefix.host(b.family, b.address + 1) for b in blocks[peer.name])
         for peer in peers
     }
-    node.inputs = replace(node.inputs, encrypted=ends)
+    node.inputs = with_wireguard(node.inputs, ends)
     set_mode(node, Mode.ON)
     return [
         Tunnel(key, peer.underlay, tuple(blocks[peer.name]), waits=True, secret=_SECRET)

@@ -10,14 +10,13 @@ from ipaddress import ip_address
 from tests.debian_kernel.pings import PATIENCE_S
 from tests.kernel.cluster import Cluster, Node
 from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 from weave_router.core import naming
-from weave_router.core.encryption import Mode, Offer
-from weave_router.core.key_change import Progress
+from weave_router.core.encryption import Mode
 from weave_router.core.mtu import tunnel_mtu
-from weave_router.core.planner import tunnels, wireguard
-from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.planner.wireguard import Found, Tunnel
+from weave_router.testing.paths import with_wireguard
 
 _SESSION_S = 60
 _POLL_S = 0.05
@@ -44,23 +43,16 @@ def exchange_keys(nodes: Cluster, round_: int = 0) -> None:
 
 def tunnels_of(nodes: Cluster, round_: int = 0) -> dict[PeerName, list[Tunnel]]:
     """What the device of each node has to know of the other nodes."""
-    progress = Progress(round_)
-    endpoints = {
-        node.name: Endpoint(
-            node.inputs.overlay or (),
-            mtu(node),
-            offer=Offer(key=arrange(node, device=naming.wireguard(round_)).key, progress=progress),
-        )
+    keys = {node.name: arrange(node, device=naming.wireguard(round_)).key for node in nodes.nodes}
+    blocks = blocks_by_owner(nodes.nodes[0].inputs.rings or {})
+    return {
+        node.name: [
+            Tunnel(keys[n.name], n.peer.underlay, tuple(blocks[n.name]), waits=node.name > n.name)
+            for n in nodes.nodes
+            if n is not node
+        ]
         for node in nodes.nodes
     }
-    found = {}
-    for node in nodes.nodes:
-        peers = [each.peer for each in nodes.nodes if each is not node]
-        blocks = blocks_by_owner(node.inputs.rings or {})
-        owners = tunnels.owners(peers, {})
-        made = wireguard.tunnels(node.name, peers, owners, endpoints, blocks, round_)
-        found[node.name] = list(made.values())
-    return found
 
 
 def rotate_keys(nodes: Cluster) -> None:
@@ -78,12 +70,11 @@ def rotate_keys(nodes: Cluster) -> None:
             assert time.monotonic() < deadline, "no session with the new keys"
             time.sleep(_POLL_S)
     for node in nodes.nodes:
-        node.inputs = replace(node.inputs, moved=frozenset(node.inputs.encrypted))
+        node.inputs = with_wireguard(node.inputs, encrypted(node))
         node.reconcile()
     for node, other in itertools.permutations(nodes.nodes, 2):
         drain(node, other, old)
     for node in nodes.nodes:
-        node.inputs = replace(node.inputs, moved=frozenset())
         node.options(wireguards=(new,))
 
 
@@ -112,5 +103,11 @@ def arrange(
 def encrypt(node: Node, *others: Node) -> None:
     """Sends these only encrypted packets from now on."""
     ends = {other.name: other.inputs.overlay or () for other in others}
-    node.inputs = replace(node.inputs, encrypted=ends)
+    node.inputs = with_wireguard(node.inputs, ends)
     node.reconcile()
+
+
+def encrypted(node: Node) -> dict[PeerName, tuple[Prefix, ...]]:
+    """The VTEPs of the peers that get encrypted packets."""
+    paths = (node.inputs.paths or {}).items()
+    return {name: path.wireguard.vteps for name, path in paths if path.wireguard}

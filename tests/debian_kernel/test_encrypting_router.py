@@ -38,6 +38,7 @@ def facts_of(node: Node, other: Node, mode: Mode) -> Facts:
     return Facts(
         name=node.name,
         peers=[node.peer, other.peer],
+        has_secret=True,
         rings=list((node.inputs.rings or {}).values()),
         overlay=list(node.inputs.overlay or ()),
         documents={("endpoints", str(other.name)): document.SerializeToString()},

@@ -10,6 +10,7 @@ import pytest
 from tests.debian_kernel.encrypted_nodes import (
     arrange,
     encrypt,
+    encrypted,
     exchange_keys,
     mtu,
     rotate_keys,
@@ -24,6 +25,7 @@ from tests.waiting import wait_until
 from weave_model.prefix import format_address
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
+from weave_router.testing.paths import with_wireguard
 
 pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
@@ -48,7 +50,7 @@ def nodes(made: Cluster) -> Iterator[Cluster]:
         yield made
     for node in made.nodes:
         set_mode(node, Mode.OFF)
-        node.inputs = replace(node.inputs, encrypted={})
+        node.inputs = with_wireguard(node.inputs, {})
         node.reconcile()
 
 
@@ -79,7 +81,7 @@ def test_no_packet_is_lost_when_one_node_changes_before_the_other(nodes: Cluster
             for near, far in ((a, [b]), (b, [a]), (a, []), (b, [])):
                 encrypt(near, *far)
                 # A change can take less time than the pause between two pings.
-                is_clear = not (a.inputs.encrypted or b.inputs.encrypted)
+                is_clear = not (encrypted(a) or encrypted(b))
                 _wait_for_packets(nodes, "clear" if is_clear else "encrypted")
         pings = stop()
 
@@ -147,7 +149,7 @@ def test_rules_hold_unencrypted_packets_back_when_entries_are_wrong(nodes: Clust
         encrypt(node, other)
     before = count(nodes.switch, "clear")
 
-    a.inputs = replace(a.inputs, encrypted={})
+    a.inputs = with_wireguard(a.inputs, {})
     a.reconcile()
     assert not a.pods[0].ping(b.pods[0].ip)
     a.netns.run("ip", "route", "replace", str(b.block), "via", b.underlay, "dev", "eth0")

@@ -20,7 +20,9 @@ from weave_router.core.attach import ports, sandbox
 from weave_router.core.attach.attachments import Attachment, Phase, Record
 from weave_router.core.mtu import tunnel_mtu
 from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.planner.peer_path import Path
 from weave_router.kernel.linux import LinuxKernel
+from weave_router.testing.paths import with_path, with_peers
 
 # The tests import nodes and pods from here.
 __all__ = ["UNIVERSE4", "UNIVERSE6", "Cluster", "Node", "Pod", "cluster", "relay"]
@@ -40,7 +42,8 @@ class Cluster:
     def reconcile(self) -> None:
         """Repairs all nodes."""
         for node in self.nodes:
-            node.inputs = replace(node.inputs, paths={}, direct=frozenset())
+            for name in node.inputs.paths or ():
+                node.inputs = with_path(node.inputs, name, route=Path(), accepts_direct=False)
             node.drop_foreign()
             node.reconcile()
 
@@ -115,7 +118,7 @@ def _node(
     )
     mtu = tunnel_mtu(peer.underlay[0].family, 1500)
     options = Options(peer.name, peer.underlay, mtu, (UNIVERSE4, UNIVERSE6))
-    return Node(number, host, peer, kernel, Inputs(options, overlay, rings, tuple(peers)))
+    return Node(number, host, peer, kernel, with_peers(Inputs(options, overlay, rings), peers))
 
 
 def _pod(stack: contextlib.ExitStack, node: Node, index: int) -> Pod:

@@ -12,9 +12,11 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core.attach.attachments import Record
 from weave_router.core.changes.diff import Operation, diff
 from weave_router.core.planner import plan, sets, switches
-from weave_router.core.planner.inputs import Inputs, Path, PathKind, Peer
+from weave_router.core.planner.inputs import Inputs, Peer
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.kernel import sysctl
 from weave_router.kernel.linux import LinuxKernel
+from weave_router.testing.paths import with_path, with_peers
 
 
 @dataclass(frozen=True)
@@ -84,23 +86,31 @@ class Node:
 
     def route(self, other: Node, path: Path) -> None:
         """Uses this path to the other node from the next round on."""
-        self.inputs = replace(self.inputs, paths={**self.inputs.paths, other.name: path})
+        self.inputs = with_path(self.inputs, other.name, route=path)
         self.reconcile()
 
     def expect_direct(self, *names: PeerName) -> None:
         """Lets these peers send without a tunnel."""
-        self.inputs = replace(self.inputs, direct=frozenset(names))
+        for name in self.inputs.paths or ():
+            self.inputs = with_path(self.inputs, name, accepts_direct=name in names)
         self.reconcile()
 
     def add_peer(self, address: str) -> None:
         """Adds a peer with this underlay address from the next round on."""
         other = Peer(PeerName(b"\x02\0\0\0\0\x99"), (Prefix.parse(address),))
-        self.inputs = replace(self.inputs, peers=(*(self.inputs.peers or ()), other))
+        added = with_peers(self.inputs, [other]).paths or {}
+        self.inputs = replace(self.inputs, paths={**(self.inputs.paths or {}), **added})
 
     def options(self, **changes: object) -> None:
         """Changes options."""
         options = replace(self.inputs.options, **changes)  # type: ignore[arg-type]
         self.inputs = replace(self.inputs, options=options)
+        for name, path in (self.inputs.paths or {}).items():
+            if path.wireguard:
+                inside = replace(path.wireguard, is_sleeve=options.encrypts_by_process)
+                if options.wireguards and inside.device not in options.wireguards:
+                    inside = replace(inside, device=options.wireguards[0])
+                self.inputs = with_path(self.inputs, name, wireguard=inside)
         self.reconcile()
 
     def load_rules_only(self) -> Callable[[], int]:
@@ -158,7 +168,11 @@ class Node:
         return operations
 
     def _end_outdated(self) -> int:
-        peers = [address for peer in self.inputs.peers or () for address in peer.underlay]
+        peers = [
+            address
+            for peer in (self.peer, *(self.inputs.paths or {}).values())
+            for address in peer.underlay
+        ]
         forbidden = self.kernel.tracking.remove_forbidden(self.inputs.options.universes, peers)
         return forbidden + self.kernel.tracking.remove_unmasqueraded(sets.masquerade(self.inputs))
 

@@ -21,6 +21,7 @@ from weave_router.core.rules.connections import Connection
 from weave_router.core.state import KernelState
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import PodLink
+from weave_router.testing.paths import with_peers
 
 T = TypeVar("T")
 
@@ -55,17 +56,14 @@ def ring(universe: Prefix, *owners: PeerName) -> RingView:
 
 def inputs(*records: Record, owners: tuple[PeerName, ...] = (SELF, OTHER)) -> Inputs:
     """Inputs with two nodes, both address families and these attachments."""
-    return Inputs(
+    made = Inputs(
         options=Options(SELF, (Prefix.parse("10.99.0.1"),), 1450, (V4, V6)),
         overlay=OVERLAY,
         rings={Family.IPV4: ring(V4, *owners), Family.IPV6: ring(V6, *owners)},
-        peers=(
-            Peer(SELF, (Prefix.parse("10.99.0.1"),)),
-            Peer(OTHER, (Prefix.parse("10.99.0.2"),)),
-            Peer(THIRD, (Prefix.parse("10.99.0.3"),)),
-        ),
         ports=tuple(map(ports.port, records)),
     )
+    addresses = {OTHER: "10.99.0.2", THIRD: "10.99.0.3"}
+    return with_peers(made, (Peer(name, (Prefix.parse(at),)) for name, at in addresses.items()))
 
 
 @dataclass

@@ -37,6 +37,8 @@ class Facts:
     quarantined: list[str] = field(default_factory=list)
     # Whether the mesh sees the other peers. The first start of a router waits for their answer.
     sees_peers: bool = False
+    # With a secret, the router sends nothing to a peer before it has its document.
+    has_secret: bool = False
     change: asyncio.Event = field(default_factory=asyncio.Event)
 
     def changed(self) -> None:
@@ -102,13 +104,16 @@ class FakeGossip(GossipServicer):
 
 
 class FakeSecrets(SecretsServicer):
-    """The mesh has one secret."""
+    """The mesh has one secret, or none."""
+
+    def __init__(self, facts: Facts) -> None:
+        self._facts = facts
 
     async def WatchSecrets(  # noqa: N802
         self, request: secrets_pb2.WatchSecretsRequest, context: Any
     ) -> AsyncIterator[secrets_pb2.WatchSecretsResponse]:
         secret = secrets_pb2.MeshSecret(id="secret", value=bytes(32))
-        secrets = secrets_pb2.MeshSecrets(secrets=[secret])
+        secrets = secrets_pb2.MeshSecrets(secrets=[secret] if self._facts.has_secret else [])
         yield secrets_pb2.WatchSecretsResponse(snapshot_start=types_pb2.SnapshotStart())
         yield secrets_pb2.WatchSecretsResponse(secrets=secrets)
         yield secrets_pb2.WatchSecretsResponse(synced=types_pb2.Synced())
@@ -145,7 +150,7 @@ async def serving(facts: Facts, run_dir: Path) -> AsyncIterator[None]:
     """Serves both fakes at the addresses that a router with this run directory uses."""
     gossip = Server(run_dir / "gossip" / "api.sock", ready=str, grace_s=0)
     gossip.add(add_GossipServicer_to_server, FakeGossip(facts))  # type: ignore[abstract]
-    gossip.add(add_SecretsServicer_to_server, FakeSecrets())
+    gossip.add(add_SecretsServicer_to_server, FakeSecrets(facts))
     ipam = Server(run_dir / "ipam" / "api.sock", ready=str, grace_s=0)
     ipam.add(add_IpamServicer_to_server, FakeIpam(facts))  # type: ignore[abstract]
     async with gossip, ipam:

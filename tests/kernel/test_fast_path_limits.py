@@ -7,7 +7,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import pytest
 
@@ -21,10 +21,11 @@ from weave_model.prefix import Family
 from weave_router.core import naming
 from weave_router.core.planner import flow_cache
 from weave_router.core.planner.flow_cache import FlowCache, Found
-from weave_router.core.planner.inputs import Path
+from weave_router.core.planner.peer_path import Path
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.kernel.flow_cache.layout import LEASE_NS
 from weave_router.kernel.linux import LinuxKernel
+from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
 
@@ -173,7 +174,7 @@ def test_datagrams_that_a_pod_sends_in_one_call_arrive(pair: Pair) -> None:
 def test_a_segment_above_the_mtu_of_the_path_gets_an_icmp_error(pair: Pair) -> None:
     """TCP calls a single segment a large packet with one part."""
     a, b = pair.nodes.nodes
-    a.inputs = replace(a.inputs, paths={b.name: Path(mtu=1300)})
+    a.inputs = with_path(a.inputs, b.name, route=Path(mtu=1300))
     a.reconcile()
 
     with fast_connection(a, b) as (near, far):

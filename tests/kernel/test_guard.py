@@ -16,7 +16,7 @@ from tests.kernel.forgeries import PORT, Forger, arrives_by_tunnel, dnat, other_
 from tests.kernel.namespaces import Netns
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 
 pytestmark = pytest.mark.kernel
 
@@ -99,8 +99,8 @@ def test_pods_cannot_send_into_a_tunnel_at_the_overlay_address(
 
 
 def test_pods_cannot_reach_mesh_ports_on_a_direct_path(a: Node, b: Node) -> None:
-    a.route(b, Path(PathKind.DIRECT))
-    b.route(a, Path(PathKind.DIRECT))
+    a.route(b, Path(PathKind.DIRECT, link="eth0"))
+    b.route(a, Path(PathKind.DIRECT, link="eth0"))
 
     def arrives() -> bool:
         return _arrives(a.pods[0].netns, b.overlay, 6785, b.netns)

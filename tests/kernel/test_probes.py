@@ -6,7 +6,6 @@ from __future__ import annotations
 import socket
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 
 import pytest
 
@@ -15,8 +14,9 @@ from tests.kernel.cluster import Cluster, Node, cluster, relay
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.paths.prober import Target
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.kernel.probes.echo import EchoSocket
+from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
 
@@ -136,14 +136,14 @@ def test_probe_over_ipv4_uses_the_tunnel_regardless_of_routes(
 ) -> None:
     for node, other in ((a, b), (b, a)):
         end = ("vxlan-6784", Prefix.parse(other.overlay))
-        node.inputs = replace(node.inputs, probe_ends={other.name: end})
+        node.inputs = with_path(node.inputs, other.name, probe=end)
         node.options(has_ipv6=False, exposed=exposed)
     a.netns.run("ip", "route", "replace", str(b.block), "dev", "eth0", "proto", "84")
 
     passes = [answered(ipv4_echo, a, b, size, by_ipv4=True) for size in (SMALL, 1450)]
 
-    for node in (a, b):
-        node.inputs = replace(node.inputs, probe_ends={})
+    for node, other in ((a, b), (b, a)):
+        node.inputs = with_path(node.inputs, other.name, probe=None)
         node.options(has_ipv6=True, exposed=True)
     assert passes == [True, True]
 

@@ -9,7 +9,6 @@ import select
 import socket
 import struct
 from collections.abc import Iterator
-from dataclasses import replace
 
 import pytest
 
@@ -22,6 +21,7 @@ from weave_router.core.encryption import Mode
 from weave_router.core.paths.port_trials import Datagram
 from weave_router.core.rules.closed_ports import ALL_PORTS, SPARE_PORT
 from weave_router.kernel.probes.trial_socket import TrialSocket
+from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
 
@@ -45,8 +45,9 @@ def nodes(shared: Cluster) -> Iterator[list[Node]]:
 
 def move(whole: Cluster, *, to_spare: bool = True) -> None:
     for node, other in zip(whole.nodes, reversed(whole.nodes), strict=True):
-        spare = frozenset({other.name} if to_spare else ())
-        node.inputs = replace(node.inputs, has_spare_port={other.name: True}, spare=spare)
+        node.inputs = with_path(
+            node.inputs, other.name, accepts_fallback_port=True, on_fallback_port=to_spare
+        )
         node.reconcile()
 
 
@@ -106,7 +107,7 @@ def test_only_a_peer_of_this_release_enters_the_tunnel(shared: Cluster, nodes: l
     assert not enters(b, shared.outsider, a.pods[0].ip)
     assert not enters(b, b.pods[0].netns, a.pods[0].ip)
 
-    b.inputs = replace(b.inputs, has_spare_port={a.name: False})
+    b.inputs = with_path(b.inputs, a.name, accepts_fallback_port=False)
     b.reconcile()
 
     assert not enters(b, a.netns, a.pods[0].ip)

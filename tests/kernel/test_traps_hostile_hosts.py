@@ -16,7 +16,7 @@ from tests.kernel.forgeries import PORT, dnat
 from tests.kernel.namespaces import Netns
 from weave_model.prefix import Family, format_address
 from weave_router.core import naming
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 
 pytestmark = pytest.mark.kernel
 

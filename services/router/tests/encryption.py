@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from services.router.tests.router_world import World
 from services.router.tests.worlds import NAMES
 from weave_model.prefix import Prefix
@@ -9,6 +11,7 @@ from weave_router.core import naming
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.planner.peer_path import PeerPath
 from weave_router.router import Router
 
 PEER = NAMES[1]
@@ -21,8 +24,31 @@ UNDERLAY = Prefix.parse("10.99.0.2")
 def tell_endpoint(router: Router, mode: Mode = Mode.PERMISSIVE, key: bytes = KEY) -> None:
     """What gossip tells of the peer's router."""
     router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=Offer(mode, key))})
-    router.encryptor.refresh()
+    poll(router)
     router.reconciler.request()
+
+
+def path(router: Router) -> PeerPath:
+    """The path to the only peer."""
+    router.driver.decide()
+    (found,) = router.node.peer_paths().values()
+    return found
+
+
+def play(router, verdict=None, route=None):
+    """Sets the results of the probes, which this router does not send."""
+    paths = router.node.paths
+    if verdict:
+        paths.verdicts = {**paths.verdicts, PEER: verdict}
+    if route:
+        paths._routes = {PEER: route}
+    poll(router)
+
+
+def poll(router):
+    """Lets the router decide and read its devices now."""
+    router.node.paths.tick(math.inf)
+    router.driver.decide()
 
 
 def ends(world: World) -> set[Prefix]:
@@ -35,7 +61,7 @@ def tell_keys(router: Router, key: bytes, next_key: bytes, progress: Progress) -
     """What gossip tells of the peer's router while the keys change."""
     offer = Offer(Mode.ON, key, next_key, progress)
     router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
-    router.encryptor.refresh()
+    poll(router)
 
 
 def devices(world: World) -> dict[str, bool]:

@@ -46,6 +46,7 @@ class World:
 
     kernel: FakeKernel
     backend: MemoryBackend
+    gossip: object = None
 
     @contextlib.asynccontextmanager
     async def router(
@@ -71,26 +72,32 @@ class World:
         await router.start()
         await router.watch_kernel()
         work = [records.run(), router.reconciler.run(), router.host.follow()]
-        work += [router.sandboxes.run(), router.attacher.sweeper.run(), router.encryptor.run()]
+        work += [
+            router.sandboxes.run(),
+            router.attacher.sweeper.run(),
+        ]
         work.append(router.fast_path.run())
         tasks = [asyncio.create_task(each) for each in work]
+        driving = asyncio.create_task(router.driver.run(self.gossip, {}))
         if knows:
             await self.tell(router)
         try:
             yield router
         finally:
+            driving.cancel()
+            await asyncio.wait([driving])
             await router.close()
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
 
-    async def tell(self, router: Router) -> None:
+    async def tell(self, router: Router, secrets=(SECRET,)) -> None:
         """Passes on the facts of ipam and gossip."""
         lower, upper = V4.halves()
         node = router.node
         node.own.name, node.own.underlay = SELF, (UNDERLAY,)
         node.own.overlay = (OVERLAY,)
-        node.encryption.secrets = (SECRET,)
+        node.mesh.secrets = secrets
         node.mesh.peers = (Peer(SELF, (UNDERLAY,)), Peer(NAMES[1], (Prefix.parse("10.99.0.2"),)))
         blocks = (OwnedBlock(lower, SELF), OwnedBlock(upper, NAMES[1]))
         node.mesh.rings = {Family.IPV4: RingView(V4, blocks)}

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.test_path_finder import Rig, address, rig
+from services.router.tests.played_paths import Rig
 from services.router.tests.test_plan import BASE, OTHER, THIRD, UPPER, tunnel_route
 from services.router.tests.worlds import SELF
 from weave_model.peer import PeerName
@@ -19,13 +19,10 @@ from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner import plan
 from weave_router.core.planner.inputs import Inputs, Peer
 from weave_router.core.state import KernelState, Route, RouteKind
-from weave_router.paths.path_status import path_statuses
-from weave_runtime.testing.waiting import eventually
-
-# Fixtures.
-__all__ = ["rig"]
+from weave_router.testing.paths import with_peers
 
 SHARED = Prefix.parse("10.99.0.2")
+PEERS = tuple(Peer(name, (SHARED,)) for name in (OTHER, THIRD))
 UP, DOWN = Verdict(State.UP), Verdict(State.DOWN)
 
 
@@ -33,9 +30,8 @@ def claimed(owner: PeerName) -> Inputs:
     """Both peers have blocks, and they have one address."""
     third, fourth = UPPER.halves()
     blocks = (OwnedBlock(third, OTHER), OwnedBlock(fourth, THIRD))
-    peers = tuple(Peer(name, (SHARED,)) for name in (OTHER, THIRD))
     rings = {Family.IPV4: RingView(BASE.options.universes[0], blocks)}
-    return replace(BASE, peers=peers, rings=rings, owners={SHARED: owner})
+    return with_peers(replace(BASE, rings=rings), PEERS, {SHARED: owner})
 
 
 @pytest.mark.parametrize(("owner", "half"), [(OTHER, 0), (THIRD, 1)])
@@ -64,25 +60,25 @@ def test_plan_sends_packets_only_to_the_owner_of_an_address(owner: PeerName, hal
 def test_settle_prefers_the_peer_that_answers(
     verdicts: dict[PeerName, Verdict], present: set[PeerName], before: PeerName, owner: PeerName
 ) -> None:
-    claims = claimants(SELF, claimed(OTHER).peers or ())
+    claims = claimants(SELF, PEERS)
 
     assert settle(claims, verdicts, present, {SHARED: before}) == {SHARED: owner}
 
 
-async def test_address_moves_to_the_peer_that_answers_and_stays_there(rig: Rig) -> None:
-    rig.tunnel.silent = {address(2)}
+def test_address_moves_to_the_peer_that_answers_and_stays_there() -> None:
+    rig = Rig()
+    rig.cut(OTHER)
     rig.tell(peers=(Peer(OTHER, (SHARED,)), Peer(THIRD, (SHARED,))))
 
-    await eventually(lambda: rig.node.mesh.owners == {SHARED: THIRD})
+    rig.run(10)
 
-    assert not rig.node.settle_claims()
+    assert rig.paths.owners == {SHARED: THIRD}
     (problem,) = rig.node.problems
     assert f"packets go to {THIRD}" in problem.text
     assert "weave rmpeer" not in problem.text
-    (loser, _) = path_statuses(rig.node)
-    assert "no underlay address of its own" in loser.last_error
+    assert "no underlay address of its own" in rig[OTHER].health.error
 
     rig.node.mesh.present = frozenset({THIRD})
-    rig.node.settle_claims()
+    rig.run(1)
     (problem,) = rig.node.problems
     assert f"weave rmpeer {OTHER}" in problem.text

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.encryption import KEY, tell_endpoint
+from services.router.tests.encryption import KEY, path, tell_endpoint
 from services.router.tests.router_world import WANTED, World, attach
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.errors import Conflict
@@ -16,12 +16,13 @@ from weave_router import fast_path
 from weave_router.core.changes.diff import Add, Operation
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import FastPath, FlowCache, wanted
-from weave_router.core.planner.inputs import Inputs, Options, Path, PathKind, Peer
+from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.planner.switches import TRACKING
 from weave_router.core.state import Sysctl
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed
-from weave_router.paths.path_status import path_statuses
+from weave_router.testing.paths import with_path, with_peers, with_wireguard
 from weave_router.testing.sandboxes import FakeEvents
 from weave_runtime.testing.waiting import eventually
 
@@ -30,7 +31,7 @@ from weave_runtime.testing.waiting import eventually
 OWN, *OTHERS = (Prefix.parse(f"10.99.0.{number}") for number in range(1, 5))
 OPTIONS = Options(SELF, (OWN,), 1450, (V4,), uplinks=("eth0",))
 PEERS = tuple(Peer(name, (address,)) for name, address in zip(NAMES[1:], OTHERS, strict=False))
-INPUTS = Inputs(OPTIONS, peers=PEERS)
+INPUTS = with_peers(Inputs(OPTIONS), PEERS)
 
 
 @pytest.fixture(autouse=True)
@@ -46,7 +47,7 @@ def peers(inputs: Inputs) -> dict[Prefix, int]:
 
 
 def test_packets_must_fit_into_the_path_to_their_peer() -> None:
-    inputs = replace(INPUTS, paths={NAMES[1]: Path(mtu=1300)})
+    inputs = with_path(INPUTS, NAMES[1], route=Path(mtu=1300))
 
     assert peers(inputs) == {OTHERS[0]: 1300, OTHERS[1]: 1450, OTHERS[2]: 1450}
 
@@ -60,14 +61,14 @@ def test_packets_must_fit_into_the_tunnel_device() -> None:
 
 def test_relayed_packets_and_those_to_the_relay_take_the_normal_path() -> None:
     """The path behind the relay may be narrower."""
-    inputs = replace(INPUTS, paths={NAMES[1]: Path(PathKind.RELAY, via=NAMES[2])})
+    inputs = with_path(INPUTS, NAMES[1], route=Path(PathKind.RELAY, via=NAMES[2]))
 
     assert peers(inputs) == {OTHERS[2]: 1450}
 
 
 def test_peer_that_refuses_unencrypted_packets_gets_none_from_the_fast_path() -> None:
     assert OTHERS[0] in peers(INPUTS)
-    assert OTHERS[0] not in peers(replace(INPUTS, encrypted={NAMES[1]: ()}))
+    assert OTHERS[0] not in peers(with_wireguard(INPUTS, {NAMES[1]: ()}))
 
 
 def test_there_is_none_if_packets_may_be_encrypted() -> None:
@@ -85,6 +86,8 @@ def test_a_pod_with_a_smaller_mtu_takes_the_normal_path() -> None:
 
 async def test_pods_use_it_after_the_settings_are_made(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
+        tell_endpoint(router, Mode.OFF)
+        await router.reconciler.settled()
         await eventually(lambda: not router.node.fast_path.found.reason)
         await attach(router)
 
@@ -277,7 +280,7 @@ async def test_no_program_stays_when_packets_are_encrypted(world: World) -> None
         await eventually(lambda: not router.node.fast_path.found.reason)
 
     async with world.router(fast_path=FastPath.AUTO, knows=False) as router:
-        router.node.encryption.mode = Mode.PERMISSIVE
+        router.node.paths.own.mode = Mode.PERMISSIVE
         await world.tell(router)
         await eventually(lambda: "encrypted" in router.node.fast_path.found.reason)
         assert_clear(world)
@@ -292,15 +295,15 @@ async def test_node_sends_unencrypted_packets_until_the_programs_are_gone(world:
     world.kernel.flow_cache.is_removable = False
     async with world.router(fast_path=FastPath.AUTO, encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
-        await eventually(lambda: not router.node.encryption.sends_clear)
+        await eventually(lambda: not router.node.paths.sends_clear)
         await eventually(lambda: "encrypted" in router.node.fast_path.found.reason)
         assert router.node.endpoint().sends_clear
-        assert not any(status.is_encrypted for status in path_statuses(router.node))
+        assert not path(router).health.is_encrypted
 
         world.kernel.flow_cache.is_removable = True
         router.fast_path.refresh()
         await eventually(lambda: not router.node.endpoint().sends_clear)
-        assert any(status.is_encrypted for status in path_statuses(router.node))
+        assert path(router).health.is_encrypted
         await router.reconciler.settled()
         assert_clear(world)
 

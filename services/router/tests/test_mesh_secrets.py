@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends
+from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends, path, poll
 from services.router.tests.router_world import SECRET, World
 from weave_model.errors import Conflict
 from weave_router import documents
@@ -23,7 +23,7 @@ def tell_secrets(router: Router, *ids: str) -> None:
     offer = Offer(Mode.ON, KEY, secret_ids=ids)
     router.node.mesh.present = frozenset({PEER})
     router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
-    router.encryptor.refresh()
+    poll(router)
 
 
 def secret_of_peer(world: World) -> MeshSecret | None:
@@ -39,7 +39,8 @@ async def test_shared_key_follows_the_secrets_of_both_nodes(world: World) -> Non
         tell_secrets(router, SECRET.id)
         await eventually(lambda: secret_of_peer(world) == SECRET)
 
-        router.node.encryption.learn_secrets((NEXT, SECRET))
+        router.node.mesh.learn_secrets((NEXT, SECRET))
+        router.driver.refresh()
         assert router.node.endpoint().offer.secret_ids == (NEXT.id, SECRET.id)
         tell_secrets(router, NEXT.id, SECRET.id)
 
@@ -66,12 +67,12 @@ async def test_session_stays_while_the_documents_are_on_their_way(world: World) 
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.ON) as router:
         tell_secrets(router, SECRET.id)
-        await eventually(lambda: PEER in router.node.encryption.sessions)
+        await eventually(lambda: router.node.paths.own.has_session(PEER))
 
         tell_secrets(router, NEXT.id)
         await eventually(lambda: secret_of_peer(world) is None)
 
-        assert PEER in router.node.encryption.sessions
+        assert router.node.paths.own.has_session(PEER)
         assert not list(router.node.problems)
 
 
@@ -81,8 +82,7 @@ async def test_restarted_router_changes_no_peer_before_it_knows_the_secrets(worl
         await eventually(lambda: secret_of_peer(world) == SECRET)
 
     async with world.router(encryption=Mode.ON, knows=False) as router:
-        await world.tell(router)
-        router.node.encryption.secrets = None
+        await world.tell(router, secrets=None)
         tell_secrets(router)
         await router.reconciler.settled()
 
@@ -92,9 +92,10 @@ async def test_restarted_router_changes_no_peer_before_it_knows_the_secrets(worl
 
 async def test_last_secrets_stay_when_the_mesh_has_none_any_more(world: World) -> None:
     async with world.router(encryption=Mode.ON) as router:
-        router.node.encryption.learn_secrets(())
+        router.node.mesh.learn_secrets(())
+        router.driver.refresh()
 
-        assert router.node.encryption.secrets == (SECRET,)
+        assert router.node.paths.own.secrets == (SECRET,)
 
 
 @pytest.mark.parametrize("mode", [Mode.PERMISSIVE, Mode.ON])
@@ -103,14 +104,16 @@ async def test_no_new_key_is_accepted_while_the_mesh_has_no_secret(
 ) -> None:
     async with world.router(encryption=mode) as router:
         node = router.node
-        node.encryption.learn_secrets(())
+        node.mesh.learn_secrets(())
+        router.driver.refresh()
         tell_secrets(router)
 
         await eventually(lambda: any("no secret any more" in p.text for p in node.problems))
         assert KEY not in world.kernel.wireguard.tunnels.get("weave-wg", {})
         assert bool(node.problems.stopping()) == (mode is Mode.ON)
 
-        node.encryption.learn_secrets((SECRET,))
+        node.mesh.learn_secrets((SECRET,))
+        router.driver.refresh()
         tell_secrets(router, SECRET.id)
 
         await eventually(lambda: secret_of_peer(world) == SECRET)
@@ -121,23 +124,28 @@ async def test_session_stays_when_the_mesh_has_no_secret_any_more(world: World) 
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         tell_secrets(router, SECRET.id)
-        await eventually(lambda: router.node.encryption.is_encrypted(PEER))
+        await eventually(lambda: path(router).health.is_encrypted)
 
-        router.node.encryption.learn_secrets(())
-        router.encryptor.refresh()
+        router.node.mesh.learn_secrets(())
+        router.driver.refresh()
+        poll(router)
         await eventually(lambda: bool(list(router.node.problems)))
 
-        assert router.node.encryption.is_encrypted(PEER)
+        assert path(router).health.is_encrypted
 
 
 async def test_keys_do_not_change_while_the_mesh_has_no_secret(world: World) -> None:
     async with world.router(encryption=Mode.ON) as router:
         tell_secrets(router, SECRET.id)
-        await eventually(lambda: bool(router.node.encryption.keys.public))
-        router.node.encryption.learn_secrets(())
+        await eventually(lambda: bool(router.node.paths.own.key))
+        router.node.mesh.learn_secrets(())
+        router.driver.refresh()
         offer = Offer(Mode.ON, KEY, progress=Progress(2))
         router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
 
-        assert not router.encryptor.keys.step()
+        poll(router)
+        await eventually(lambda: not router.node.paths.own.device(0).keys)
+
+        assert router.node.paths.own.progress == Progress()
         with pytest.raises(Conflict, match="no secret"):
-            router.encryptor.keys.rotate()
+            router.driver.rotate_keys()

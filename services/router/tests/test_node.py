@@ -91,8 +91,7 @@ def test_node_reports_peers_that_claim_one_address() -> None:
     shared = PEERS[OTHER].underlay
 
     made.mesh.learn_peers([PEERS[OTHER], replace(PEERS[THIRD], underlay=shared)])
-    made.settle_claims()
 
-    (problem,) = made.problems
+    (problem,) = made.mesh.describe_claims(SELF, {shared[0]: THIRD})
     assert f"{OTHER}(n2)" in problem.text
     assert f"packets go to {THIRD}(n3)" in problem.text

@@ -19,7 +19,8 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_adoption import adopt
 from weave_router.core.paths.path_choice import MAX_EXCEPTIONS, Direct, Reach
 from weave_router.core.paths.prober import Verdict
-from weave_router.core.planner.inputs import Path, PathKind, Peer
+from weave_router.core.planner.inputs import Peer
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import Route
 
 _TOO_NARROW = codec.write_reach(Reach({B: 67})).SerializeToString()

@@ -13,7 +13,7 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.path_mtu import PathMtu
 from weave_router.core.paths.prober import RATE, Prober, Verdict
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 
 A, B, C, D = names(4)
 

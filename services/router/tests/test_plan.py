@@ -17,7 +17,8 @@ from weave_router.core.changes.diff import Remove, diff
 from weave_router.core.encryption import Mode
 from weave_router.core.mtu import tunnel_mtu
 from weave_router.core.planner import plan, switches
-from weave_router.core.planner.inputs import Inputs, Options, Path, PathKind, Peer
+from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import (
     MAIN_TABLE,
     Accept,
@@ -31,6 +32,7 @@ from weave_router.core.state import (
     Sysctl,
 )
 from weave_router.testing.kernel import FakeKernel
+from weave_router.testing.paths import with_path, with_peers, with_wireguard
 
 OTHER, THIRD = NAMES[1], NAMES[2]
 LOWER, UPPER = V4.halves()
@@ -39,8 +41,9 @@ BASE = Inputs(
     options=Options(SELF, (Prefix.parse("10.99.0.1"),), 1450, (V4,)),
     overlay=(OWN,),
     rings={Family.IPV4: RingView(V4, (OwnedBlock(LOWER, SELF), OwnedBlock(UPPER, OTHER)))},
-    peers=tuple(Peer(n, (Prefix.parse(f"10.99.0.{i}"),)) for i, n in enumerate(NAMES[:3], 1)),
 )
+PEERS = [Peer(n, (Prefix.parse(f"10.99.0.{i}"),)) for i, n in enumerate(NAMES[1:3], 2)]
+BASE = with_peers(BASE, PEERS)
 PORT = ports.Port(
     "vethweplaaaaaaa", "weave/c/eth0", b"\x0a\x20\0\0\0\2", (Prefix.parse("10.32.0.2"),), 1450, True
 )
@@ -66,17 +69,23 @@ def test_plan_routes_blocks_to_their_owner_and_the_rest_nowhere() -> None:
 def test_encrypted_tunnel_takes_the_family_of_a_range() -> None:
     """Inside WireGuard it ends at an overlay address."""
     own, other = (tuple(map(Prefix.parse, (f"fd99::{n}", f"10.99.0.{n}"))) for n in (1, 2))
-    clear = replace(BASE, options=replace(BASE.options, underlay=own), peers=(Peer(OTHER, other),))
+    clear = with_peers(
+        replace(BASE, options=replace(BASE.options, underlay=own)), [Peer(OTHER, other)]
+    )
     options = replace(clear.options, encryption=Mode.ON, wireguards=("weave-wg",))
 
     assert tunnel_route(UPPER) not in routes(clear)
-    assert tunnel_route(UPPER) in routes(replace(clear, options=options))
+    assert tunnel_route(UPPER) in routes(
+        with_peers(replace(clear, options=options), [Peer(OTHER, other)])
+    )
 
 
 def test_process_that_encrypts_gets_packets_without_vxlan() -> None:
     options = replace(BASE.options, wireguards=("weave-wg",), encrypts_by_process=True)
-    encrypting = replace(BASE, options=options, encrypted={OTHER: (Prefix.parse("10.40.0.1"),)})
-    relayed = replace(encrypting, paths={OTHER: Path(PathKind.RELAY, via=THIRD)})
+    encrypting = with_wireguard(
+        replace(BASE, options=options), {OTHER: (Prefix.parse("10.40.0.1"),)}
+    )
+    relayed = with_path(encrypting, OTHER, route=Path(PathKind.RELAY, via=THIRD))
 
     assert Route(UPPER, link="weave-wg", source=OWN, mtu=1450) in routes(encrypting)
     assert tunnel_route(UPPER, hop="10.99.0.3") in routes(relayed)
@@ -90,7 +99,8 @@ def test_ipv6_overlay_address_has_a_route_into_wireguard_only_as_a_tunnel_end(
     own = (*BASE.options.underlay, Prefix.parse("fd99::1"))
     other = (Prefix.parse("10.99.0.2"), *[Prefix.parse("fd99::2")] * is_ipv6_tunnel)
     options = replace(BASE.options, wireguards=("weave-wg",), underlay=own)
-    inputs = replace(BASE, options=options, peers=(Peer(OTHER, other),), encrypted={OTHER: ends})
+    inputs = with_peers(replace(BASE, options=options), [Peer(OTHER, other)])
+    inputs = with_wireguard(inputs, {OTHER: ends})
 
     inside = {route.destination for route in routes(inputs) if route.link == "weave-wg"}
 
@@ -98,7 +108,7 @@ def test_ipv6_overlay_address_has_a_route_into_wireguard_only_as_a_tunnel_end(
 
 
 def test_plan_rejects_transit_to_a_relayed_peer() -> None:
-    relayed = replace(BASE, paths={OTHER: Path(PathKind.RELAY, via=THIRD)})
+    relayed = with_path(BASE, OTHER, route=Path(PathKind.RELAY, via=THIRD))
 
     assert tunnel_route(UPPER, hop="10.99.0.3") in routes(relayed)
     assert relayed_blocks(relayed) == {UPPER}
@@ -107,7 +117,7 @@ def test_plan_rejects_transit_to_a_relayed_peer() -> None:
 
 def test_diff_rejects_transit_before_the_relay_is_used() -> None:
     found = plan.plan(BASE, KernelState())
-    relayed = plan.plan(replace(BASE, paths={OTHER: Path(PathKind.RELAY, via=THIRD)}), found)
+    relayed = plan.plan(with_path(BASE, OTHER, route=Path(PathKind.RELAY, via=THIRD)), found)
 
     def steps(desired: KernelState, found: KernelState) -> list[str]:
         return [type(operation).__name__ for operation in diff(desired, found)]
@@ -126,7 +136,7 @@ def test_diff_removes_rules_and_routes_of_a_former_range() -> None:
 
 
 def test_plan_uses_no_tunnel_for_a_direct_peer() -> None:
-    direct = replace(BASE, paths={OTHER: Path(PathKind.DIRECT, link="eth0", mtu=1500)})
+    direct = with_path(BASE, OTHER, route=Path(PathKind.DIRECT, link="eth0", mtu=1500))
     expected = Route(UPPER, link="eth0", gateway=Prefix.parse("10.99.0.2"), source=OWN, mtu=1500)
 
     assert expected in routes(direct)
@@ -136,21 +146,21 @@ def test_plan_keeps_ipv6_of_a_direct_peer_in_the_tunnel() -> None:
     lower, upper = V6.halves()
     ring = RingView(V6, (OwnedBlock(lower, SELF), OwnedBlock(upper, OTHER)))
     direct = Path(PathKind.DIRECT, link="eth0", mtu=1500, tunnel_mtu=1300)
-    both = replace(BASE, rings={Family.IPV6: ring}, paths={OTHER: direct})
+    both = with_path(replace(BASE, rings={Family.IPV6: ring}), OTHER, route=direct)
     (route,) = (r for r in routes(both) if r.destination == upper)
 
     assert (route.link, route.mtu) == ("vxlan-6784", 1300)
 
 
 def test_plan_makes_a_peer_without_a_path_unreachable() -> None:
-    nowhere = replace(BASE, paths={OTHER: Path(PathKind.NONE)})
+    nowhere = with_path(BASE, OTHER, route=Path(PathKind.NONE))
 
     assert routes(nowhere) == {Route(V4, RouteKind.UNREACHABLE)}
 
 
 def test_plan_makes_a_peer_with_our_address_unreachable() -> None:
     """The peer was this machine before it lost its state."""
-    former = replace(BASE, peers=(Peer(OTHER, BASE.options.underlay),))
+    former = with_peers(BASE, (Peer(OTHER, BASE.options.underlay),))
 
     assert routes(former) == {Route(V4, RouteKind.UNREACHABLE)}
 
@@ -190,7 +200,7 @@ def test_plan_gives_a_closed_port_only_a_neighbour() -> None:
 
 def test_plan_keeps_the_found_state_of_unknown_inputs() -> None:
     found = plan.plan(BASE, KernelState())
-    blind = replace(BASE, overlay=None, rings=None, peers=None)
+    blind = replace(BASE, overlay=None, rings=None, paths=None)
 
     assert diff(plan.plan(blind, found), found) == []
 
@@ -198,7 +208,7 @@ def test_plan_keeps_the_found_state_of_unknown_inputs() -> None:
 def test_plan_removes_a_forgotten_port_while_ring_and_peers_are_unknown() -> None:
     found = KernelState(links=frozenset({ports.link(PORT)}))
     found = plan.plan(replace(BASE, ports=(PORT,)), found)
-    blind = replace(BASE, rings=None, peers=None)
+    blind = replace(BASE, rings=None, paths=None)
 
     assert not {r for r in routes(blind, found=found) if r.link == PORT.link}
 
@@ -209,7 +219,7 @@ def test_plan_gives_ipv6_peers_their_own_device() -> None:
         BASE.options, underlay=underlay, tunnel_mtus={Family.IPV4: 1450, Family.IPV6: 1430}
     )
     peer = Peer(OTHER, (Prefix.parse("fd99::2"),))
-    desired = plan.plan(replace(BASE, options=options, peers=(peer,)), KernelState())
+    desired = plan.plan(with_peers(replace(BASE, options=options), (peer,)), KernelState())
     (route,) = (r for r in desired.routes if r.key == (MAIN_TABLE, UPPER))
     mtus = {link.name: link.mtu for link in desired.links}
 

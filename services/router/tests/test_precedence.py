@@ -79,7 +79,7 @@ def test_arranged_keeps_more_specific_routes_of_the_host_in_force() -> None:
 def test_separated_keeps_the_found_tables_while_the_ring_is_unknown() -> None:
     found = plan.plan(SEPARATED, KernelState())
 
-    kept = plan.plan(replace(BASE, rings=None, peers=None), found)
+    kept = plan.plan(replace(BASE, rings=None, paths=None), found)
 
     assert (kept.routes, kept.rules) == (found.routes, found.rules)
 

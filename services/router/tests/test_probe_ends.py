@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.test_plan import BASE, OTHER, THIRD
+from services.router.tests.test_plan import BASE, OTHER, PEERS, THIRD
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core import naming
@@ -17,7 +17,6 @@ from weave_router.core.planner.probe_ends import probe_ends
 from weave_router.core.state import KernelState, Neighbour
 
 OVERLAY = Prefix.parse("10.40.0.1")
-PEERS = [peer for peer in BASE.peers or () if peer.name == OTHER]
 WITHOUT = replace(BASE.options, has_ipv6=False)
 
 
@@ -46,10 +45,10 @@ def test_probe_ends_use_a_family_that_both_ends_have(
 
 def test_probe_ends_have_one_neighbour_when_two_peers_claim_an_address() -> None:
     named = Endpoint((OVERLAY,), 1450)
-    peers = [peer for peer in BASE.peers or () if peer.name != BASE.options.name]
 
-    ends = probe_ends(WITHOUT, peers, {OTHER: named, THIRD: named})
-    desired = plan.plan(replace(BASE, options=WITHOUT, probe_ends=ends), KernelState())
+    ends = probe_ends(WITHOUT, PEERS, {OTHER: named, THIRD: named})
+    paths = {name: replace(path, probe=ends.get(name)) for name, path in BASE.paths.items()}
+    desired = plan.plan(replace(BASE, options=WITHOUT, paths=paths), KernelState())
 
     entry = Neighbour("vxlan-6784", OVERLAY, naming.tunnel_mac(OTHER))
     assert [n for n in desired.neighbours if n.address == OVERLAY] == [entry]

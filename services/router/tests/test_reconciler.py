@@ -10,12 +10,13 @@ from typing import Any
 
 import pytest
 
+from services.router.tests.encryption import play
 from services.router.tests.router_world import KEY, POD, WANTED, World, attach
-from services.router.tests.worlds import NAMES, V4
+from services.router.tests.worlds import V4
 from weave_model.attachment import ContainerId
 from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Attachment
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.rules.connections import Connection
 from weave_router.core.state import KernelState
 from weave_router.router import Router
@@ -122,14 +123,14 @@ async def test_round_ends_outside_connections_when_a_direct_path_becomes_a_tunne
     """They must be masqueraded then: a peer accepts only addresses of pods from a tunnel."""
     outsider, far = Prefix.parse("192.168.60.2"), V4.halves()[1]
     async with world.router() as router:
-        router.node.paths.chosen = {NAMES[1]: Path(PathKind.DIRECT, link="eth0")}
+        play(router, route=Path(PathKind.DIRECT, link="eth0"))
         await router.reconciler.settled()
         pod = Prefix.host(far.family, far.address + 7)
         world.kernel.tracking.connections = {Connection(outsider, pod, pod, outsider)}
         await router.reconciler.settled()
         assert world.kernel.tracking.connections
 
-        router.node.paths.chosen = {NAMES[1]: Path(PathKind.VXLAN)}
+        play(router, route=Path(PathKind.VXLAN))
         await router.reconciler.settled()
 
         assert not world.kernel.tracking.connections

@@ -6,8 +6,8 @@ import pytest
 
 from weave_model.prefix import Family, Prefix
 from weave_router.core.encryption import Mode
+from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.core.underlay import Underlay, Uplink, Way
-from weave_router.node.encryption import Encryption
 from weave_router.node.facts import HostFacts, Settings
 from weave_router.node.node import Node
 
@@ -16,7 +16,7 @@ RANGES = (Prefix.parse("10.32.0.0/12"),)
 
 def node(settings: Settings, mode: Mode, address: str = "192.0.2.1", mtu: int = 1500) -> Node:
     underlay = Underlay((Uplink(Prefix.parse(address), "eth0", mtu),))
-    return Node(settings, host=HostFacts(underlay=underlay), encryption=Encryption(mode))
+    return Node(settings, host=HostFacts(underlay=underlay), paths=PeerPaths(mode))
 
 
 @pytest.mark.parametrize("mode", Mode)

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from services.router.tests.encryption import path, tell_endpoint
 from services.router.tests.router_world import (
     KEY,
     OVERLAY,
@@ -24,11 +25,12 @@ from weave_model.errors import DomainError, NotReady
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.attach.attachments import Phase, Standing
+from weave_router.core.encryption import Mode
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.rules.connections import Connection
 from weave_router.core.state import KernelState
 from weave_router.errors import NoEntry
-from weave_router.paths.path_status import path_statuses
+from weave_router.service import write_path
 from weave_runtime.testing.store import MemoryBackend
 
 
@@ -60,6 +62,8 @@ async def test_router_is_ready_after_the_routes_to_all_peers_exist(world: World)
 
 async def test_restart_keeps_the_tunnel_to_an_owner_that_gossip_has_forgotten(world: World) -> None:
     async with world.router() as router:
+        tell_endpoint(router, Mode.OFF)
+        await router.reconciler.settled()
         rings, before = router.node.mesh.rings, world.kernel.found(())
     async with world.router(knows=False) as router:
         await router.host.find_uplinks()
@@ -211,7 +215,7 @@ async def test_reset_removes_everything_and_goes_idle(world: World) -> None:
         assert left == ["net.ipv4.ip_forward=1"]
         assert world.kernel.found(()).links == frozenset()
         assert "restart the router" in router.not_ready()
-        assert path_statuses(router.node) == []
+        assert router.node.peer_paths() == {}
         await router.reconciler.settled()
         assert world.kernel.found(()).links == frozenset()
     assert world.kernel.tracking.connections == set()
@@ -234,7 +238,9 @@ async def test_reset_is_complete_when_it_is_repeated_after_a_failure(
 
 async def test_path_statuses_have_the_underlay_address(world: World) -> None:
     async with world.router() as router:
-        (status,) = path_statuses(router.node)
+        tell_endpoint(router, Mode.OFF)
 
-        assert (status.peer, status.mtu) == (NAMES[1], 1450)
-        assert status.underlay == Prefix.parse("10.99.0.2")
+        status = write_path(router.node, NAMES[1], path(router))
+
+        assert (status.peer, status.mtu, status.device) == (str(NAMES[1]), 1450, "vxlan-6784")
+        assert status.underlay_address == status.vtep == status.endpoint_address == "10.99.0.2"

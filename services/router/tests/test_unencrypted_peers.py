@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import logging
 from dataclasses import replace
 
 import pytest
 
-from services.router.tests.encryption import KEY, PEER, tell_endpoint
+from services.router.tests.encryption import KEY, PEER, path, poll, tell_endpoint
 from services.router.tests.router_world import World
 from services.router.tests.worlds import NAMES
 from weave_model.prefix import Prefix
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.planner import routes
-from weave_router.core.planner.inputs import Path, PathKind
 from weave_router.core.unencrypted import Reason
-from weave_router.encryption.reason_keeper import PATIENCE_S, ReasonKeeper
-from weave_router.paths.path_status import path_statuses, why_not_encrypted
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
 
@@ -25,7 +21,7 @@ THIRD = NAMES[2]
 
 
 def reason(router: Router) -> Reason | None:
-    (status,) = path_statuses(router.node)
+    status = path(router).health
     return status.not_encrypted
 
 
@@ -47,7 +43,7 @@ async def test_reason_follows_the_peer_until_it_answers(world: World, mode: Mode
         await eventually(lambda: reason(router) is Reason.NO_ANSWER)
 
         world.kernel.wireguard.answering.add(KEY)
-        router.encryptor.refresh()
+        poll(router)
         await eventually(lambda: reason(router) is None)
 
 
@@ -62,46 +58,6 @@ async def test_node_without_wireguard_does_not_blame_its_peer(world: World) -> N
 async def test_node_that_is_off_names_no_reason(world: World) -> None:
     async with world.router() as router:
         assert reason(router) is None
-
-
-async def test_lasting_reason_is_a_problem_and_is_logged_once(
-    world: World, caplog: pytest.LogCaptureFixture
-) -> None:
-    caplog.set_level(logging.INFO)
-    async with world.router(encryption=Mode.PERMISSIVE) as router:
-        node, keeper = router.node, ReasonKeeper(router.node)
-        node.mesh.present = frozenset({PEER})
-        tell_endpoint(router)
-        await eventually(lambda: reason(router) is Reason.NO_ANSWER)
-
-        keeper.step(0)
-        keeper.step(PATIENCE_S - 1)
-        assert not list(node.problems)
-
-        keeper.step(PATIENCE_S)
-        keeper.step(PATIENCE_S + 1)
-        (problem,) = node.problems
-        assert problem.text.startswith(f"no encrypted packets pass to {PEER}")
-        assert "open UDP 6785" in problem.text
-        assert caplog.text.count("no encrypted packets: the peer does not answer") == 1
-
-        # On the way to `off`, peers stop encrypting one by one.
-        node.encryption.choose(Choice(1, Mode.OFF))
-        keeper.step(PATIENCE_S + 2)
-        assert not list(node.problems)
-
-
-async def test_reason_of_a_relayed_peer_names_the_unencrypted_half(world: World) -> None:
-    async with world.router(encryption=Mode.PERMISSIVE) as router:
-        node = router.node
-        node.paths.choose({THIRD: Path(PathKind.RELAY, via=PEER)}, changes=1)
-        tell_endpoint(router)
-        await eventually(lambda: why_not_encrypted(node, THIRD) is Reason.NO_RELAY)
-
-        world.kernel.wireguard.answering.add(KEY)
-        node.learn_endpoints({PEER: replace(node.mesh.endpoints[PEER], sends_clear=True)})
-        router.encryptor.refresh()
-        await eventually(lambda: why_not_encrypted(node, THIRD) is Reason.RELAY)
 
 
 @pytest.mark.parametrize(
@@ -119,9 +75,10 @@ async def test_relay_sends_no_packet_of_a_strict_node_unencrypted(
     """The peer has lost its key. The third node may not know that yet."""
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         node = router.node
-        node.encryption.choose(Choice(1, chosen))
+        node.paths.own.choice = Choice(1, chosen)
         tell_endpoint(router, Mode.PERMISSIVE, b"")
         keyless = node.mesh.endpoints[PEER]
         node.learn_endpoints({PEER: keyless, THIRD: replace(keyless, offer=Offer(third))})
+        poll(router)
 
         assert routes.relayed(node.inputs()) == ([] if relays else [Prefix.parse("10.40.0.0/13")])

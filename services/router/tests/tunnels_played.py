@@ -13,7 +13,7 @@ from weave_model.prefix import Prefix
 from weave_router.core.paths import path_choice
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.prober import Probe, Prober, Target
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 
 MTU = 1450
 # The time until all nodes know a changed document.

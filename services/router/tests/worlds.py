@@ -8,7 +8,9 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.attach.ports import Port
-from weave_router.core.planner.inputs import Inputs, Options, Path, PathKind, Peer
+from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.planner.peer_path import Path, PathKind
+from weave_router.testing.paths import with_path, with_peers
 
 NAMES = [PeerName(b"\x02\0\0\0\0" + bytes([number])) for number in range(1, 6)]
 SELF = NAMES[0]
@@ -100,12 +102,17 @@ def inputs(draw: st.DrawFn) -> Inputs:
     )
     known_rings = {V4.family: draw(rings(V4)), V6.family: draw(rings(V6))}
     overlay = (Prefix.host(Family.IPV4, V4.address + 1), Prefix.host(Family.IPV6, V6.address + 1))
-    return Inputs(
+    made = Inputs(
         options=options,
         overlay=draw(st.sampled_from([overlay, overlay[:1], None])),
         rings=draw(st.sampled_from([known_rings, None])),
-        peers=draw(st.one_of(peers(), st.none())),
         ports=draw(ports()),
-        paths=draw(paths()),
-        owners=draw(st.dictionaries(st.just(Prefix.parse("10.99.0.2")), st.sampled_from(NAMES))),
     )
+    known = draw(st.one_of(peers(), st.none()))
+    if known is None:
+        return made
+    owners = {address: peer.name for peer in known for address in peer.underlay}
+    made = with_peers(made, known, owners)
+    for name, route in draw(paths()).items():
+        made = with_path(made, name, route=route) if name in made.paths else made
+    return made

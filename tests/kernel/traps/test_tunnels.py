@@ -13,7 +13,7 @@ from tests.kernel.traps.filters import Filters
 from tests.kernel.traps.talk import assert_all_talk, sees
 from weave_model.prefix import Prefix
 from weave_router.core.changes.diff import Add
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import FdbEntry
 
 pytestmark = pytest.mark.kernel

@@ -11,10 +11,8 @@ from dataclasses import replace
 from weave_router.core import naming
 from weave_router.core.attach import sandbox
 from weave_router.core.attach.adoption import Evidence, confirmed, rebuild
-from weave_router.core.paths.path_adoption import adopt
-from weave_router.core.planner.tunnels import on_spare_port
-from weave_router.core.state import FdbEntry, KernelState, Route
-from weave_router.encryption.mode_keeper import ModeKeeper
+from weave_router.core.chosen_mode import StoredMode
+from weave_router.core.state import FdbEntry, KernelState
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import PodFound
 from weave_router.node.node import Node
@@ -26,22 +24,18 @@ log = logging.getLogger(__name__)
 class Adoption:
     """Fills the node's facts from store and kernel at the start. Belongs to one event loop."""
 
-    def __init__(
-        self, node: Node, kernel: Kernel, executor: Executor, records: Records, modes: ModeKeeper
-    ) -> None:
+    def __init__(self, node: Node, kernel: Kernel, executor: Executor, records: Records) -> None:
         self._node = node
         self._kernel = kernel
         self._executor = executor
         self._records = records
-        self._modes = modes
         # As stored.
         self._facts = NodeFacts()
-        # The routes in the kernel at the start. Empty as soon as their paths are adopted.
-        self._routes: frozenset[Route] = frozenset()
+        # The FDB at the start. Empty as soon as its peers are adopted.
         self._fdb: frozenset[FdbEntry] = frozenset()
 
-    async def start(self) -> KernelState:
-        """Takes over attachments and facts. Returns what the kernel holds, and changes nothing."""
+    async def start(self) -> tuple[KernelState, StoredMode | None]:
+        """Takes over attachments and facts. Returns what the kernel holds, and the stored mode."""
         records, facts = await self._records.load()
         loop = asyncio.get_running_loop()
         found = await loop.run_in_executor(self._executor, self._kernel.found, ())
@@ -54,27 +48,21 @@ class Adoption:
         known = {*naming.PROBE_LINKS, *(record.link for record in records)}
         self._adopt_from_kernel([pod for pod in pods if pod.link.name not in known], found)
         node.data_path.adopt(found)
-        self._facts, self._routes, self._fdb = facts, found.routes, found.fdb
+        self._facts, self._fdb = facts, found.fdb
         if facts.name is not None:
             node.own.learn_name(facts.name, facts.underlay)
         if facts.overlay:
             node.own.learn_overlay(facts.overlay)
         node.own.expose(exposed=not facts.hidden)
-        self._modes.restore(facts.encryption)
         node.fast_path.loosen(facts.loosened)
-        return found
+        return found, facts.encryption
 
-    def adopt_paths(self) -> None:
-        """Keeps relays and ports in use until probes say otherwise. Waits for peers and ring."""
-        node = self._node
-        peers, rings = node.mesh.peers, node.mesh.rings
-        if self._routes and node.own.name and peers is not None and rings is not None:
-            node.mesh.adopt_peers(self._fdb)
-            peers = node.mesh.peers or ()
-            found, self._routes = self._routes, frozenset()
-            node.paths.adopt(adopt(node.own.name, found, peers, rings))
-            fdb, self._fdb = self._fdb, frozenset()
-            node.paths.ports.adopt(on_spare_port(fdb, peers))
+    def adopt_peers(self) -> None:
+        """Keeps the tunnels to peers that gossip has forgotten. Waits for peers and ring."""
+        mesh = self._node.mesh
+        if self._fdb and mesh.peers is not None and mesh.rings is not None:
+            mesh.adopt_peers(self._fdb)
+            self._fdb = frozenset()
 
     def store(self) -> None:
         """Stores the node's facts if they have changed. Never blocks."""
@@ -84,7 +72,7 @@ class Adoption:
             underlay=node.own.underlay,
             overlay=node.own.overlay or (),
             hidden=not node.own.exposed,
-            encryption=self._modes.stored,
+            encryption=node.paths.own.stored,
             loosened=node.fast_path.loosened,
         )
         if facts != self._facts:

@@ -4,6 +4,7 @@ own and reads all others."""
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from typing import TYPE_CHECKING, TypeVar
@@ -91,11 +92,17 @@ def endpoint(node: Node) -> bytes | None:
     if not node.data_path.stands and not node.data_path.inherits:
         # For other nodes the document is the sign that the tunnel answers.
         return None
-    if node.encryption.is_pending:
+    if node.paths.own.is_pending:
         # Without the key in it, other nodes would stop sending encrypted packets.
         return None
     mac = naming.tunnel_mac(node.own.name)
     return codec.write_endpoint(node.endpoint(), mac).SerializeToString()
+
+
+def reach(node: Node) -> bytes | None:
+    """This node's document about its tunnels. None: something is not known yet."""
+    found = node.paths.reach(time.monotonic())
+    return codec.write_reach(found).SerializeToString() if found is not None else None
 
 
 async def _set_aside(gossip: GossipAsyncStub, document: gossip_pb2.Document, reason: str) -> None:

@@ -88,7 +88,7 @@ async def follow_secrets(node: Node, gossip: SecretsAsyncStub) -> None:
     request = secrets_pb2.WatchSecretsRequest()
     async with aclosing(follow("secrets", gossip.WatchSecrets, request, decode)) as states:
         async for state in states:
-            node.encryption.learn_secrets(next(iter(state.items.values()), ()))
+            node.mesh.learn_secrets(next(iter(state.items.values()), ()))
             node.on_change()
 
 

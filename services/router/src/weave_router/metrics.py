@@ -6,18 +6,22 @@ This module imports `prometheus_client`, so import it only for a scrape.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import product
 from typing import get_args
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from weave_model.peer import PeerName
 from weave_router.core.attach.attachments import Phase
 from weave_router.core.encryption import Mode
-from weave_router.core.planner.inputs import PathKind
+from weave_router.core.planner.peer_path import (
+    PathKind,
+    PathState,
+    PeerPath,
+)
 from weave_router.crowding import Crowding
-from weave_router.paths.path_status import PathState, path_statuses, why_not_encrypted
 from weave_router.problems import Kind
 from weave_router.router import Router
 
@@ -34,18 +38,15 @@ class RouterCollector(Collector):
     def collect(self) -> Iterator[Family]:
         """All metric families, each complete."""
         router, node = self._router, self._router.node
-        yield self._connections()
-        yield self._unencrypted()
+        paths = node.peer_paths()
+        yield self._connections(paths)
+        yield self._unencrypted(paths)
         yield _gauge(
             "weave_trusted_peers",
             "Peers that get unencrypted packets of pods, because they are in a trusted subnet.",
-            sum(node.encryption.trust.is_clear(peer.name) for peer in node.others),
+            sum(path.health.is_trusted for path in paths.values()),
         )
-        # Counts paths that carry less than both ends allow. A small MTU of a peer
-        # is not a fault of the path.
-        paths = node.paths
-        limits = {peer: verdict.limit for peer, verdict in paths.verdicts.items()}
-        narrow = sum(0 < path.mtu < limits.get(p, path.mtu + 1) for p, path in paths.chosen.items())
+        narrow = sum(path.health.is_narrowed for path in paths.values())
         yield _gauge("weave_paths_narrowed", "Paths that carry less than both ends allow.", narrow)
         attachments = GaugeMetricFamily(
             "weave_attachments", "Interfaces of pods by state.", labels=["state"]
@@ -96,7 +97,11 @@ class RouterCollector(Collector):
                 node.data_path.drift.repairs,
             ),
             ("weave_router_rounds", "Comparisons of kernel and plan.", loop.rounds),
-            ("weave_path_changes", "How often a path to a peer was replaced.", node.paths.changes),
+            (
+                "weave_path_changes",
+                "How often a path to a peer was replaced.",
+                router.driver.report.changes,
+            ),
         ):
             yield CounterMetricFamily(name, text, value=value)
 
@@ -138,7 +143,7 @@ class RouterCollector(Collector):
             packets.add_metric([way], getattr(counters, way))
         yield packets
 
-    def _unencrypted(self) -> Family:
+    def _unencrypted(self, paths: Mapping[PeerName, PeerPath]) -> Family:
         """Only peers with a fault have a series, so a healthy cluster of any size has none."""
         family = GaugeMetricFamily(
             "weave_unencrypted_peer",
@@ -146,12 +151,12 @@ class RouterCollector(Collector):
             labels=["peer", "reason"],
         )
         node = self._router.node
-        for peer in node.others:
-            if reason := why_not_encrypted(node, peer.name):
-                family.add_metric([node.mesh.title(peer.name), reason.name.lower()], 1)
+        for peer, path in paths.items():
+            if reason := path.health.not_encrypted:
+                family.add_metric([node.mesh.title(peer), reason.name.lower()], 1)
         return family
 
-    def _connections(self) -> Family:
+    def _connections(self, paths: Mapping[PeerName, PeerPath]) -> Family:
         """Peers by state and path, like the overlay connections of Weave Net."""
         family = GaugeMetricFamily(
             "weave_connections",
@@ -159,8 +164,8 @@ class RouterCollector(Collector):
             labels=["state", "type", "encryption"],
         )
         node = self._router.node
-        counts = Counter((s.state, s.kind, s.is_encrypted) for s in path_statuses(node))
-        words = {False: ""} if node.encryption.mode is Mode.OFF else {False: "", True: "yes"}
+        counts = Counter((p.health.state, p.kind, p.health.is_encrypted) for p in paths.values())
+        words = {False: ""} if node.paths.own.mode is Mode.OFF else {False: "", True: "yes"}
         for state, kind, (is_encrypted, word) in product(PathState, PathKind, words.items()):
             family.add_metric([state.value, kind.value, word], counts[state, kind, is_encrypted])
         return family

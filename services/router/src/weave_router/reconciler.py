@@ -62,7 +62,16 @@ class _Round:
 class Reconciler:
     """Keeps the kernel in the desired state. Belongs to one event loop."""
 
-    def __init__(self, node: Node, kernel: Kernel, executor: Executor, locks: NamedLocks) -> None:
+    def __init__(
+        self,
+        node: Node,
+        kernel: Kernel,
+        executor: Executor,
+        locks: NamedLocks,
+        begin_round: Callable[[], Callable[[], None]],
+    ) -> None:
+        """`begin_round`: see `Driver.begin_round`."""
+        self._begin_round = begin_round
         self.rounds = 0
         self.refusals = Refusals(node.problems, node.settings.resync_interval_s)
         self._node = node
@@ -118,6 +127,7 @@ class Reconciler:
             await is_set_within(self._wake, limit)
 
     async def _round(self) -> list[Failed]:
+        end_round = self._begin_round()
         self._wake.clear()
         waiters, self._waiters = self._waiters, []
         lacks = self._node.lacks()
@@ -131,6 +141,7 @@ class Reconciler:
                 if not waiter.done():
                     waiter.set_exception(error)
             raise
+        end_round()
         for waiter in waiters:
             if not waiter.done():
                 waiter.set_result(None)

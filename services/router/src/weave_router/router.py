@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from weave_model.prefix import Prefix
 from weave_router.adoption import Adoption
@@ -13,16 +13,15 @@ from weave_router.attach.sandbox_guard import SandboxGuard
 from weave_router.attach.sandbox_repairs import SandboxRepairs
 from weave_router.config import Config, Drift
 from weave_router.core.attach.attachments import Record
+from weave_router.core.paths.peer_paths import PeerPaths
+from weave_router.driver import Driver
 from weave_router.drops import Drops
-from weave_router.encryption.encryptor import Encryptor
 from weave_router.fast_path import FastPathKeeper
 from weave_router.host import Host
 from weave_router.kernel.api import Kernel
 from weave_router.kernel_events import KernelEvents
-from weave_router.node.encryption import Encryption
 from weave_router.node.facts import Settings
 from weave_router.node.node import Node
-from weave_router.node.trust_facts import TrustFacts
 from weave_router.reconciler import Reconciler
 from weave_router.records import Records
 from weave_router.threads import Threads
@@ -49,23 +48,24 @@ class Router:
                 resync_interval_s=config.resync_interval.total_seconds(),
                 gateways=config.gateway_pods,
             ),
-            encryption=Encryption(config.encryption, trust=TrustFacts(config.trusted_subnets)),
+            paths=PeerPaths(config.encryption, config.trusted_subnets),
             on_change=self._on_change,
         )
-        self._on_facts: Callable[[], None] = lambda: None
         self._threads = threads = Threads()
         self.attacher = Attacher(node, kernel, threads.attach, records)
-        self.reconciler = Reconciler(node, kernel, threads.reconcile, self.attacher.locks)
-        self.encryptor = Encryptor(node, kernel, threads.reconcile, self.reconciler)
+        self.driver = Driver(node, kernel, threads.reconcile, self._replan)
+        self.reconciler = Reconciler(
+            node, kernel, threads.reconcile, self.attacher.locks, self.driver.begin_round
+        )
         self.fast_path = FastPathKeeper(node, kernel, threads.reconcile, self.reconciler)
-        self.host = Host(node, kernel, threads.reconcile, self._on_host_changed)
+        self.host = Host(node, kernel, threads.reconcile, self._replan)
         self.events = KernelEvents(node, kernel, self.reconciler, self.host, self.fast_path)
         repairs = SandboxRepairs(node, kernel, threads.attach, records, self.attacher.locks)
         self.sandboxes = SandboxGuard(node, kernel, threads.attach, repairs)
         self.attacher.when_changed(self._on_attached, self.sandboxes.release)
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
         self.drops = Drops(kernel, threads.reconcile)
-        self._adoption = Adoption(node, kernel, threads.reconcile, records, self.encryptor.modes)
+        self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
     async def start(self) -> None:
         """Takes over what store and kernel hold, and checks the host. Does not
@@ -73,8 +73,8 @@ class Router:
 
         Raises RangeOverlap and WeaveNetRuns if the router never ran here before.
         """
-        found = await self._adoption.start()
-        await self.encryptor.adopt(found)
+        found, stored = await self._adoption.start()
+        await self.driver.adopt(found, stored)
         await self.fast_path.adopt()
         await self.host.check(is_first=self.node.own.name is None and not found.routes)
 
@@ -106,7 +106,7 @@ class Router:
         # A reset that failed is repeated, and then the node is idle already.
         options = None if self.node.lacks_facts() else self.node.options()
         self.node.retire()
-        self._on_facts()
+        self.driver.decide()
         await self.attacher.close()
         await self.sandboxes.repairs.close()
         self._stop_watching()
@@ -118,13 +118,9 @@ class Router:
         await self._adoption.stored()
         return left
 
-    def when_facts_change(self, callback: Callable[[], None]) -> None:
-        """Sets the function that is called when the facts about the node have changed."""
-        self._on_facts = callback
-
     def not_ready(self) -> str:
         """The reason why a new pod would have no network. Empty: it would have one."""
-        return self.node.not_ready() or self.encryptor.modes.why_not_followed()
+        return self.node.not_ready() or self.node.paths.own.why_not_followed()
 
     def _stop_watching(self) -> None:
         self.events.close()
@@ -135,17 +131,13 @@ class Router:
         self.fast_path.refresh()
         await self.sandboxes.watch(record)
 
-    def _on_host_changed(self) -> None:
+    def _replan(self) -> None:
+        self.driver.refresh()
         self.fast_path.refresh()
-        self._on_facts()
+        self._adoption.store()
         self.reconciler.request()
 
     def _on_change(self) -> None:
-        self._adoption.adopt_paths()
-        self.node.settle_claims()
-        self.encryptor.refresh()
-        self.fast_path.refresh()
-        self._on_facts()
+        self._adoption.adopt_peers()
         self.host.follow_facts()
-        self._adoption.store()
-        self.reconciler.request()
+        self._replan()

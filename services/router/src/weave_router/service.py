@@ -8,6 +8,7 @@ from typing import Any
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterServicer
 from weave_model.errors import Invalid
+from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router import codec
 from weave_router.answers.connection_tracer import ConnectionTracer
@@ -15,28 +16,16 @@ from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Phase, Record, Standing
-from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import Found
-from weave_router.core.planner.inputs import PathKind
+from weave_router.core.planner.peer_path import (
+    PathKind,
+    PeerPath,
+)
 from weave_router.inputs import OVERLAY_KEY
-from weave_router.paths.path_status import PathState, PathStatus, path_statuses
+from weave_router.node.node import Node
 from weave_router.router import Router
 from weave_runtime.messages import read_address, read_key, write_address, write_key, write_route
 from weave_runtime.store import unreadable
-
-_PATH_KINDS = {
-    PathKind.NONE: pb.PATH_KIND_NONE,
-    PathKind.DIRECT: pb.PATH_KIND_DIRECT,
-    PathKind.VXLAN: pb.PATH_KIND_VXLAN,
-    PathKind.RELAY: pb.PATH_KIND_RELAY,
-}
-
-_PATH_STATES = {
-    PathState.ESTABLISHED: pb.PATH_STATE_ESTABLISHED,
-    PathState.PENDING: pb.PATH_STATE_PENDING,
-    PathState.FAILED: pb.PATH_STATE_FAILED,
-    PathState.UNKNOWN: pb.PATH_STATE_UNKNOWN,
-}
 
 
 class RouterService(RouterServicer):
@@ -166,14 +155,14 @@ class RouterService(RouterServicer):
         mode = codec.read_mode(request.mode)
         if mode is None:
             raise Invalid(f"mode of encryption {request.mode}: use off, permissive or on")
-        self._router.encryptor.modes.choose(mode)
+        self._router.driver.choose_mode(mode)
         return pb.SetEncryptionResponse()
 
     async def RotateKeys(
         self, request: pb.RotateKeysRequest, context: Any
     ) -> pb.RotateKeysResponse:
         """See the proto."""
-        self._router.encryptor.keys.rotate()
+        self._router.driver.rotate_keys()
         return pb.RotateKeysResponse()
 
     async def Reset(self, request: pb.ResetRequest, context: Any) -> pb.ResetResponse:
@@ -192,30 +181,7 @@ class RouterService(RouterServicer):
             overlay_addresses=map(str, node.own.overlay or ()),
             exposed=node.own.exposed,
             mtu=node.mtu,
-            paths=[
-                pb.GetStatusResponse.Path(
-                    peer=str(status.peer),
-                    kind=_kind(status),
-                    via=str(status.via) if status.via is not None else "",
-                    underlay_address=write_address(status.underlay) if status.underlay else "",
-                    udp_port=status.port,
-                    mtu=status.mtu,
-                    rtt_s=status.rtt_s,
-                    loss_percent=status.loss_percent,
-                    last_error=status.last_error,
-                    state=_PATH_STATES[status.state],
-                    encrypted=status.is_encrypted,
-                    peer_encryption=codec.write_mode(endpoint.offer.mode if endpoint else Mode.OFF),
-                    peer_sends_clear=endpoint is None or endpoint.sends_clear,
-                    peer_changes_keys=endpoint is not None and bool(endpoint.offer.next_key),
-                    not_encrypted_reason=status.not_encrypted.value if status.not_encrypted else "",
-                    trusted=status.is_trusted,
-                    not_trusted_reason=node.encryption.trust.obstacle(status.peer),
-                    peer_trusts=endpoint is not None and endpoint.offer.consent.is_used,
-                )
-                for status in path_statuses(router.node)
-                for endpoint in [node.mesh.endpoints.get(status.peer)]
-            ],
+            paths=[write_path(node, *each) for each in node.peer_paths().items()],
             attachments=len(node.attachments),
             repairs=router.node.data_path.drift.repairs,
             drift=[
@@ -226,13 +192,13 @@ class RouterService(RouterServicer):
             ],
             opened_chains=router.reconciler.opened_chains,
             blocked_by=node.data_path.blocked_by,
-            encryption=codec.write_mode(node.encryption.mode),
+            encryption=codec.write_mode(node.paths.own.mode),
             sends_clear=node.sends_clear,
-            chosen_encryption=codec.write_mode(node.encryption.chosen),
+            chosen_encryption=codec.write_mode(node.paths.own.chosen),
             fast_path=_fast_path(node.fast_path.found),
-            changes_keys=node.encryption.keys.is_changing,
-            key_round=node.encryption.keys.round,
-            trusted_subnets=map(str, node.encryption.trust.subnets),
+            changes_keys=node.paths.own.progress.is_changing,
+            key_round=node.paths.own.progress.round,
+            trusted_subnets=map(str, node.paths.subnets),
             problems=[
                 pb.GetStatusResponse.Problem(kind=p.kind, text=p.text, stops_pods=p.stops_pods)
                 for p in node.problems
@@ -290,7 +256,36 @@ def _item(record: Record, standing: Standing) -> pb.ListAttachmentsResponse.Item
     )
 
 
-def _kind(status: PathStatus) -> pb.PathKind.ValueType:
-    if status.is_tcp:
-        return pb.PATH_KIND_TCP
-    return pb.PATH_KIND_SLEEVE if status.is_sleeve else _PATH_KINDS[status.kind]
+def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusResponse.Path:
+    """The status of a path."""
+    health, hop, inside, endpoint = path.health, path.hop, path.wireguard, path.endpoint
+    facts, quality, vtep = node.paths.facts, node.paths.quality(peer), path.vtep(hop)
+    kind, is_tunnel, offer = path.kind.name, path.kind is PathKind.VXLAN, facts.offer(peer)
+    if is_tunnel and inside and health.is_encrypted:
+        kind = "TCP" if inside.is_tcp else "SLEEVE" if inside.is_sleeve else kind
+    return pb.GetStatusResponse.Path(
+        peer=str(peer),
+        kind=pb.PathKind.Value(f"PATH_KIND_{kind}"),
+        transport=pb.Transport.Value(f"TRANSPORT_{path.transport.name}"),
+        state=pb.PathState.Value(f"PATH_STATE_{health.state.name}"),
+        via=str(path.route.via or ""),
+        device=path.device(min(node.families), node.paths.wanted.paths),
+        tunnel_device=hop.device if hop else "",
+        wireguard_device=inside.device if inside else "",
+        vtep=write_address(vtep) if vtep else "",
+        underlay_address=write_address(hop.address) if hop else "",
+        endpoint_address=write_address(endpoint.host) if endpoint else "",
+        udp_port=endpoint.port if endpoint and is_tunnel else 0,
+        mtu=health.mtu,
+        rtt_s=quality.rtt_s,
+        loss_percent=quality.loss_percent,
+        last_error=health.error,
+        encrypted=health.is_encrypted,
+        not_encrypted_reason=health.not_encrypted.value if health.not_encrypted else "",
+        trusted=health.is_trusted,
+        not_trusted_reason=path.trust.value if path.trust and not health.is_trusted else "",
+        peer_encryption=codec.write_mode(offer.mode),
+        peer_sends_clear=facts.sends_clear(peer),
+        peer_changes_keys=bool(offer.next_key),
+        peer_trusts=offer.consent.is_used,
+    )

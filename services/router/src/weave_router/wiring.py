@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -24,18 +24,17 @@ from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
 from weave_router.core.paths.path_choice import Reach
+from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.crowding import Crowding
 from weave_router.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
-from weave_router.encryption.tcp_path_keeper import TcpPathKeeper
+from weave_router.driver import Echo
 from weave_router.errors import KernelRefused
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
 from weave_router.kernel.probes.echo import EchoSocket
 from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
-from weave_router.paths.path_finder import Echoes, PathFinder
-from weave_router.paths.port_finder import PortFinder, bound
 from weave_router.problems import Problem
 from weave_router.questions import answer_questions
 from weave_router.records import STATE_FORMAT, Records, prepare
@@ -120,11 +119,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
         supervisor.start("reconcile", router.reconciler.run())
         supervisor.start("host", router.host.follow())
-        supervisor.start("encryption", router.encryptor.run())
         supervisor.start("fast path", router.fast_path.run())
-        tcp_paths = TcpPathKeeper(router.node, gossip)
-        router.encryptor.when_tcp_is_needed(tcp_paths.refresh)
-        supervisor.start("TCP paths", tcp_paths.run())
         secrets = SecretsStub(gossip_channel)
         supervisor.start("secrets", inputs.follow_secrets(router.node, secrets))
         supervisor.start("peers", inputs.follow_peers(router.node, gossip))
@@ -137,13 +132,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         router.reconciler.when_standing(check.request)
         router.events.when_disturbed(check.request)
         supervisor.start("data path", check.run())
-
-        def on_states() -> None:
-            check.request()
-            # It looks for silent peers at other ports.
-            router.encryptor.refresh()
-
-        _find_paths(config, supervisor, router, gossip, pods.echo, on_states)
+        router.driver.report.on_states = check.request
+        _find_paths(config, supervisor, router, gossip, pods.echo)
         if not router.node.data_path.inherits:
             supervisor.start("lone pods", warn_of_lone_pods())
         await supervisor.stopped()
@@ -171,65 +161,32 @@ def _find_paths(
     router: Router,
     gossip: GossipAsyncStub,
     pod_echo: PodEcho,
-    on_states: Callable[[], None],
 ) -> None:
     node = router.node
+    echoes: dict[ProbeKind, Echo] = {ProbeKind.POD: pod_echo}
     try:
-        echoes = Echoes(
-            tunnel=EchoSocket(Family.IPV6, config.proc_sys) if node.host.has_ipv6 else None,
-            ipv4_tunnel=EchoSocket(Family.IPV4, config.proc_sys),
-            direct=EchoSocket(Family.IPV4, config.proc_sys) if config.direct else None,
-            pod=pod_echo,
-        )
+        echoes[ProbeKind.IPV4_TUNNEL] = EchoSocket(Family.IPV4, config.proc_sys)
+        if node.host.has_ipv6:
+            echoes[ProbeKind.TUNNEL] = EchoSocket(Family.IPV6, config.proc_sys)
+        if config.direct:
+            echoes[ProbeKind.DIRECT] = EchoSocket(Family.IPV4, config.proc_sys)
     except OSError as error:
         text = f"cannot probe the paths to the peers: {error}"
         node.problems.tell("probes", [Problem("not-probed", text)])
-        return
-
-    def on_chosen() -> None:
-        router.reconciler.request()
-        router.fast_path.refresh()
-
-    finder = PathFinder(node, echoes, on_chosen, on_states=on_states)
-    router.when_facts_change(finder.refresh)
-    supervisor.start("ports", _find_ports(router, finder))
+        echoes = {}
 
     def on_endpoints(found: Mapping[PeerName, Endpoint]) -> None:
         node.learn_endpoints(found)
-        router.encryptor.refresh()
-        router.fast_path.refresh()
-        finder.refresh()
-        # They say which peers may send without a tunnel, and how to probe tunnels.
-        router.reconciler.request()
+        router.driver.refresh()
 
     def on_reaches(found: Mapping[PeerName, Reach]) -> None:
         node.mesh.learn_reaches(found)
-        finder.refresh()
+        router.driver.refresh()
 
-    def reach() -> bytes | None:
-        found = finder.reach()
-        return codec.write_reach(found).SerializeToString() if found is not None else None
-
-    supervisor.start("probes", finder.run())
-    supervisor.start("paths", Publisher(gossip, TOPIC_PATHS, reach).run())
+    bind = partial(TrialSocket, has_ipv6=node.host.has_ipv6)
+    supervisor.start("paths", router.driver.run(gossip, echoes, bind))
+    supervisor.start("reach", Publisher(gossip, TOPIC_PATHS, lambda: documents.reach(node)).run())
     endpoints = follow_documents(gossip, TOPIC_ENDPOINTS, codec.read_endpoint, on_endpoints)
     reaches = follow_documents(gossip, TOPIC_PATHS, codec.read_reach, on_reaches)
     supervisor.start("watch endpoints", endpoints)
     supervisor.start("watch paths", reaches)
-
-
-async def _find_ports(router: Router, paths: PathFinder) -> None:
-    node = router.node
-    wire = await bound(lambda: TrialSocket(has_ipv6=node.host.has_ipv6), node.problems)
-
-    def on_chosen() -> None:
-        router.reconciler.request()
-        router.fast_path.refresh()
-        router.encryptor.refresh()
-
-    finder = PortFinder(node, wire, on_chosen, router.encryptor.expect_move)
-    paths.when_judged(finder.refresh)
-    router.encryptor.when_places_change(finder.refresh)
-    # Paths may have been judged while another program had the port.
-    finder.refresh()
-    await finder.run()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from weave_model.prefix import Family, format_address
 from weave_router.checks.probe_place import Bench
+from weave_router.core.encryption import Stage
 from weave_router.core.paths.tunnel_health import Standing, TunnelHealth
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import MESH_PORT, TUNNEL_PORT, wireguard_port
@@ -62,7 +63,8 @@ class TunnelCheck:
         node = self._node
         if self._health is None:
             self._health = TunnelHealth(had_peers=node.data_path.inherits)
-        probed = node.mesh.present.difference(node.encryption.held)
+        held = (p for p, path in node.paths.wanted.paths.items() if path.stage is Stage.HOLD)
+        probed = node.mesh.present.difference(held)
         seen = {p: v.state for p, v in node.paths.verdicts.items() if p in probed}
         working = [state for peer, state in seen.items() if peer in node.mesh.endpoints]
         standing = self._health.judge(seen.values(), working, self._clock())
@@ -91,7 +93,7 @@ class TunnelCheck:
 
     def _probes(self) -> list[str]:
         """Matches for the probes inside tunnels."""
-        ends = [address for _, address in self._node.probe_ends().values()]
+        ends = [path.probe[1] for path in self._node.peer_paths().values() if path.probe]
         bare = [format_address(a.family, a.address) for a in ends if a.family is Family.IPV4]
         named = ", ".join(bare[:_MAX_ENDS])
         by_ipv4 = [f"ip {end} {{ {named} }} {ECHO}" for end in ("saddr", "daddr") if named]
@@ -131,11 +133,10 @@ class TunnelCheck:
 
 def outer_ports(node: Node) -> list[int]:
     """The UDP ports that the packets of tunnels use between the nodes."""
-    peers = {peer.name for peer in node.others}
-    encrypted = {peer for peer in peers if node.encryption.applied.stage(peer).is_encrypted}
-    ports = [TUNNEL_PORT] if peers != encrypted or not peers else []
-    if encrypted:
-        ports += sorted(map(wireguard_port, node.encryption.progress.rounds))
+    encrypted = {path.stage.is_encrypted for path in node.paths.applied.paths.values()}
+    ports = [] if encrypted == {True} else [TUNNEL_PORT]
+    if any(encrypted):
+        ports += sorted(map(wireguard_port, node.paths.own.progress.rounds))
     return ports
 
 

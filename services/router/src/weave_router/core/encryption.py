@@ -8,10 +8,8 @@ that the other one drops.
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
 from dataclasses import dataclass
 
-from weave_model.peer import PeerName
 from weave_router.core.key_change import START, Progress
 from weave_router.core.trust import NO_CONSENT, Consent
 
@@ -36,6 +34,13 @@ class Stage(enum.Enum):
     TRUSTED = "trusted"
     # This node does not encrypt, and the peer accepts nothing else. So it gets no packets.
     HOLD = "hold"
+    # The mode of the peer is not known yet, and may be `on`. So it gets no packets.
+    WAIT = "wait"
+
+    @property
+    def is_plain(self) -> bool:
+        """Does the peer get unencrypted packets?"""
+        return self in (Stage.LISTEN, Stage.TRY, Stage.TRUSTED)
 
     @property
     def is_encrypted(self) -> bool:
@@ -82,6 +87,8 @@ def stage(
     """
     if mode is Mode.ON:
         return Stage.REFUSE
+    if offer is None and before is Stage.WAIT:
+        return before
     if mode is Mode.OFF or not has_device:
         is_refused = before is Stage.HOLD if offer is None else offer.mode is Mode.ON
         return Stage.HOLD if is_refused else Stage.LISTEN
@@ -90,12 +97,4 @@ def stage(
         return Stage.SEND if before.is_protected or before is Stage.HOLD else Stage.LISTEN
     if offer.mode is Mode.OFF or not offer.key:
         return Stage.LISTEN
-    if is_answered or before.is_protected or offer.mode is Mode.ON:
-        return Stage.SEND
-    return Stage.TRY
-
-
-def sends_clear(stages: Mapping[PeerName, Stage]) -> bool:
-    """Does this node send unencrypted packets to a peer that it does not trust? Then the cluster
-    cannot become `on`."""
-    return any(not each.is_protected for each in stages.values())
+    return Stage.SEND if is_answered or before.is_protected or offer.mode is Mode.ON else Stage.TRY

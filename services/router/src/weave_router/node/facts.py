@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.gateways import Gateway
 from weave_router.core.attach.ports import Port
-from weave_router.core.paths.liveness import State
-from weave_router.core.paths.prober import Quality, Verdict
+from weave_router.core.paths.tunnel_health import NO_ANSWER
 from weave_router.core.planner.flow_cache import FastPath, Found
-from weave_router.core.planner.inputs import Path
 from weave_router.core.planner.overlap import HostRoute
+from weave_router.core.planner.peer_path import PathState, PeerPath
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
 from weave_router.node.drift import DriftNotes
-from weave_router.node.port_facts import PortFacts
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,44 +99,6 @@ class HostFacts:
 
 
 @dataclass(slots=True)
-class Paths:
-    """The paths to the peers. `PathFinder` reports these facts."""
-
-    # The results of this node's probes.
-    verdicts: Mapping[PeerName, Verdict] = field(default_factory=dict)
-    chosen: Mapping[PeerName, Path] = field(default_factory=dict)
-    # How often a path was replaced by another.
-    changes: int = 0
-    # The latest measurements of the path to a peer.
-    quality: Callable[[PeerName], Quality] = lambda _: Quality()
-    ports: PortFacts = field(default_factory=PortFacts)
-    # Since when the tunnel to a peer is inside WireGuard, on the clock of the probes.
-    encrypted_since: Mapping[PeerName, float] = field(default_factory=dict)
-
-    def learn_encrypted(self, peers: Iterable[PeerName], now: float) -> None:
-        """Takes the peers whose tunnels are inside WireGuard."""
-        self.encrypted_since = {peer: self.encrypted_since.get(peer, now) for peer in peers}
-
-    def measure_by(self, quality: Callable[[PeerName], Quality]) -> None:
-        """Sets the function that returns the latest measurements."""
-        self.quality = quality
-
-    def learn_verdicts(self, verdicts: Mapping[PeerName, Verdict]) -> bool:
-        """Takes the results of the probes. Returns whether they show other states than before."""
-        before, self.verdicts = self.verdicts, verdicts
-        return _states(verdicts) != _states(before)
-
-    def choose(self, paths: Mapping[PeerName, Path], *, changes: int) -> None:
-        """Replaces the paths. `changes`: how many of them are different."""
-        self.chosen = paths
-        self.changes += changes
-
-    def adopt(self, paths: Mapping[PeerName, Path]) -> None:
-        """Takes paths that a former process chose. Those chosen since then stay."""
-        self.chosen = {**paths, **self.chosen}
-
-
-@dataclass(slots=True)
 class DataPath:
     """Whether this node's kernel carries packets of pods. `Reconciler` and `DataPathCheck` report
     these facts."""
@@ -170,6 +130,18 @@ class DataPath:
             # A rule of the administrator may need the mark.
             self.refusing |= {LEGACY_CHAIN}
         self.inherits = bool(found.routes)
+
+    def corrected(self, peer: PeerName, path: PeerPath) -> PeerPath:
+        """The path, with the chains of this host that refuse its packets or its probes."""
+        state = path.health.state
+        if chains := self.blocked_by or self.barred.get(peer):
+            state, error = PathState.FAILED, f"refused here by {chains}"
+        elif self.untested_by and path.health.error == NO_ANSWER:
+            state = PathState.UNKNOWN if state is PathState.FAILED else state
+            error = f"probes are refused by {self.untested_by}"
+        else:
+            return path
+        return replace(path, health=replace(path.health, state=state, error=error))
 
     def complete(self) -> None:
         """Devices, rules and routes to all other nodes are complete."""
@@ -239,7 +211,3 @@ class FastPathFacts:
     def restore(self) -> None:
         """The settings have their former values again."""
         self.loosened = frozenset()
-
-
-def _states(verdicts: Mapping[PeerName, Verdict]) -> set[State]:
-    return {verdict.state for verdict in verdicts.values()}

@@ -10,10 +10,10 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address
 from weave_model.ring import RingView
 from weave_router.core import naming
-from weave_router.core.paths.claims import claimants, settle
+from weave_router.core.paths.claims import claimants
 from weave_router.core.paths.path_choice import Reach
-from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Endpoint, Peer
+from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import FdbEntry
 from weave_router.problems import Problem
 
@@ -38,8 +38,8 @@ class Mesh:
     reaches: Mapping[PeerName, Reach] = field(default_factory=dict)
     # False until gossip has sent the documents of other routers.
     knows_endpoints: bool = False
-    # The owners of the underlay addresses that several peers claim.
-    owners: Mapping[Prefix, PeerName] = field(default_factory=dict)
+    # The current one comes first. None: gossip has not told them yet.
+    secrets: tuple[MeshSecret, ...] | None = None
 
     def title(self, peer: PeerName) -> str:
         """The name of a peer in logs and status."""
@@ -99,13 +99,17 @@ class Mesh:
         kept = self._of_peers(self.endpoints) if keeps_old else {}
         self.endpoints, self.knows_endpoints = {**kept, **told}, True
 
-    def settle_claims(self, own: PeerName, verdicts: Mapping[PeerName, Verdict]) -> list[Problem]:
-        """Decides which peer has an address that several claim. Returns a problem for each group of
-        such peers."""
-        claims = claimants(own, self.peers or ())
-        self.owners = settle(claims, verdicts, self.present, self.owners)
+    def learn_secrets(self, told: tuple[MeshSecret, ...]) -> None:
+        """Takes the secrets of the mesh."""
+        self.secrets = told
+
+    def describe_claims(
+        self, own: PeerName | None, owners: Mapping[Prefix, PeerName]
+    ) -> list[Problem]:
+        """A problem for each group of peers that claim one address."""
+        claims = claimants(own, self.peers or ()) if own and owners else {}
         places: dict[tuple[PeerName, ...], list[str]] = {}
-        for address, owner in sorted(self.owners.items()):
+        for address, owner in sorted(item for item in owners.items() if item[0] in claims):
             losers = sorted(name for name in claims[address] if name != owner)
             bare = format_address(address.family, address.address)
             places.setdefault((owner, *losers), []).append(bare)

@@ -13,14 +13,14 @@ from weave_router.core.attach.attachments import Attachments, Phase
 from weave_router.core.attach.sandbox import GATEWAY
 from weave_router.core.encryption import Mode
 from weave_router.core.mtu import MIN_IPV6_MTU, tunnel_mtu
-from weave_router.core.planner import wireguard
+from weave_router.core.paths.facts import Facts
+from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.core.planner.inputs import Endpoint, Inputs, Options, Peer
+from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.planner.precedence import outranked, table
-from weave_router.core.planner.probe_ends import probe_ends
 from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.unencrypted import why_no_tunnels
-from weave_router.node.encryption import Encryption
-from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer, Paths, Settings
+from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer, Settings
 from weave_router.node.mesh import Mesh
 from weave_router.problems import Problems
 
@@ -33,9 +33,9 @@ class Node:
     own: OwnPeer = field(default_factory=OwnPeer)
     mesh: Mesh = field(default_factory=Mesh)
     host: HostFacts = field(default_factory=HostFacts)
-    paths: Paths = field(default_factory=Paths)
+    # Only the driver changes it.
+    paths: PeerPaths = field(default_factory=PeerPaths)
     data_path: DataPath = field(default_factory=DataPath)
-    encryption: Encryption = field(default_factory=Encryption)
     fast_path: FastPathFacts = field(default_factory=FastPathFacts)
     attachments: Attachments = field(default_factory=Attachments)
     # Current faults of the data path. `problems` explains how to report one.
@@ -83,7 +83,7 @@ class Node:
 
     def too_narrow(self) -> str:
         """Why the overlay cannot carry full packets of IPv6. Empty: it can, or it need not."""
-        if self.encryption.mode is not Mode.OFF and (reason := self.cannot_encrypt()):
+        if self.paths.own.mode is not Mode.OFF and (reason := self.cannot_encrypt()):
             return reason
         underlay = self.host.underlay
         mtus = [(self._tunnel_mtu(f), underlay.narrowest(f).link) for f in self.tunnel_mtus]
@@ -100,7 +100,7 @@ class Node:
         encrypted = self._encrypted_mtu(family)
         settings = self.settings
         reserves = settings.reserves_mtu and not settings.mtu and encrypted >= MIN_IPV6_MTU
-        if reserves or self.encryption.mode is not Mode.OFF:
+        if reserves or self.paths.own.mode is not Mode.OFF:
             return encrypted
         return tunnel_mtu(family, self.host.underlay.narrowest(family).mtu)
 
@@ -117,12 +117,12 @@ class Node:
     @property
     def sends_clear(self) -> bool:
         """Does this node send unencrypted packets to a peer that it does not trust?"""
-        return self.encryption.sends_clear or self.fast_path.is_there
+        return self.paths.sends_clear or self.fast_path.is_there
 
     @property
     def may_be_direct(self) -> bool:
         """May packets to and from peers do without a tunnel? They would be clear."""
-        return self.settings.direct and self.encryption.mode is Mode.OFF
+        return self.settings.direct and self.paths.own.mode is Mode.OFF
 
     @property
     def families(self) -> frozenset[Family]:
@@ -155,16 +155,7 @@ class Node:
     def learn_endpoints(self, told: Mapping[PeerName, Endpoint]) -> None:
         """Takes what the other routers publish. If the node encrypts, the key of a known peer
         stays. gossip may have lost its state, and the packets of pods need the key."""
-        self.mesh.learn_endpoints(told, keeps_old=self.encryption.has_device)
-
-    def settle_claims(self) -> bool:
-        """Decides which peer has an address that several claim. True: an owner has changed."""
-        if self.own.name is None:
-            return False
-        before = self.mesh.owners
-        problems = self.mesh.settle_claims(self.own.name, self.paths.verdicts)
-        self.problems.tell("claims", problems)
-        return self.mesh.owners != before
+        self.mesh.learn_endpoints(told, keeps_old=bool(self.paths.own.names))
 
     def gateways(self, addresses: tuple[Prefix, ...]) -> list[Prefix]:
         """The gateway per family, in the order of the addresses."""
@@ -185,7 +176,7 @@ class Node:
             return f"no device has an underlay address of this peer ({addresses})"
         if Family.IPV6 in self.families and not self.host.has_ipv6:
             return "the kernel has no IPv6, which the IPv6 range needs: start it with IPv6"
-        if self.encryption.mode is not Mode.OFF:
+        if self.paths.own.mode is not Mode.OFF:
             # A small MTU only keeps new pods away. Running pods still need their routes.
             return why_no_tunnels(self.own.underlay, self.families, MIN_IPV6_MTU)
         return ""
@@ -194,7 +185,7 @@ class Node:
         """The reason why a new pod would have no network. Empty: it would have one."""
         if reason := self.no_attach() or self.problems.stopping():
             return reason
-        if not self.encryption.is_open and self.encryption.mode is not Mode.OFF:
+        if not self.paths.is_open and self.paths.own.mode is not Mode.OFF:
             return "waiting for the first encrypted packets from the other nodes"
         return "" if self.data_path.is_checked else "waiting for the first test packets"
 
@@ -236,11 +227,11 @@ class Node:
             routes_choose_source=self.host.underlay.routes_choose_source,
             has_ipv6=self.host.has_ipv6,
             direct=self.settings.direct,
-            encryption=self.encryption.mode,
+            encryption=self.paths.own.mode,
             fast_path=self.fast_path.is_possible,
-            wireguards=self.encryption.devices,
-            encrypts_by_process=self.encryption.is_process,
-            trusted_subnets=self.encryption.trust.subnets,
+            wireguards=self.paths.own.names,
+            encrypts_by_process=self.paths.own.is_sleeve,
+            trusted_subnets=self.paths.subnets,
         )
 
     def endpoint(self) -> Endpoint:
@@ -250,16 +241,35 @@ class Node:
             self.mtu,
             is_direct=self.may_be_direct,
             has_ipv6=self.host.has_ipv6,
-            offer=self.encryption.offer,
+            offer=self.paths.offer(),
             sends_clear=self.sends_clear,
-            choice=self.encryption.choice,
+            choice=self.paths.own.choice,
             has_spare_port=True,
         )
 
-    def probe_ends(self) -> dict[PeerName, tuple[str, Prefix]]:
-        """Device and address for the probes of each tunnel. Only valid if `lacks`
-        returns an empty text."""
-        return probe_ends(self.options(), self.others, self.mesh.endpoints)
+    def peer_paths(self) -> dict[PeerName, PeerPath]:
+        """The path to each peer, for status and metrics. Empty while the node is not set up."""
+        paths = {} if self.lacks() else self.paths.wanted.paths
+        return {peer: self.data_path.corrected(peer, path) for peer, path in paths.items()}
+
+    def facts(self) -> Facts:
+        """What the paths depend on."""
+        mesh, direct = self.mesh, "this node sends packets without a tunnel: turn `direct` off"
+        return Facts(
+            options=None if self.lacks() else self.options(),
+            underlay=self.own.underlay,
+            overlay=self.own.overlay or (),
+            uplinks=self.host.underlay.uplinks,
+            cannot_encrypt=direct if self.settings.direct else self.cannot_encrypt(),
+            has_flow_cache=self.fast_path.is_there,
+            secrets=mesh.secrets,
+            rings=mesh.rings,
+            peers=None if mesh.peers is None else tuple(self.others),
+            present=mesh.present,
+            endpoints=mesh.endpoints,
+            reaches=mesh.reaches,
+            knows_endpoints=mesh.knows_endpoints,
+        )
 
     def inputs(self) -> Inputs:
         """The inputs of the plan. Only valid if `lacks` returns an empty text."""
@@ -268,7 +278,7 @@ class Node:
             overlay=self.own.overlay,
             rings=self.mesh.rings,
             services=self.host.services,
-            peers=None if self.encryption.is_pending else self.mesh.peers,
+            paths=None if self.mesh.peers is None else self.paths.wanted.paths,
             ports=(
                 *self.data_path.probe_ports,
                 *(
@@ -278,45 +288,7 @@ class Node:
                 ),
             ),
             refusing=self.data_path.refusing,
-            paths=self.paths.chosen,
-            owners=self.mesh.owners,
-            probe_ends=self.probe_ends(),
-            direct=frozenset(peer.name for peer in self.mesh.peers or () if self.direct_link(peer)),
             host_routes=self.host.routes,
             separated=self.separated,
-            encrypted=self.encrypted(),
-            moved=self.encryption.keys.moved,
-            without_headers=self.encryption.keys.without_headers,
-            held_trust=self.encryption.trust.held,
-            trusted=self.encryption.trust.accepted,
-            trusting=self.encryption.trust.mutual,
-            has_strict_peer=self.encryption.has_strict_peer(self.mesh.endpoints.values()),
-            has_spare_port={p: each.has_spare_port for p, each in self.mesh.endpoints.items()},
-            spare=frozenset(filter(self.takes_spare_port, self.paths.ports.choice.spare)),
-            reopened=self.paths.ports.choice.reopened,
+            keeps_tunnels=self.paths.wanted.is_pending,
         )
-
-    def takes_spare_port(self, peer: PeerName) -> bool:
-        """Do unencrypted packets to the peer take it? Those to a trusted peer never do."""
-        is_chosen = peer in self.paths.ports.choice.spare
-        return is_chosen and not self.encryption.stage(peer).is_protected
-
-    def encrypted(self) -> dict[PeerName, tuple[Prefix, ...]]:
-        """The overlay addresses of all peers that get encrypted packets only. Empty: no packets."""
-        known = self.mesh.endpoints if self.encryption.has_device else {}
-        ends = wireguard.overlay_ends(known, self.mesh.rings or {})
-        others = (peer.name for peer in self.others)
-        inside = {p: ends.get(p, ()) for p in others if self.encryption.stage(p).is_encrypted}
-        return inside | dict.fromkeys(self.encryption.held, ())
-
-    def direct_link(self, peer: Peer) -> str:
-        """The underlay device for packets to and from a peer without a tunnel. Empty:
-        these are not allowed."""
-        endpoint = self.mesh.endpoints.get(peer.name)
-        address = next((a for a in peer.underlay if a.family is Family.IPV4), None)
-        if not self.may_be_direct or peer.name == self.own.name or address is None:
-            return ""
-        if endpoint is None or not endpoint.is_direct:
-            return ""
-        uplinks = self.host.underlay.uplinks
-        return next((uplink.name for uplink in uplinks if uplink.reaches(address)), "")

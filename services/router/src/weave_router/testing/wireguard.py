@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
+from weave_router.core.planner.underlay_search import Place
 from weave_router.core.planner.wireguard import Found, Tunnel
 
 
@@ -32,6 +33,8 @@ class FakeWireguard:
     without_headers: set[str] = field(default_factory=set)
     # Peers behind NAT, with the address that their packets come from.
     gateways: dict[bytes, Prefix] = field(default_factory=dict)
+    # Where the devices send the packets of these peers.
+    places: dict[bytes, Place] = field(default_factory=dict)
 
     def key(self, name: str) -> bytes:
         """The public key of a device."""
@@ -59,5 +62,6 @@ class FakeWireguard:
             by_tcp=frozenset(by_tcp),
             unreached=frozenset(unreached),
             sources={k: self.gateways.get(k, known[k].underlay[0]) for k in answered - by_tcp},
+            places=dict(self.places),
             without_headers=frozenset(known if name in self.without_headers else ()),
         )

@@ -1,16 +1,54 @@
-"""Derives paths from the routes in the kernel. They stay after a restart until probes disagree."""
+"""Derives paths from the kernel. They stay after a restart until probes disagree."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import RingView
 from weave_router.core import naming
-from weave_router.core.planner.inputs import Path, PathKind, Peer
+from weave_router.core.encryption import Stage
+from weave_router.core.planner import sets
+from weave_router.core.planner.inputs import Peer
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.planner.routes import blocks_by_owner
-from weave_router.core.state import Route, RouteKind
+from weave_router.core.state import KernelState, Route, RouteKind
+from weave_router.core.trust import Trust, covers
+
+
+class Inheritance:
+    """What the last process left in the kernel. Each part is taken once."""
+
+    def __init__(self, found: KernelState, universes: Sequence[Prefix]) -> None:
+        self._kernel: KernelState | None = found
+        self._trusted = sets.addresses("trusted", found.sets)
+        # An FDB entry is missing because the peer is `on`, or because another program deleted it.
+        known = (each.mac for each in found.neighbours if each.link in naming.VXLAN.values())
+        inside = {entry.mac for entry in found.fdb if covers(universes, [entry.remote])}
+        self._stages = dict.fromkeys(known, Stage.WAIT) | {
+            entry.mac: Stage.SEND if entry.mac in inside else Stage.LISTEN for entry in found.fdb
+        }
+        was_plain = any(e.mac not in inside and e.remote not in self._trusted for e in found.fdb)
+        self._default = Stage.LISTEN if was_plain else Stage.WAIT
+        # A peer that got no packets on purpose has its blocks in this set.
+        self.withheld_nothing = bool(self._stages) and not sets.addresses("relayed", found.sets)
+
+    def take(self, peer: Peer) -> tuple[Stage, Trust | None]:
+        """The first states of a peer. A new peer at a trusted address inherits no trust."""
+        found = self._stages.pop(naming.tunnel_mac(peer.name), None)
+        is_trusted = bool(peer.underlay) and self._trusted.issuperset(peer.underlay)
+        if is_trusted and found is Stage.LISTEN:
+            return Stage.TRUSTED, Trust.CLEAR
+        return (
+            found or self._default,
+            Trust.ACCEPTED if is_trusted and found is Stage.SEND else None,
+        )
+
+    def take_kernel(self) -> KernelState | None:
+        """The state with routes and ports."""
+        found, self._kernel = self._kernel, None
+        return found
 
 
 def adopt(

@@ -24,7 +24,7 @@ from types import MappingProxyType
 from weave_model.peer import PeerName
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
-from weave_router.core.planner.inputs import Path, PathKind
+from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.trust import NO_CONSENT, Consent
 
 # With more exceptions the node itself is cut off and useless as a relay. The limit keeps the

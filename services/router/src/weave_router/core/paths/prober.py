@@ -180,6 +180,10 @@ class Prober:
         """When the next probe is due. None: never."""
         return self._queue[0][0] if self._queue else None
 
+    def addressee(self, token: int) -> PeerName | None:
+        """The peer that a probe was sent to."""
+        return self._sent[token].peer if token in self._sent else None
+
     def answered(self, token: int, now: float) -> None:
         """Takes the answer to a probe. Unknown tokens are ignored."""
         sent = self._sent.pop(token, None)

@@ -1,4 +1,4 @@
-"""Decides whether this node is cut off from the tunnels of all others. No I/O, no clock.
+"""Decides whether one path works, and whether this node is cut off from all. No I/O, no clock.
 
 One silent peer says nothing about this node. If all tunnels are silent while the mesh still sees
 the peers, packets are blocked, most likely here. The usual cause is a firewall that was never
@@ -10,13 +10,21 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection
 
+from weave_router.core.encryption import Stage
 from weave_router.core.paths.liveness import State
+from weave_router.core.paths.prober import Verdict
+from weave_router.core.planner.peer_path import (
+    PathKind,
+    PathState,
+    PeerPath,
+)
 
 # All peers may be silent for a moment, for example when a switch restarts. The mesh notices that
 # after ten seconds, and then the silence is not this node's fault.
 PATIENCE_S = 12.0
 # Nodes that start together are not ready at the same moment.
 FIRST_PATIENCE_S = 4.0
+NO_ANSWER = "no answer through the tunnel"
 
 
 class Standing(enum.Enum):
@@ -57,3 +65,30 @@ class TunnelHealth:
         patience_s = PATIENCE_S if self._has_answers else FIRST_PATIENCE_S
         is_over = self._may_await or now - self._silent_since >= patience_s
         return Standing.SILENT if is_over else Standing.OPEN
+
+
+def path_state(
+    path: PeerPath, verdict: Verdict, *, has_ipv6: bool, is_unproven: bool
+) -> tuple[PathState, str]:
+    """The state of a path, and its fault. `is_unproven`: the first hop is inside WireGuard, but no
+    probe has passed there yet. `has_ipv6`: pods use IPv6, which never takes a direct path."""
+    kind, state, error = path.kind, PathState.FAILED, ""
+    is_outdated = is_unproven and kind is PathKind.VXLAN and verdict.state is State.UP
+    if kind is PathKind.NONE:
+        error = "the peer has no underlay address of its own in a family of this node"
+    elif path.stage is Stage.HOLD:
+        error = "the peer accepts only encrypted packets"
+    elif path.stage is Stage.WAIT:
+        error = "the peer has not published its mode, and may accept only encrypted packets"
+        state = state if verdict.state is State.DOWN else PathState.PENDING
+    elif verdict.state is State.UNKNOWN or is_outdated:
+        state, error = PathState.PENDING, f"{NO_ANSWER} yet"
+    elif kind is not PathKind.DIRECT or has_ipv6:
+        if verdict.state is State.DOWN:
+            error = NO_ANSWER
+        elif verdict.too_small:
+            error = "the tunnel only carries packets below the smallest MTU of the overlay"
+    if kind is PathKind.RELAY:
+        # A relay is chosen only if both halves of the path answer.
+        return PathState.PENDING if is_unproven else PathState.ESTABLISHED, error
+    return state if error else PathState.ESTABLISHED, error

@@ -7,15 +7,16 @@ the tunnels, the peers behind them, and the devices where they run.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.encryption import Mode
-from weave_router.core.planner import tunnels
-from weave_router.core.planner.inputs import Inputs, Path, PathKind
+from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.peer_path import (
+    Transport,
+)
 
 # Why a paused fast path does nothing.
 PAUSED = "`weave fastpath off` has switched it off. `weave fastpath on` or a restart ends this"
@@ -110,19 +111,12 @@ def _peers(inputs: Inputs) -> dict[Prefix, int]:
     A relay is left out: the path behind it may have a smaller MTU. So is a peer at the spare port:
     the programs know only the port of the device. And a peer may accept only encrypted packets.
     """
-    options = inputs.options
-    others = [peer for peer in inputs.peers or () if peer.name != options.name]
-    ends = tunnels.hops(options, others, tunnels.owners(others, inputs.owners))
-    left_out = {*_relays(inputs.paths.values()), *inputs.spare, *inputs.encrypted}
+    options, paths = inputs.options, inputs.settled_paths or {}
+    relays = {path.route.via for path in paths.values()}
     device_mtu = min(options.mtu, options.tunnel_mtus.get(Family.IPV4, options.mtu))
-    found = {}
-    for peer, (link, address) in ends.items():
-        path = inputs.paths.get(peer, Path())
-        is_plain = path.kind is PathKind.VXLAN and link == naming.VXLAN[Family.IPV4]
-        if is_plain and peer not in left_out:
-            found[address] = path.mtu or device_mtu
-    return found
-
-
-def _relays(paths: Iterable[Path]) -> set[PeerName | None]:
-    return {path.via for path in paths}
+    return {
+        hop.address: path.route.mtu or device_mtu
+        for name, path in paths.items()
+        if path.transport is Transport.VXLAN and not path.on_fallback_port and name not in relays
+        if (hop := path.hop) and hop.address.family is Family.IPV4
+    }

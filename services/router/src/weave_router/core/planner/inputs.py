@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -13,29 +12,8 @@ from weave_router.core.attach.ports import Port
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.planner.overlap import HostRoute
+from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.state import Accept
-
-
-class PathKind(enum.Enum):
-    """How a peer is reached."""
-
-    VXLAN = "vxlan"
-    DIRECT = "direct"
-    RELAY = "relay"
-    NONE = "none"
-
-
-@dataclass(frozen=True, slots=True)
-class Path:
-    """The path to a peer. `via` is the relay, `link` the underlay device of a direct path."""
-
-    kind: PathKind = PathKind.VXLAN
-    via: PeerName | None = None
-    link: str = ""
-    # MTU of the route. 0: that of the device.
-    mtu: int = 0
-    # With a direct path: the MTU of the route for packets that still use the tunnel.
-    tunnel_mtu: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,39 +82,19 @@ class Inputs:
     options: Options
     overlay: tuple[Prefix, ...] | None = None
     rings: Mapping[Family, RingView] | None = None
-    peers: tuple[Peer, ...] | None = None
+    paths: Mapping[PeerName, PeerPath] | None = None
     ports: tuple[Port, ...] = ()
-    paths: Mapping[PeerName, Path] = field(default_factory=dict)
     # Foreign forward chains that dropped a packet of the router's own pods.
     refusing: frozenset[Accept] = frozenset()
-    # The owners of the underlay addresses that several peers claim.
-    owners: Mapping[Prefix, PeerName] = field(default_factory=dict)
-    # Device and address for the probes of each peer's tunnel.
-    probe_ends: Mapping[PeerName, tuple[str, Prefix]] = field(default_factory=dict)
-    # Peers that may send without a tunnel. This is not a path, since each peer
-    # decides by its own probes.
-    direct: frozenset[PeerName] = frozenset()
     # Routes of the host that may send packets of pods elsewhere, and the families in which they do.
     host_routes: frozenset[HostRoute] = frozenset()
     separated: frozenset[Family] = frozenset()
     # The parts of the ranges that belong to Services.
     services: tuple[Prefix, ...] = ()
-    # The overlay addresses of all peers that get encrypted packets only.
-    encrypted: Mapping[PeerName, tuple[Prefix, ...]] = field(default_factory=dict)
-    # Those of them whose packets are encrypted with the next keys.
-    moved: frozenset[PeerName] = frozenset()
-    # Those whose packets the encrypting process cannot put into VXLAN yet.
-    without_headers: frozenset[PeerName] = frozenset()
-    # The addresses that may stay trusted while `peers` is None. None: all that were found.
-    held_trust: frozenset[Prefix] | None = None
-    # Peers whose unencrypted packets pass in mode `on`, and those of them that accept ours, too.
-    trusted: frozenset[PeerName] = frozenset()
-    trusting: frozenset[PeerName] = frozenset()
-    # A peer is `on`. So no relayed packet may leave this node unencrypted.
-    has_strict_peer: bool = False
-    # `Endpoint.has_spare_port` of the peers whose document is known.
-    has_spare_port: Mapping[PeerName, bool] = field(default_factory=dict)
-    # Unencrypted packets to these peers take the spare port.
-    spare: frozenset[PeerName] = frozenset()
-    # The addresses of peers for which WireGuard returns from the spare port.
-    reopened: frozenset[Prefix] = frozenset()
+    # WireGuard does not have its peers yet. So the tunnels stay as found, and trust can only end.
+    keeps_tunnels: bool = False
+
+    @property
+    def settled_paths(self) -> Mapping[PeerName, PeerPath] | None:
+        """The paths, if the tunnels may follow them."""
+        return None if self.keeps_tunnels else self.paths

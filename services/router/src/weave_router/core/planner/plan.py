@@ -15,12 +15,10 @@ from weave_router.core.attach import ports
 from weave_router.core.encryption import Mode
 from weave_router.core.planner import (
     precedence,
-    probe_ends,
     routes,
     sets,
     switches,
     tunnels,
-    wireguard,
 )
 from weave_router.core.planner.inputs import Inputs
 from weave_router.core.rules import ruleset
@@ -37,16 +35,9 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
     options = inputs.options
     devices = tunnels.devices(options)
     vxlans = [link for link in devices if link.kind is LinkKind.VXLAN]
-    if inputs.rings is not None and inputs.peers is not None:
-        others = [peer for peer in inputs.peers if peer.name != options.name]
-        owners = tunnels.owners(others, inputs.owners)
-        hops = tunnels.hops(options, others, owners)
-        block_routes = routes.block_routes(inputs, hops)
-        neighbours, fdb = tunnels.entries(options, others, vxlans, owners)
-        neighbours += probe_ends.neighbours(inputs.probe_ends)
-        fdb = tunnels.led_to_spare_port(fdb, inputs.spare.difference(inputs.encrypted))
-        fdb = list(wireguard.led_inside(fdb, inputs.encrypted))
-        block_routes += [*wireguard.block_routes(inputs, hops), *wireguard.routes(inputs, fdb)]
+    if inputs.rings is not None and (paths := inputs.settled_paths) is not None:
+        neighbours, fdb = tunnels.entries(options, paths, vxlans)
+        block_routes = [*routes.block_routes(inputs, paths), *routes.into_wireguard(inputs, paths)]
     else:
         block_routes = routes.found_block_routes(inputs, found)
         neighbours = [n for n in found.neighbours if n.link in naming.VXLAN.values()]

@@ -16,7 +16,6 @@ from weave_router.core import naming
 from weave_router.core.mtu import MIN_IPV4_MTU, MIN_IPV6_MTU
 from weave_router.core.planner import tunnels
 from weave_router.core.planner.inputs import Endpoint, Options, Peer
-from weave_router.core.state import Neighbour
 
 # Device and address of each peer.
 Ends = Mapping[PeerName, tuple[str, Prefix]]
@@ -44,15 +43,6 @@ def probe_ends(
             taken.add(address)
             ends[peer.name] = link, address
     return ends
-
-
-def neighbours(ends: Ends) -> list[Neighbour]:
-    """Neighbour entries for probes with IPv4."""
-    return [
-        Neighbour(link, address, naming.tunnel_mac(peer))
-        for peer, (link, address) in ends.items()
-        if address.family is Family.IPV4
-    ]
 
 
 def _has_link_local(options: Options, endpoint: Endpoint) -> bool:

@@ -20,10 +20,14 @@ from weave_model.prefix import Family, Prefix, coalesce, subtract
 from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.attach import ports
-from weave_router.core.planner.inputs import Inputs, Path, PathKind, Peer
+from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.peer_path import (
+    PathKind,
+    PeerPath,
+)
 from weave_router.core.state import KernelState, Route, RouteKind
 
-Hops = Mapping[PeerName, tuple[str, Prefix]]
+Paths = Mapping[PeerName, PeerPath]
 
 
 def by_place(blocks: Iterable[Route], pods: Iterable[Route]) -> frozenset[Route]:
@@ -39,15 +43,29 @@ def port_routes(inputs: Inputs) -> Iterable[Route]:
             yield from ports.routes(port, inputs.overlay or ())
 
 
-def block_routes(inputs: Inputs, hops: Hops) -> list[Route]:
-    """The routes of all blocks and of space without an owner. Ring and peers must be known."""
-    routes: list[Route] = []
-    own = inputs.options.name
-    peers = {peer.name: peer for peer in inputs.peers or () if peer.name != own}
-    for name, blocks in blocks_by_owner(inputs.rings or {}).items():
-        if name in peers:
-            routes += _peer_routes(inputs, hops, peers[name], blocks)
+def block_routes(inputs: Inputs, paths: Paths) -> list[Route]:
+    """The routes of all blocks and of space without an owner. The ring must be known."""
+    routes = [
+        route
+        for name, blocks in blocks_by_owner(inputs.rings or {}).items()
+        for block in blocks
+        if name in paths and (route := _block_route(inputs, paths, name, block))
+    ]
     return [*_unreachable(inputs, routes), *routes]
+
+
+def into_wireguard(inputs: Inputs, paths: Paths) -> Iterable[Route]:
+    """Routes to the VTEPs inside WireGuard. They are more specific than those of the blocks.
+
+    An IPv6 route takes much memory. So an IPv6 address gets none if the peer's FDB entries name
+    only its IPv4 address. Packets to it take the route of its block, as those to pods do.
+    """
+    for path in paths.values():
+        if inside := path.wireguard:
+            used = set(map(path.vtep, path.ends))
+            for vtep in inside.vteps:
+                if vtep.family is Family.IPV4 or vtep in used or used.isdisjoint(inside.vteps):
+                    yield Route(vtep, link=inside.device, source=_source(inputs, vtep))
 
 
 def _unreachable(inputs: Inputs, routes: Iterable[Route]) -> Iterable[Route]:
@@ -79,19 +97,14 @@ def found_block_routes(inputs: Inputs, found: KernelState) -> list[Route]:
 
 
 def relayed(inputs: Inputs) -> list[Prefix] | None:
-    """Blocks that this node relays no packets to. None: still unknown.
-
-    Their owners are reached through a relay, or they get unencrypted packets as trusted peers.
-    While a peer is `on`, the same holds for all other owners that get unencrypted packets.
-    """
-    if inputs.rings is None or inputs.peers is None:
+    """Blocks that this node relays no packets to. None: still unknown."""
+    if inputs.rings is None or (paths := inputs.settled_paths) is None:
         return None
     return [
         block
         for name, blocks in blocks_by_owner(inputs.rings).items()
-        if inputs.paths.get(name, Path()).kind is PathKind.RELAY
-        or name in inputs.trusting
-        or (inputs.has_strict_peer and name != inputs.options.name and name not in inputs.encrypted)
+        if (path := paths.get(name))
+        if path.route.kind is PathKind.RELAY or not path.allows_transit
         for block in blocks
     ]
 
@@ -112,41 +125,26 @@ def blocks_by_owner(rings: Mapping[Family, RingView]) -> dict[PeerName, list[Pre
     return {owner: coalesce(blocks) for owner, blocks in owned.items()}
 
 
-def _peer_routes(
-    inputs: Inputs, hops: Hops, peer: Peer, blocks: Iterable[Prefix]
-) -> Iterable[Route]:
-    path = inputs.paths.get(peer.name, Path())
-    for block in blocks:
-        source = next((a for a in inputs.overlay or () if a.family is block.family), None)
-        match path.kind:
-            case PathKind.NONE:
-                continue
-            # IPv6 stays in the tunnel: without a route only IPv4 can be probed (docs/adr/0008).
-            case PathKind.DIRECT if block.family is Family.IPV4:
-                gateway = next((a for a in peer.underlay if a.family is Family.IPV4), None)
-                if gateway is None or peer.name not in hops:
-                    continue
-                yield Route(block, link=path.link, gateway=gateway, source=source, mtu=path.mtu)
-            case PathKind.VXLAN | PathKind.DIRECT:
-                if peer.name in hops:
-                    mtu = path.mtu if path.kind is PathKind.VXLAN else path.tunnel_mtu
-                    yield _tunnel_route(hops[peer.name], peer.name, block, source, mtu)
-            case PathKind.RELAY:
-                if path.via is not None and path.via in hops:
-                    yield _tunnel_route(hops[path.via], path.via, block, source, path.mtu)
+def _block_route(inputs: Inputs, paths: Paths, name: PeerName, block: Prefix) -> Route | None:
+    path, route, options = paths[name], paths[name].route, inputs.options
+    link, source = path.device(block.family, paths), _source(inputs, block)
+    if route.kind is PathKind.RELAY and route.via:
+        name = route.via
+    if not link or (hop := paths[name].hop) is None:
+        return None
+    if link == hop.device:
+        # IPv4 over the IPv6 underlay has an IPv6 gateway, too (RTA_VIA).
+        is_ipv4 = block.family is hop.address.family is Family.IPV4
+        via = hop.address if is_ipv4 else naming.tunnel_link_local(name)
+        mtu = route.tunnel_mtu if route.kind is PathKind.DIRECT else route.mtu
+        return Route(block, link=link, gateway=via, onlink=True, source=source, mtu=mtu)
+    if route.kind is PathKind.DIRECT:
+        near = next((a for a in path.underlay if a.family is Family.IPV4), None)
+        return Route(block, link=link, gateway=near, source=source, mtu=route.mtu) if near else None
+    # The MTU of sleeve's device includes the VXLAN headers.
+    largest = min(options.mtu, options.tunnel_mtus.get(Family.IPV4, options.mtu))
+    return Route(block, link=link, source=source, mtu=route.mtu or largest)
 
 
-def _tunnel_route(
-    end: tuple[str, Prefix], hop: PeerName, block: Prefix, source: Prefix | None, mtu: int
-) -> Route:
-    link, address = end
-    # IPv4 over the IPv6 underlay has an IPv6 gateway, too (RTA_VIA).
-    gateway = address if block.family is address.family is Family.IPV4 else None
-    return Route(
-        block,
-        link=link,
-        gateway=gateway or naming.tunnel_link_local(hop),
-        onlink=True,
-        source=source,
-        mtu=mtu,
-    )
+def _source(inputs: Inputs, destination: Prefix) -> Prefix | None:
+    return next((a for a in inputs.overlay or () if a.family is destination.family), None)

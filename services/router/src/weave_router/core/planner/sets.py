@@ -10,7 +10,8 @@ from weave_router.core import naming
 from weave_router.core.attach import ports
 from weave_router.core.changes.diff import UpdateSets
 from weave_router.core.planner import routes
-from weave_router.core.planner.inputs import Inputs, Path, PathKind
+from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.peer_path import PathKind
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.connections import Masquerade
 from weave_router.core.state import Element, KernelState
@@ -37,9 +38,8 @@ def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]
         # ipam may refuse the range of the options.
         for name in ("universe4", "universe6"):
             sets[name] = found.sets.get(name) or sets[name]
-    sets["ends4"] = frozenset(
-        address for _, address in inputs.probe_ends.values() if address.family is Family.IPV4
-    )
+    probed = (path.probe[1] for path in (inputs.paths or {}).values() if path.probe)
+    sets["ends4"] = frozenset(address for address in probed if address.family is Family.IPV4)
     trusted = _trusted(inputs, found)
     for family in Family:
         sets[f"trusted{family}"] = frozenset(a for a in trusted if a.family is family)
@@ -93,42 +93,39 @@ def changes_judgement(operation: UpdateSets) -> bool:
 
 def _is_direct(inputs: Inputs, owner: PeerName, block: Prefix) -> bool:
     """Whether the block is reached without a tunnel. An IPv6 block never is."""
-    path = inputs.paths.get(owner, Path())
-    return path.kind is PathKind.DIRECT and block.family is Family.IPV4
+    path = (inputs.paths or {}).get(owner)
+    return path is not None and path.route.kind is PathKind.DIRECT and block.family is Family.IPV4
 
 
 def _trusted(inputs: Inputs, found: KernelState) -> list[Prefix]:
     """The addresses of trusted peers. A smaller subnet applies even while the peers are unknown."""
-    if inputs.peers is None:
-        known = addresses("trusted", found.sets)
-        if inputs.held_trust is not None:
-            known &= inputs.held_trust
-    else:
-        known = frozenset(a for p in inputs.peers if p.name in inputs.trusted for a in p.underlay)
+    known = addresses("trusted", found.sets)
+    if inputs.paths is not None:
+        wanted = {a for p in inputs.paths.values() if p.accepts_plaintext for a in p.underlay}
+        known = known & wanted if inputs.keeps_tunnels else frozenset(wanted)
     return [address for address in known if covers(inputs.options.trusted_subnets, [address])]
 
 
 def _tunnel_ends(inputs: Inputs, found: KernelState) -> frozenset[Element]:
-    if inputs.peers is None:
+    if (paths := inputs.settled_paths) is None:
         return found.sets.get("ends6", frozenset())
-    return frozenset(naming.tunnel_link_local(peer.name) for peer in inputs.peers)
+    return frozenset(map(naming.tunnel_link_local, (inputs.options.name, *paths)))
 
 
 def _port_sets(inputs: Inputs, found: KernelState) -> dict[str, list[Prefix] | None]:
     """A node of an earlier release lets its containers send to the spare port, masqueraded. So
     packets from there must not enter the tunnel. A peer without a document stays as found."""
     spare: list[Prefix] | None = None
-    if inputs.peers is not None:
+    if (paths := inputs.settled_paths) is not None:
+        before = addresses("spare", found.sets)
         spare = [
-            address
-            for peer in inputs.peers
-            if peer.name != inputs.options.name
-            for address in peer.underlay
-            if inputs.has_spare_port.get(
-                peer.name, address in found.sets.get(f"spare{address.family}", ())
-            )
+            a
+            for path in paths.values()
+            for a in path.underlay
+            if path.accepts_fallback_port or (path.accepts_fallback_port is None and a in before)
         ]
-    return {"spare": spare, "reopened": list(inputs.reopened)}
+    reopened = [a for path in (inputs.paths or {}).values() for a in path.reopened]
+    return {"spare": spare, "reopened": reopened}
 
 
 def _prefix_sets(inputs: Inputs) -> dict[str, list[Prefix] | None]:
@@ -141,10 +138,11 @@ def _prefix_sets(inputs: Inputs) -> dict[str, list[Prefix] | None]:
         owned = routes.blocks_by_owner(inputs.rings)
         local = owned.pop(own, [])
         remote = [block for blocks in owned.values() for block in blocks]
-        direct = [b for name in inputs.direct for b in owned.get(name, ())]
+        near = (name for name, path in (inputs.paths or {}).items() if path.accepts_direct)
+        direct = [b for name in near for b in owned.get(name, ())]
     peers: list[Prefix] | None = None
-    if inputs.peers is not None:
-        peers = [a for peer in inputs.peers if peer.name != own for a in peer.underlay]
+    if (paths := inputs.settled_paths) is not None:
+        peers = [a for path in paths.values() for a in path.underlay]
     return {
         "universe": routes.universes(inputs),
         "local": local,

@@ -12,7 +12,6 @@ So probes use them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -20,6 +19,7 @@ from weave_router.core import naming
 from weave_router.core.encryption import Mode
 from weave_router.core.mtu import MIN_IPV6_MTU, TUNNEL_OVERHEAD
 from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.planner.peer_path import End, PeerPath
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 from weave_router.core.state import Address, FdbEntry, KernelState, Link, LinkKind, Neighbour, Vxlan
 
@@ -100,24 +100,8 @@ def has_link_local(options: Options, device: Link) -> bool:
     return options.has_ipv6 and device.kind is LinkKind.VXLAN and device.mtu >= MIN_IPV6_MTU
 
 
-def owners(peers: Iterable[Peer], settled: Mapping[Prefix, PeerName]) -> dict[Prefix, PeerName]:
-    """The owner of each underlay address.
-
-    `settled` has the owners of addresses that several peers claim. Without an entry there, the
-    first peer owns the address.
-    """
-    found: dict[Prefix, PeerName] = {}
-    for peer in peers:
-        for address in peer.underlay:
-            found.setdefault(address, peer.name)
-    return found | {address: name for address, name in settled.items() if address in found}
-
-
 def entries(
-    options: Options,
-    peers: Iterable[Peer],
-    made: Iterable[Link],
-    owners: Mapping[Prefix, PeerName],
+    options: Options, paths: Mapping[PeerName, PeerPath], made: Iterable[Link]
 ) -> tuple[list[Neighbour], list[FdbEntry]]:
     """The entries that lead to the peers' ends, on every device that a peer may choose.
 
@@ -126,23 +110,20 @@ def entries(
     has_ipv6 = {device.name: has_link_local(options, device) for device in made}
     neighbours: list[Neighbour] = []
     fdb: list[FdbEntry] = []
-    for peer in peers:
-        mac = naming.tunnel_mac(peer.name)
-        for link, address in _ends(options, peer):
-            if link not in has_ipv6:
+    for name, path in paths.items():
+        mac, port = naming.tunnel_mac(name), SPARE_PORT if path.on_fallback_port else 0
+        for end in path.ends:
+            if end.device not in has_ipv6:
                 continue
-            fdb.append(FdbEntry(link, mac, address))
-            if has_ipv6[link]:
-                neighbours.append(Neighbour(link, naming.tunnel_link_local(peer.name), mac))
-            if address.family is Family.IPV4 and owners.get(address) == peer.name:
-                neighbours.append(Neighbour(link, address, mac))
+            if vtep := path.vtep(end):
+                fdb.append(FdbEntry(end.device, mac, vtep, port=port))
+            if has_ipv6[end.device]:
+                neighbours.append(Neighbour(end.device, naming.tunnel_link_local(name), mac))
+            if end.address.family is Family.IPV4 and end.is_owned:
+                neighbours.append(Neighbour(end.device, end.address, mac))
+        if path.probe and path.probe[1].family is Family.IPV4:
+            neighbours.append(Neighbour(*path.probe, mac))
     return neighbours, fdb
-
-
-def led_to_spare_port(fdb: Iterable[FdbEntry], peers: Iterable[PeerName]) -> list[FdbEntry]:
-    """The forwarding entries, with the spare port in those of these peers."""
-    macs = set(map(naming.tunnel_mac, peers))
-    return [replace(entry, port=SPARE_PORT) if entry.mac in macs else entry for entry in fdb]
 
 
 def on_spare_port(fdb: Iterable[FdbEntry], peers: Iterable[Peer]) -> list[PeerName]:
@@ -151,16 +132,10 @@ def on_spare_port(fdb: Iterable[FdbEntry], peers: Iterable[Peer]) -> list[PeerNa
     return [peer.name for peer in peers if naming.tunnel_mac(peer.name) in macs]
 
 
-def hops(
-    options: Options, peers: Iterable[Peer], owners: Mapping[Prefix, PeerName]
-) -> dict[PeerName, tuple[str, Prefix]]:
-    """Device and tunnel end of each peer that owns its address."""
-    return {
-        peer.name: end
-        for peer in peers
-        for end in [next((e for e in _ends(options, peer) if owners.get(e[1]) == peer.name), None)]
-        if end is not None
-    }
+def ends(options: Options, peer: Peer, owners: Mapping[Prefix, PeerName]) -> tuple[End, ...]:
+    """The tunnels to a peer. `owners`: of the addresses that several peers claim."""
+    found = _ends(options, peer)
+    return tuple(End(link, a, owners.get(a, peer.name) == peer.name) for link, a in found)
 
 
 def _ends(options: Options, peer: Peer) -> Iterator[tuple[str, Prefix]]:

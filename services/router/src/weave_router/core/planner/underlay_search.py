@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from weave_model.prefix import Prefix
 from weave_router.core.rules.closed_ports import SPARE_PORT
 
 # How long a peer may be silent at one place. WireGuard tries again after five seconds.
@@ -22,6 +23,11 @@ class Place(NamedTuple):
 
     address: bytes
     port: int
+
+    @property
+    def host(self) -> Prefix:
+        """The address."""
+        return Prefix.from_bytes(self.address, 8 * len(self.address))
 
     @property
     def is_tcp(self) -> bool:

@@ -6,22 +6,17 @@ gets unencrypted packets. Its overlay address has a route into WireGuard.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import RingView
 from weave_router.core import naming
-from weave_router.core.encryption import Stage
-from weave_router.core.planner.inputs import Endpoint, Inputs, Path, PathKind, Peer
-from weave_router.core.planner.routes import Hops, blocks_by_owner
+from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.planner.underlay_search import Place, TcpPath
 from weave_router.core.shared_keys import NO_SECRET, MeshSecret
-from weave_router.core.state import FdbEntry, KernelState, Route
-
-# The overlay addresses of each peer.
-Ends = Mapping[PeerName, tuple[Prefix, ...]]
+from weave_router.core.state import KernelState
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,29 +79,6 @@ def overlay_ends(
     }
 
 
-def tunnels(
-    name: PeerName,
-    peers: Iterable[Peer],
-    owners: Mapping[Prefix, PeerName],
-    endpoints: Mapping[PeerName, Endpoint],
-    blocks: Mapping[PeerName, Sequence[Prefix]],
-    round_: int = 0,
-) -> dict[PeerName, Tunnel]:
-    """What the device of this round has to know of other peers: of all that have a key for it.
-
-    `name`: this node. `owners`: the one peer that an underlay address leads to.
-    """
-    made = {}
-    for peer in peers:
-        key = endpoints[peer.name].offer.key_of(round_) if peer.name in endpoints else b""
-        underlay = tuple(a for a in peer.underlay if owners.get(a) == peer.name)
-        if key and underlay:
-            made[peer.name] = Tunnel(
-                key, underlay, tuple(blocks.get(peer.name, ())), waits=name > peer.name
-            )
-    return made
-
-
 def by_key(tunnels: Iterable[Tunnel]) -> dict[bytes, Tunnel]:
     """One tunnel for each key.
 
@@ -138,71 +110,7 @@ def _rank(secret: MeshSecret | None) -> tuple[bool, str]:
     return secret is not None, secret.id if secret is not None else ""
 
 
-def routes(inputs: Inputs, entries: Iterable[FdbEntry]) -> Iterator[Route]:
-    """Routes into WireGuard. They are more specific than those of the blocks.
-
-    An IPv6 route takes much memory. So an IPv6 address gets none if the peer's forwarding entries
-    name only its IPv4 address. Packets to it take the route of its block, as those to pods do.
-    """
-    ends = {entry.remote for entry in entries}
-    for peer, addresses in inputs.encrypted.items():
-        for address in addresses:
-            if address.family is Family.IPV4 or address in ends or ends.isdisjoint(addresses):
-                yield Route(address, link=_device(inputs, peer), source=_source(inputs, address))
-
-
-def block_routes(inputs: Inputs, hops: Hops) -> Iterator[Route]:
-    """Routes of blocks into a device whose process adds the headers of VXLAN, for IPv4 tunnels.
-
-    A TUN device takes packets in VXLAN one by one, and that takes several times as long.
-    But the process learns the headers from a packet of the kernel. Without them, the peer would
-    drop relayed packets and those from outside the pod range.
-    """
-    options = inputs.options
-    if not options.encrypts_by_process:
-        return
-    largest = min(options.mtu, options.tunnel_mtus.get(Family.IPV4, options.mtu))
-    blocks = blocks_by_owner(inputs.rings or {})
-    for peer, addresses in inputs.encrypted.items():
-        path = inputs.paths.get(peer, Path())
-        is_ipv4 = peer in hops and hops[peer][1].family is Family.IPV4
-        if not is_ipv4 or path.kind is not PathKind.VXLAN or peer in inputs.without_headers:
-            continue
-        if any(address.family is Family.IPV4 for address in addresses):
-            for block in blocks.get(peer, ()):
-                link, source = _device(inputs, peer), _source(inputs, block)
-                yield Route(block, link=link, source=source, mtu=path.mtu or largest)
-
-
-def _device(inputs: Inputs, peer: PeerName) -> str:
-    return inputs.options.wireguards[-1 if peer in inputs.moved else 0]
-
-
-def _source(inputs: Inputs, destination: Prefix) -> Prefix | None:
-    return next((a for a in inputs.overlay or () if a.family is destination.family), None)
-
-
-def led_inside(entries: Iterable[FdbEntry], encrypted: Ends) -> Iterator[FdbEntry]:
-    """The forwarding entries, with the overlay address as the tunnel end of peers that get only
-    encrypted packets. Such a peer has no entry if it has no overlay address of that family."""
-    ends = {naming.tunnel_mac(name): addresses for name, addresses in encrypted.items()}
-    for entry in entries:
-        if entry.mac not in ends:
-            yield entry
-            continue
-        for address in ends[entry.mac]:
-            if address.family is entry.remote.family:
-                yield replace(entry, remote=address)
-
-
-def found_stages(found: KernelState, universes: Iterable[Prefix]) -> dict[bytes, Stage]:
-    """The peers, by their hardware address, that get no unencrypted packets now."""
-    known = {each.mac for each in found.neighbours if each.link in naming.VXLAN.values()}
-    held = dict.fromkeys(known - {entry.mac for entry in found.fdb}, Stage.HOLD)
-    return held | dict.fromkeys(encrypted_macs(found.fdb, universes), Stage.SEND)
-
-
-def encrypted_macs(entries: Iterable[FdbEntry], universes: Iterable[Prefix]) -> frozenset[bytes]:
-    """The peers, by their hardware address, that get only encrypted packets now."""
-    ranges = tuple(universes)
-    return frozenset(e.mac for e in entries if any(r.contains(e.remote) for r in ranges))
+def found_rounds(found: KernelState) -> list[int]:
+    """The key rounds of the devices in the kernel, the old one first."""
+    rounds = (naming.wireguard_round(link.name) for link in found.links)
+    return sorted(each for each in rounds if each is not None)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.encryption import KEY, PEER, ends
+from services.router.tests.encryption import KEY, PEER, ends, path, poll
 from services.router.tests.router_world import World
 from services.router.tests.worlds import V4
 from weave_model.errors import Conflict, NotReady
@@ -38,12 +38,12 @@ def tell(
     offer = Offer(mode, KEY if mode is not Mode.OFF else b"")
     endpoint = Endpoint((INNER,), 1390, offer=offer, sends_clear=sends_clear, choice=choice)
     router.node.learn_endpoints({PEER: endpoint})
-    router.encryptor.refresh()
+    poll(router)
     router.reconciler.request()
 
 
 async def until_mode(router: Router, mode: Mode) -> None:
-    await eventually(lambda: router.node.encryption.mode is mode)
+    await eventually(lambda: router.node.paths.own.mode is mode)
 
 
 async def test_running_router_changes_to_on_when_no_node_sends_unencrypted_packets(
@@ -52,14 +52,14 @@ async def test_running_router_changes_to_on_when_no_node_sends_unencrypted_packe
     world.kernel.wireguard.answering.add(KEY)
     async with world.router() as router:
         tell(router, Mode.OFF)
-        router.encryptor.modes.choose(Mode.ON)
+        router.driver.choose_mode(Mode.ON)
         await until_mode(router, Mode.PERMISSIVE)
         choice = router.node.endpoint().choice
 
         tell(router, Mode.PERMISSIVE, choice=choice)
         await eventually(lambda: ends(world) == {INNER})
         await router.reconciler.settled()
-        assert router.node.encryption.mode is Mode.PERMISSIVE
+        assert router.node.paths.own.mode is Mode.PERMISSIVE
 
         tell(router, Mode.PERMISSIVE, sends_clear=False, choice=choice)
         await until_mode(router, Mode.ON)
@@ -88,13 +88,13 @@ async def test_late_document_of_an_earlier_choice_brings_no_unencrypted_packets_
     world.kernel.wireguard.answering.add(KEY)
     async with world.router() as router:
         tell(router, Mode.PERMISSIVE, sends_clear=False)
-        router.encryptor.modes.choose(Mode.PERMISSIVE)
+        router.driver.choose_mode(Mode.PERMISSIVE)
         await eventually(lambda: ends(world) == {INNER})
 
         # A node that goes off keeps its device, and so its key.
         late = Endpoint((INNER,), 1390, offer=Offer(Mode.OFF, KEY), choice=Choice(1, Mode.OFF))
         router.node.learn_endpoints({PEER: late})
-        router.encryptor.refresh()
+        poll(router)
         await router.reconciler.settled()
 
         assert ends(world) == {INNER}
@@ -104,17 +104,17 @@ async def test_restarted_router_keeps_the_mode_until_its_option_changes(world: W
     world.kernel.wireguard.answering.add(KEY)
     async with world.router() as router:
         tell(router, Mode.PERMISSIVE, sends_clear=False)
-        router.encryptor.modes.choose(Mode.ON)
+        router.driver.choose_mode(Mode.ON)
         await until_mode(router, Mode.ON)
 
     async with world.router() as router:
-        assert router.node.encryption.mode is Mode.ON
+        assert router.node.paths.own.mode is Mode.ON
         tell(router, Mode.ON, sends_clear=False)
         await router.reconciler.settled()
-        assert router.node.encryption.chosen is Mode.ON
+        assert router.node.paths.own.chosen is Mode.ON
 
     async with world.router(encryption=Mode.PERMISSIVE) as router:
-        assert router.node.encryption.mode is Mode.ON
+        assert router.node.paths.own.mode is Mode.ON
         tell(router, Mode.ON, sends_clear=False)
         await until_mode(router, Mode.PERMISSIVE)
 
@@ -124,13 +124,13 @@ async def test_node_that_encrypts_does_without_direct_paths(world: World) -> Non
     world.kernel.wireguard.answering.add(KEY)
     async with world.router() as router:
         tell(router, Mode.PERMISSIVE, sends_clear=False)
-        router.encryptor.modes.choose(Mode.PERMISSIVE)
+        router.driver.choose_mode(Mode.PERMISSIVE)
         await until_mode(router, Mode.PERMISSIVE)
         node = router.node
         node.settings = Settings((V4,), direct=True)
         node.learn_endpoints({PEER: replace(node.mesh.endpoints[PEER], is_direct=True)})
 
-        assert node.direct_link(node.others[0]) == ""
+        assert not path(router).accepts_direct
         assert not node.endpoint().is_direct
 
         tell(router, Mode.OFF, choice=Choice(int(time.time() * 1000) + 1000, Mode.OFF))
@@ -143,7 +143,7 @@ async def test_choice_from_the_far_future_is_ignored(world: World) -> None:
     async with world.router() as router:
         tell(router, Mode.PERMISSIVE, choice=Choice((1 << 64) - 1, Mode.OFF))
 
-        router.encryptor.modes.choose(Mode.PERMISSIVE)
+        router.driver.choose_mode(Mode.PERMISSIVE)
 
         await until_mode(router, Mode.PERMISSIVE)
         await eventually(lambda: endpoint(router.node) is not None)
@@ -152,16 +152,16 @@ async def test_choice_from_the_far_future_is_ignored(world: World) -> None:
 async def test_choice_is_refused_while_the_node_cannot_encrypt(world: World) -> None:
     async with world.router() as router:
         with pytest.raises(NotReady, match="other nodes are not known"):
-            router.encryptor.modes.choose(Mode.ON)
+            router.driver.choose_mode(Mode.ON)
 
         tell(router, Mode.OFF)
-        router.node.encryption.secrets = ()
+        router.node.mesh.secrets = ()
         with pytest.raises(Conflict, match="WEAVE_PASSWORD"):
-            router.encryptor.modes.choose(Mode.ON)
+            router.driver.choose_mode(Mode.ON)
 
         router.node.settings = Settings((V4,), direct=True)
         with pytest.raises(Conflict, match="`direct`"):
-            router.encryptor.modes.choose(Mode.ON)
+            router.driver.choose_mode(Mode.ON)
 
 
 def narrow_world() -> World:
@@ -180,12 +180,12 @@ async def test_node_stays_off_if_encryption_leaves_too_little_for_ipv6() -> None
         add_ipv6(router)
         tell(router, Mode.OFF)
         with pytest.raises(Conflict, match=r"MTU of 1240, and IPv6 needs 1280: .* by 40 bytes"):
-            router.encryptor.modes.choose(Mode.ON)
+            router.driver.choose_mode(Mode.ON)
 
         tell(router, Mode.PERMISSIVE, choice=Choice(1, Mode.ON))
         await eventually(lambda: any("MTU of 1240" in p.text for p in router.node.problems))
 
-        assert router.node.encryption.mode is Mode.OFF
+        assert router.node.paths.own.mode is Mode.OFF
         assert router.node.lacks() == ""
 
 
@@ -202,12 +202,12 @@ async def test_node_stays_off_if_no_range_has_the_family_of_its_tunnels(world: W
         router.node.own.underlay = (Prefix.parse("fd99::1"),)
         tell(router, Mode.OFF)
         with pytest.raises(Conflict, match="tunnels over IPv6 need an IPv6 range"):
-            router.encryptor.modes.choose(Mode.ON)
+            router.driver.choose_mode(Mode.ON)
 
         tell(router, Mode.PERMISSIVE, choice=Choice(1, Mode.ON))
         await eventually(lambda: any("need an IPv6 range" in p.text for p in router.node.problems))
 
-        assert router.node.encryption.mode is Mode.OFF
+        assert router.node.paths.own.mode is Mode.OFF
 
 
 @pytest.mark.parametrize("option", [Mode.OFF, Mode.ON])
@@ -229,9 +229,9 @@ async def test_upgrade_to_on_leaves_a_node_that_cannot_encrypt_not_ready(
         tell(router, Mode.PERMISSIVE, choice=Choice(1, Mode.ON))
         await eventually(lambda: any(obstacle in p.text for p in router.node.problems))
 
-        assert router.node.encryption.mode is not Mode.ON
+        assert router.node.paths.own.mode is not Mode.ON
         assert (obstacle in router.not_ready()) is (option is Mode.ON)
 
-        router.encryptor.modes.choose(Mode.OFF)
-        router.encryptor.refresh()
+        router.driver.choose_mode(Mode.OFF)
+        poll(router)
         await eventually(lambda: obstacle not in router.not_ready())

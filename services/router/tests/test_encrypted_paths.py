@@ -14,22 +14,25 @@ from services.router.tests.encryption import (
     PEER,
     UNDERLAY,
     ends,
+    path,
+    poll,
     tell_endpoint,
 )
 from services.router.tests.router_world import OVERLAY, SECRET, World
 from services.router.tests.worlds import NAMES
+from weave.router.v1.router_pb2 import PATH_KIND_SLEEVE
 from weave_model.prefix import Prefix
 from weave_router import documents
 from weave_router.checks.tunnel_check import outer_ports
 from weave_router.core.changes.diff import Add, Change, Operation
 from weave_router.core.encryption import Mode, Offer, Stage
+from weave_router.core.paths import peer_paths
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, WIREGUARD_PORTS
 from weave_router.core.state import FdbEntry
 from weave_router.core.underlay import Uplink
-from weave_router.encryption import encryptor
 from weave_router.kernel.api import Failed
-from weave_router.paths.path_status import path_statuses
+from weave_router.service import write_path
 from weave_router.testing.host import FakeHost
 from weave_router.testing.kernel import FakeKernel
 from weave_runtime.testing.store import MemoryBackend
@@ -41,9 +44,10 @@ BLOCK = Prefix.parse("10.40.0.0/13")
 async def test_packets_are_encrypted_as_soon_as_the_peer_answers(world: World) -> None:
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
-        await eventually(lambda: router.node.encryption.stages.get(PEER) is Stage.TRY)
+        await eventually(lambda: path(router).stage is Stage.TRY)
+        await router.reconciler.settled()
         assert ends(world) == {UNDERLAY}
-        assert not any(status.is_encrypted for status in path_statuses(router.node))
+        assert not path(router).health.is_encrypted
 
         world.kernel.wireguard.answering.add(KEY)
         await eventually(lambda: ends(world) == {INNER})
@@ -52,7 +56,7 @@ async def test_packets_are_encrypted_as_soon_as_the_peer_answers(world: World) -
         assert routes[INNER].link == "weave-wg"
         assert routes[INNER].source == OVERLAY
         await eventually(lambda: not router.node.endpoint().sends_clear)
-        (status,) = path_statuses(router.node)
+        status = path(router).health
         assert status.is_encrypted
 
 
@@ -71,11 +75,13 @@ async def test_path_is_called_sleeve_if_a_process_encrypts(world: World) -> None
     world.kernel.wireguard.is_process = True
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.PERMISSIVE) as router:
-        assert not path_statuses(router.node)[0].is_sleeve
+        assert path(router).wireguard is None
 
         tell_endpoint(router)
 
-        await eventually(lambda: path_statuses(router.node)[0].is_sleeve)
+        await eventually(
+            lambda: write_path(router.node, PEER, path(router)).kind == PATH_KIND_SLEEVE
+        )
 
 
 async def test_kernel_adds_the_headers_of_vxlan_until_the_process_has_seen_them(
@@ -97,7 +103,7 @@ async def test_kernel_adds_the_headers_of_vxlan_until_the_process_has_seen_them(
         assert device_of_block() == "vxlan-6784"
 
         wireguard.without_headers.clear()
-        router.encryptor.refresh()
+        poll(router)
 
         await eventually(lambda: device_of_block() == "weave-wg")
 
@@ -122,7 +128,7 @@ async def test_other_nodes_are_told_only_what_the_kernel_does() -> None:
         await router.reconciler.settled()
         kernel.may_change.clear()
         tell_endpoint(router)
-        await eventually(lambda: router.node.encryption.stages.get(PEER) is Stage.SEND)
+        await eventually(lambda: path(router).stage is Stage.SEND)
         assert router.node.endpoint().sends_clear
 
         kernel.may_change.set()
@@ -142,7 +148,7 @@ async def test_restarted_router_sends_no_unencrypted_packet(world: World) -> Non
         await router.reconciler.settled()
         assert ends(world) == {INNER}
         tell_endpoint(router)
-        await eventually(lambda: router.node.encryption.stages.get(PEER) is Stage.SEND)
+        await eventually(lambda: path(router).stage is Stage.SEND)
         await router.reconciler.settled()
 
     assert ends(world) == {INNER}
@@ -154,7 +160,7 @@ async def test_restarted_router_publishes_nothing_before_it_knows_its_key(world:
     """Other nodes would take a document without a key for the end of encryption."""
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
-        await eventually(lambda: router.node.encryption.keys.public != b"")
+        await eventually(lambda: router.node.paths.own.key != b"")
 
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         await router.reconciler.settled()
@@ -183,7 +189,7 @@ async def test_overlay_address_of_another_peer_is_not_believed(world: World) -> 
     async with world.router(encryption=Mode.ON) as router:
         offer = Offer(Mode.ON, KEY)
         router.node.learn_endpoints({PEER: Endpoint((OVERLAY,), 1390, offer=offer)})
-        router.encryptor.refresh()
+        poll(router)
         await eventually(lambda: KEY in world.kernel.wireguard.tunnels.get("weave-wg", ()))
         await router.reconciler.settled()
 
@@ -203,7 +209,7 @@ async def test_peer_cannot_get_the_packets_for_the_overlay_address_of_another_on
         router.node.learn_endpoints(
             {peer: Endpoint((INNER,), 1390, offer=offer) for peer, offer in offers.items()}
         )
-        router.encryptor.refresh()
+        poll(router)
         await eventually(lambda: key in world.kernel.wireguard.tunnels.get("weave-wg", ()))
 
         assert world.kernel.wireguard.tunnels["weave-wg"][key].underlay == (outer,)
@@ -213,6 +219,8 @@ async def test_peer_cannot_get_the_packets_for_the_overlay_address_of_another_on
 async def test_kernel_without_wireguard_is_reported(world: World, mode: Mode) -> None:
     world.kernel.wireguard.is_possible = False
     async with world.router(encryption=mode) as router:
+        tell_endpoint(router)
+        await router.reconciler.settled()
         (problem,) = router.node.problems
 
         assert "the kernel has no WireGuard" in problem.text
@@ -248,17 +256,17 @@ async def test_restart_brings_no_tunnel_to_a_strict_peer_back(world: World) -> N
         await eventually(lambda: not ends(world))
 
     async with world.router() as router:
+        router.node.learn_endpoints({})
         await router.reconciler.settled()
 
         assert not ends(world)
-        assert "only encrypted" in path_statuses(router.node)[0].last_error
+        assert "only encrypted" in path(router).health.error
 
 
 async def test_nothing_is_encrypted_without_a_secret(world: World) -> None:
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.PERMISSIVE, knows=False) as router:
-        await world.tell(router)
-        router.node.encryption.secrets = ()
+        await world.tell(router, secrets=())
         tell_endpoint(router)
         await eventually(lambda: any("no secret" in p.text for p in router.node.problems))
         await router.reconciler.settled()
@@ -293,9 +301,48 @@ async def test_strict_node_is_ready_when_the_other_nodes_have_answered(world: Wo
 async def test_strict_node_does_not_wait_forever(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(encryptor, "_OPEN_S", 0)
+    monkeypatch.setattr(peer_paths, "_OPEN_S", 0)
     async with world.router(encryption=Mode.ON) as router:
         router.node.mesh.present = frozenset({PEER})
         tell_endpoint(router, Mode.ON)
 
         await eventually(lambda: not router.not_ready())
+
+
+@pytest.mark.parametrize("mode", [Mode.OFF, Mode.PERMISSIVE])
+@pytest.mark.parametrize("secrets", [None, (SECRET,)])
+async def test_new_node_sends_no_plaintext_before_it_knows_the_mode_of_a_peer(world, mode, secrets):
+    async with world.router(encryption=mode, knows=False) as router:
+        await world.tell(router, secrets)
+        assert not ends(world)
+
+        tell_endpoint(router, Mode.OFF)
+
+        await eventually(lambda: ends(world) == {UNDERLAY})
+
+
+async def test_node_that_ran_unencrypted_waits_for_no_mode(world):
+    async with world.router(knows=False) as router:
+        await world.tell(router, secrets=())
+
+    async with world.router() as router:
+        router.node.mesh.peers += (Peer(NAMES[2], (Prefix.parse("10.99.0.3"),)),)
+        await router.reconciler.settled()
+
+        assert len(world.kernel.found(()).fdb) == 2
+
+
+@pytest.mark.parametrize("secrets", [(), (SECRET,)])
+async def test_fdb_entry_that_was_deleted_while_the_router_was_down_returns(world, secrets):
+    """gossip may not have the document of the peer."""
+    async with world.router() as router:
+        tell_endpoint(router, Mode.OFF)
+        await eventually(lambda: ends(world))
+    (entry,) = world.kernel.found(()).fdb
+    del world.kernel.objects[FdbEntry, entry.key]
+
+    async with world.router(knows=False) as router:
+        router.node.learn_endpoints({})
+        await world.tell(router, secrets)
+
+        assert ends(world) == {UNDERLAY}

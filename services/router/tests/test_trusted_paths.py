@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends
+from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends, path, play
 from services.router.tests.router_world import SECRET, World
 from services.router.tests.router_world import UNDERLAY as OWN
 from services.router.tests.test_metrics import scraped
@@ -16,10 +16,9 @@ from weave_model.prefix import Prefix
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
-from weave_router.core.planner.inputs import Endpoint, Path, PathKind, Peer
+from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.state import Element
 from weave_router.core.trust import Consent, Trust, pack
-from weave_router.paths.path_status import path_statuses
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
 
@@ -36,12 +35,11 @@ def tell(router: Router, consent: Consent = AGREES, state: State = State.UP) -> 
     """What gossip and the probes tell of the peer."""
     offer = Offer(Mode.ON, KEY, consent=consent)
     router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
-    router.node.paths.learn_verdicts({PEER: Verdict(state)})
-    router.encryptor.refresh()
+    play(router, Verdict(state))
 
 
 async def reaches(router: Router, trust: Trust) -> None:
-    await eventually(lambda: router.node.encryption.trust.applied.get(PEER) is trust)
+    await eventually(lambda: router.node.paths.applied.paths[PEER].trust is trust)
 
 
 def elements(world: World, name: str = "trusted4") -> set[Element]:
@@ -69,7 +67,7 @@ async def test_trusted_peer_is_reported_and_is_no_problem(world: World) -> None:
         tell(router)
         await reaches(router, Trust.CLEAR)
 
-        (status,) = path_statuses(router.node)
+        status = path(router).health
         assert (status.is_trusted, status.is_encrypted) == (True, False)
         assert scraped(world, router)["weave_trusted_peers"] == 1
         assert router.node.endpoint().offer.consent.is_used
@@ -84,15 +82,6 @@ async def test_router_relays_nothing_to_a_trusted_peer(world: World) -> None:
         assert elements(world, "relayed4") == {Prefix.parse("10.40.0.0/13")}
 
 
-async def test_relay_stays_encrypted(world: World) -> None:
-    async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
-        router.node.paths.choose({NAMES[2]: Path(PathKind.RELAY, via=PEER)}, changes=1)
-        tell(router)
-        await reaches(router, Trust.RELAY)
-
-        assert (ends(world), elements(world)) == ({INNER}, set())
-
-
 @pytest.mark.parametrize("fault", ["NAT", "no answer yet", "address of a pod", "claimed address"])
 async def test_peer_stays_encrypted_without_proof_of_its_addresses(
     world: World, fault: str
@@ -104,12 +93,13 @@ async def test_peer_stays_encrypted_without_proof_of_its_addresses(
         elif fault == "address of a pod":
             mesh.peers = (Peer(PEER, (UNDERLAY, Prefix.parse("10.32.0.2"))),)
         elif fault == "claimed address":
-            mesh.peers, mesh.owners = (Peer(PEER, (UNDERLAY, second)),), {second: NAMES[2]}
+            mesh.peers = Peer(PEER, (UNDERLAY, second)), Peer(NAMES[2], (second,))
+            router.node.paths.verdicts = {NAMES[2]: Verdict(State.UP)}
         tell(router, state=State.UNKNOWN if fault == "no answer yet" else State.UP)
-        await eventually(lambda: PEER in router.node.encryption.sessions)
+        await eventually(lambda: router.node.paths.own.has_session(PEER))
         await router.reconciler.settled()
 
-        assert router.node.encryption.trust.decided[PEER] is Trust.UNPROVEN
+        assert router.node.paths.wanted.paths[PEER].trust is Trust.UNPROVEN
         assert (ends(world), elements(world)) == ({INNER}, set())
 
 
@@ -147,7 +137,7 @@ async def test_restarted_router_changes_nothing_for_a_trusted_peer(world: World)
 
     async with world.router(encryption=Mode.ON, trusted=SUBNETS) as router:
         tell(router, state=State.UNKNOWN)
-        await eventually(lambda: not router.node.encryption.is_pending)
+        await eventually(lambda: not router.node.paths.own.is_pending)
         assert router.node.endpoint().offer.consent.accepts(PEER)
         await router.reconciler.settled()
 
@@ -160,7 +150,7 @@ async def test_smaller_subnet_applies_before_the_peers_are_known(world: World) -
         await reaches(router, Trust.CLEAR)
 
     async with world.router(encryption=Mode.ON, trusted=(Prefix.parse("10.1.0.0/16"),)) as router:
-        assert router.node.encryption.is_pending
+        assert router.node.paths.own.is_pending
         assert elements(world) == set()
 
 
@@ -170,7 +160,7 @@ async def test_router_that_is_off_publishes_no_trust(world: World) -> None:
         await router.reconciler.settled()
 
         assert router.node.endpoint().offer.consent == Consent()
-        assert not path_statuses(router.node)[0].is_trusted
+        assert not path(router).health.is_trusted
 
 
 @asynccontextmanager
@@ -181,10 +171,10 @@ async def restarted_without_ring(world: World) -> AsyncIterator[Router]:
         await reaches(router, Trust.CLEAR)
     async with world.router(encryption=Mode.ON, trusted=SUBNETS, knows=False) as router:
         node = router.node
-        node.own.name, node.own.underlay, node.encryption.secrets = SELF, (OWN,), (SECRET,)
+        node.own.name, node.own.underlay, node.mesh.secrets = SELF, (OWN,), (SECRET,)
         await router.host.find_uplinks()
         yield router
-        assert node.encryption.is_pending
+        assert node.paths.own.is_pending
 
 
 async def lists(router: Router, *peers: Peer) -> None:
@@ -202,7 +192,7 @@ async def test_router_without_a_ring_reports_the_trust_that_it_found(world: Worl
         await router.reconciler.settled()
 
         assert (ends(world), elements(world)) == ({UNDERLAY}, {UNDERLAY})
-        assert path_statuses(router.node)[0].is_trusted
+        assert path(router).health.is_trusted
         assert scraped(world, router)["weave_trusted_peers"] == 1
 
 
@@ -212,12 +202,12 @@ async def test_router_without_a_ring_ends_trust_and_begins_none(world: World) ->
 
         tell(router, Consent())
         await eventually(lambda: not elements(world))
-        await eventually(lambda: not path_statuses(router.node)[0].is_trusted)
+        await eventually(lambda: not path(router).health.is_trusted)
 
         tell(router)
         await router.reconciler.settled()
         assert not elements(world)
-        assert not path_statuses(router.node)[0].is_trusted
+        assert not path(router).health.is_trusted
 
 
 async def test_new_peer_at_a_trusted_address_inherits_no_trust(world: World) -> None:
@@ -225,4 +215,4 @@ async def test_new_peer_at_a_trusted_address_inherits_no_trust(world: World) -> 
         await lists(router, Peer(NAMES[2], (UNDERLAY,)))
 
         assert not elements(world)
-        assert not path_statuses(router.node)[0].is_trusted
+        assert not path(router).health.is_trusted

@@ -11,6 +11,7 @@ from services.router.tests.encryption import (
     PEER,
     devices,
     ends,
+    poll,
     tell_endpoint,
     tell_keys,
 )
@@ -19,28 +20,28 @@ from weave_model.errors import Conflict
 from weave_router.core.changes.diff import Add, Change
 from weave_router.core.encryption import Mode
 from weave_router.core.key_change import MAX_KEY_ROUND, Progress
+from weave_router.core.paths import own_encryption
 from weave_router.core.state import FdbEntry
-from weave_router.encryption import key_keeper
 from weave_runtime.testing.waiting import eventually
 
 
 async def test_packets_take_the_new_keys_before_the_old_ones_go(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(key_keeper, "_IN_FLIGHT_S", 0)
+    monkeypatch.setattr(own_encryption, "_IN_FLIGHT_S", 0)
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.ON) as router:
         tell_endpoint(router, Mode.ON)
         await eventually(lambda: devices(world) == {"weave-wg": True})
 
-        router.encryptor.keys.rotate()
+        router.driver.rotate_keys()
         await eventually(lambda: devices(world) == {"weave-wg": True, "weave-wg1": False})
         tell_keys(router, KEY, NEXT_KEY, Progress(0, is_changing=True))
         await eventually(lambda: NEXT_KEY in world.kernel.wireguard.tunnels.get("weave-wg1", ()))
         assert not router.node.endpoint().offer.progress.uses_next
 
         world.kernel.wireguard.answering.add(NEXT_KEY)
-        router.encryptor.refresh()
+        poll(router)
         await eventually(lambda: router.node.endpoint().offer.progress.uses_next)
         assert devices(world) == {"weave-wg": False, "weave-wg1": True}
 
@@ -53,7 +54,7 @@ async def test_packets_take_the_new_keys_before_the_old_ones_go(
 async def test_restarted_router_continues_to_change_the_keys(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(key_keeper, "_IN_FLIGHT_S", 0)
+    monkeypatch.setattr(own_encryption, "_IN_FLIGHT_S", 0)
     world.kernel.wireguard.answering |= {KEY, NEXT_KEY}
     both = Progress(0, is_changing=True)
     async with world.router(encryption=Mode.ON) as router:
@@ -79,7 +80,7 @@ async def test_router_that_missed_a_change_of_keys_sends_no_unencrypted_packet(
 
         def has_changed() -> bool:
             # Other facts may change at any time.
-            router.encryptor.refresh()
+            poll(router)
             router.reconciler.request()
             return devices(world) == {"weave-wg2": True}
 
@@ -94,12 +95,13 @@ async def test_next_change_of_keys_waits_for_the_end_of_the_last_one(world: Worl
     async with world.router(encryption=Mode.ON) as router:
         router.node.mesh.present = frozenset({PEER})
         tell_endpoint(router, Mode.ON)
-        await eventually(lambda: router.node.encryption.keys.public != b"")
-        router.encryptor.keys.rotate()
+        await eventually(lambda: router.node.paths.own.key != b"")
+        router.driver.rotate_keys()
 
         with pytest.raises(Conflict, match="has not finished"):
-            router.encryptor.keys.rotate()
+            router.driver.rotate_keys()
 
-        router.node.encryption.keys.begin(MAX_KEY_ROUND, is_changing=False)
+        router.node.paths.own.devices[MAX_KEY_ROUND] = router.node.paths.own.devices[0]
+        router.node.paths.own.progress = Progress(MAX_KEY_ROUND)
         with pytest.raises(Conflict, match="at its limit"):
-            router.encryptor.keys.rotate()
+            router.driver.rotate_keys()

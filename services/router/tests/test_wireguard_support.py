@@ -8,26 +8,27 @@ from services.router.tests.encryption import (
     INNER,
     KEY,
     NEXT_KEY,
-    PEER,
     UNDERLAY,
     devices,
     ends,
+    path,
+    play,
     tell_endpoint,
     tell_keys,
 )
 from services.router.tests.router_world import World
 from weave_router.core.encryption import Mode
 from weave_router.core.key_change import Progress
+from weave_router.core.paths import own_encryption, peer_paths
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
-from weave_router.encryption import encryptor, support_keeper
 from weave_runtime.testing.waiting import eventually
 
 
 async def test_module_is_used_as_soon_as_it_is_loaded(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(support_keeper, "ASK_S", 0.0)
+    monkeypatch.setattr(peer_paths, "_ASK_S", 0.0)
     world.kernel.wireguard.is_possible = False
     async with world.router(encryption=Mode.ON) as router:
         world.kernel.wireguard.is_possible = True
@@ -42,7 +43,7 @@ async def test_missing_module_is_no_problem_after_a_change_to_off(world: World) 
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
 
-        router.encryptor.modes.choose(Mode.OFF)
+        router.driver.choose_mode(Mode.OFF)
 
         await eventually(lambda: not list(router.node.problems))
 
@@ -53,8 +54,8 @@ async def leave_a_device(world: World, mode: Mode) -> None:
     async with world.router(encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
         await eventually(lambda: ends(world) == {INNER})
-        router.encryptor.modes.choose(mode)
-        await eventually(lambda: router.node.encryption.applied.mode is mode)
+        router.driver.choose_mode(mode)
+        await eventually(lambda: router.node.paths.applied.stored.mode is mode)
 
 
 async def test_device_of_a_removed_sleeve_does_not_freeze_the_routes(world: World) -> None:
@@ -64,7 +65,7 @@ async def test_device_of_a_removed_sleeve_does_not_freeze_the_routes(world: Worl
     async with world.router() as router:
         await eventually(lambda: not devices(world))
 
-        assert router.node.inputs().peers is not None
+        assert router.node.inputs().settled_paths is not None
         assert ends(world) == {UNDERLAY}
 
 
@@ -73,7 +74,7 @@ async def test_node_that_is_off_does_not_wait_for_a_dead_sleeve(world: World) ->
     world.kernel.wireguard.fault = "no process"
 
     async with world.router() as router:
-        await eventually(lambda: router.node.inputs().peers is not None)
+        await eventually(lambda: router.node.inputs().settled_paths is not None)
 
         assert not list(router.node.problems)
 
@@ -81,8 +82,8 @@ async def test_node_that_is_off_does_not_wait_for_a_dead_sleeve(world: World) ->
 async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(support_keeper, "PATIENCE_S", 3600.0)
-    monkeypatch.setattr(encryptor, "_WATCH_S", 3600.0)
+    monkeypatch.setattr(own_encryption, "PATIENCE_S", 3600.0)
+    monkeypatch.setattr(peer_paths, "_IDLE_S", 3600.0)
     await leave_a_device(world, Mode.PERMISSIVE)
     world.kernel.wireguard.fault = "no process"
 
@@ -92,7 +93,7 @@ async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
         # A living sleeve needs a second to find the new router.
         assert not list(router.node.problems)
 
-        monkeypatch.setattr(support_keeper, "PATIENCE_S", 0.0)
+        monkeypatch.setattr(own_encryption, "PATIENCE_S", 0.0)
         await eventually(lambda: router.not_ready().startswith("no packets pass to other nodes"))
         assert ends(world) == {INNER}
 
@@ -103,18 +104,18 @@ async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
 async def test_broken_device_for_the_next_keys_does_not_freeze_the_routes(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(support_keeper, "PATIENCE_S", 0.0)
+    monkeypatch.setattr(own_encryption, "PATIENCE_S", 0.0)
     world.kernel.wireguard.answering.add(KEY)
     world.kernel.wireguard.broken.add("weave-wg1")
     async with world.router(encryption=Mode.ON) as router:
         tell_endpoint(router, Mode.ON)
         await eventually(lambda: ends(world) == {INNER})
-        router.encryptor.keys.rotate()
+        router.driver.rotate_keys()
         await eventually(lambda: len(devices(world)) == 2)
 
     async with world.router(encryption=Mode.ON) as router:
         tell_endpoint(router, Mode.ON)
-        await eventually(lambda: router.node.inputs().peers is not None)
+        await eventually(lambda: router.node.inputs().settled_paths is not None)
 
         (problem,) = router.node.problems
         assert problem.text.startswith("the keys cannot change")
@@ -143,15 +144,13 @@ async def test_search_stays_where_a_path_that_is_down_answers_again(world: World
     world.kernel.wireguard.answering.add(KEY)
     async with world.router(encryption=Mode.ON) as router:
         tell_endpoint(router, Mode.ON)
-        await eventually(lambda: router.node.encryption.is_encrypted(PEER))
+        await eventually(lambda: path(router).health.is_encrypted)
         tunnels = world.kernel.wireguard.tunnels
 
-        router.node.paths.verdicts = {PEER: Verdict(State.DOWN, is_in_doubt=True)}
-        router.encryptor.refresh()
+        play(router, Verdict(State.DOWN, is_in_doubt=True))
         await eventually(lambda: tunnels["weave-wg"][KEY].is_silent)
 
-        router.node.paths.verdicts = {PEER: Verdict(State.DOWN)}
-        router.encryptor.refresh()
+        play(router, Verdict(State.DOWN))
         await eventually(lambda: not tunnels["weave-wg"][KEY].is_silent)
 
 
@@ -166,4 +165,4 @@ async def test_new_option_on_is_not_ready_before_the_node_has_a_key(world):
         tell_endpoint(router)
         await eventually(lambda: not router.not_ready())
 
-        assert router.node.encryption.keys.public
+        assert router.node.paths.own.key

@@ -1,0 +1,63 @@
+"""What `PeerPaths` is told about this node and the mesh."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from weave_model.peer import PeerName
+from weave_model.prefix import Family, Prefix
+from weave_model.ring import RingView
+from weave_router.core.encryption import NO_OFFER, Mode, Offer
+from weave_router.core.paths.path_choice import Reach
+from weave_router.core.planner.inputs import Endpoint, Options, Peer
+from weave_router.core.shared_keys import MeshSecret
+from weave_router.core.underlay import Uplink
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """A snapshot. None: not known yet."""
+
+    # None: the node cannot have a plan.
+    options: Options | None = None
+    underlay: tuple[Prefix, ...] = ()
+    overlay: tuple[Prefix, ...] = ()
+    uplinks: tuple[Uplink, ...] = ()
+    # Why the node must not leave the mode `off`. Empty: it may.
+    cannot_encrypt: str = ""
+    # Its programs send plaintext, whatever the FDB says.
+    has_flow_cache: bool = False
+    # The current one comes first. Empty: the mesh has none, so any host could publish a key.
+    secrets: tuple[MeshSecret, ...] | None = None
+    rings: Mapping[Family, RingView] | None = None
+    # The other peers, and those that the mesh reaches.
+    peers: tuple[Peer, ...] | None = None
+    present: frozenset[PeerName] = frozenset()
+    # The documents of the routers.
+    endpoints: Mapping[PeerName, Endpoint] = field(default_factory=dict)
+    reaches: Mapping[PeerName, Reach] = field(default_factory=dict)
+    knows_endpoints: bool = False
+
+    @property
+    def knows_mesh(self) -> bool:
+        """Whether gossip has told the peers and their documents."""
+        return self.peers is not None and self.knows_endpoints
+
+    def offer(self, peer: PeerName) -> Offer:
+        """What a peer publishes about encryption."""
+        return self.endpoints[peer].offer if peer in self.endpoints else NO_OFFER
+
+    def sends_clear(self, peer: PeerName) -> bool:
+        """Whether a peer may send plaintext to a node that it does not trust."""
+        return peer not in self.endpoints or self.endpoints[peer].sends_clear
+
+    def direct_link(self, peer: Peer) -> str:
+        """The device for packets to and from a peer without a tunnel. Empty: not allowed."""
+        options, endpoint = self.options, self.endpoints.get(peer.name)
+        if not (options and options.direct and options.encryption is Mode.OFF):
+            return ""
+        address = next((a for a in peer.underlay if a.family is Family.IPV4), None)
+        if address is None or endpoint is None or not endpoint.is_direct:
+            return ""
+        return next((uplink.name for uplink in self.uplinks if uplink.reaches(address)), "")

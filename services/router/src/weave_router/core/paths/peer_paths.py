@@ -1,0 +1,682 @@
+"""The state machine that decides each `PeerPath`. No I/O, no clock (docs/design/paths.md).
+
+An input only notes what has happened, and sets `is_stale`. `decide` then takes all steps in one
+order, so no part has to wake another one:
+
+    mode -> verdicts of probes -> routes -> trust and stage of each peer -> ports -> TCP -> devices
+
+`wanted` is the result, and `applied` is what the kernel follows. Other nodes drop plaintext and
+remove keys because of this node's documents. So those tell only what is applied.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from math import inf
+
+from weave_model.peer import PeerName
+from weave_model.prefix import Family, Prefix
+from weave_router.core import naming, trust
+from weave_router.core.chosen_mode import StoredMode, is_outdated
+from weave_router.core.encryption import Mode, Offer, Stage, stage
+from weave_router.core.key_change import Progress
+from weave_router.core.paths import claims, effects, own_encryption, path_choice, probes
+from weave_router.core.paths.facts import Facts
+from weave_router.core.paths.liveness import State
+from weave_router.core.paths.own_encryption import Device, Failure, OwnEncryption
+from weave_router.core.paths.path_adoption import Inheritance, adopt
+from weave_router.core.paths.path_choice import Direct, Reach
+from weave_router.core.paths.port_choice import PortChoice, PortChooser, Way
+from weave_router.core.paths.port_trials import Aim, Datagram, PortTrials
+from weave_router.core.paths.prober import Prober, Quality, Verdict
+from weave_router.core.paths.probes import ProbeKind
+from weave_router.core.paths.tunnel_health import path_state
+from weave_router.core.planner import tunnels, wireguard
+from weave_router.core.planner.inputs import Options, Peer
+from weave_router.core.planner.peer_path import Health, Path, PathKind, PeerPath, WireGuard
+from weave_router.core.planner.probe_ends import probe_ends
+from weave_router.core.planner.routes import blocks_by_owner
+from weave_router.core.planner.underlay_search import Place, TcpPath
+from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT, wireguard_port
+from weave_router.core.state import KernelState
+from weave_router.core.trust import NO_CONSENT, Consent, Pause, Trust
+from weave_router.core.unencrypted import Reason, why_not_with_peer
+
+# The kernel reports no handshake, so the devices are polled: during a change, and otherwise.
+_BUSY_S, _IDLE_S = 1.0, 10.0
+# Each question for WireGuard makes the kernel look for the module.
+_ASK_S = 10.0
+# How long after its port probe a peer may move WireGuard to the fallback port.
+_MOVE_S = 4.0
+# How long the node waits for the first sessions before it is ready without them.
+_OPEN_S = 15.0
+# How long a peer counts as present after the mesh lost it. A new gossip knows no peers at first.
+_ABSENCE_S = 30.0
+# A broken TCP path gets its successor before WireGuard looks for the peer over UDP again.
+_TCP_PERIOD_S = 3.5
+# How long WireGuard needs to try all UDP ports of a peer that was offline.
+_SEARCH_S = 20.0
+# How long the node with the higher name waits for a TCP path of the other one.
+_TURN_S = 3.0
+_UNKNOWN, _TUNNEL = Verdict(), Path()
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """All that kernel and store must follow. `paths` is empty until the peers are known."""
+
+    stored: StoredMode
+    devices: tuple[str, ...] = ()
+    is_sleeve: bool = False
+    is_pending: bool = False
+    moved: frozenset[PeerName] = frozenset()
+    paths: Mapping[PeerName, PeerPath] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class _Memory:
+    """What the next decision must know about a peer."""
+
+    stage: Stage
+    trust: Trust | None
+    applied_trust: Trust | None
+    pause: Pause | None = None
+    present_until: float = -inf
+    # Since when the kernel leads its tunnel into WireGuard.
+    encrypted_since: float | None = None
+    # The router itself gives a silent peer an endpoint. So the one in a device proves the peer's
+    # address only if the peer answered before the device was read.
+    is_witness: bool = False
+    sources: Sequence[Prefix] = ()
+
+
+@dataclass(slots=True)
+class _TcpNeed:
+    """A device reaches a peer over TCP, or not at all."""
+
+    path: TcpPath | None = None
+    # Infinite while a question is open.
+    ask_at: float = -inf
+    udp_until: float = -inf
+    lost_at: float = inf
+
+
+class PeerPaths:
+    """The paths of one node. Other parts read the attributes, and only the driver calls inputs."""
+
+    def __init__(
+        self,
+        mode: Mode = Mode.OFF,
+        subnets: tuple[Prefix, ...] = (),
+        rng: random.Random | None = None,
+    ) -> None:
+        """`subnets` are trusted. `rng` makes the tokens of probes, which no host may guess."""
+        self.subnets = subnets
+        self.facts = Facts()
+        self.own = OwnEncryption(mode, mode, mode)
+        self.wanted = self.applied = Decision(self.own.stored)
+        self.verdicts: Mapping[PeerName, Verdict] = {}
+        # The owners of the underlay addresses that several peers claim.
+        self.owners: Mapping[Prefix, PeerName] = {}
+        # The first sessions were open, so new pods reach the other nodes.
+        self.is_open = False
+        self.is_stale = True
+        self._rng = rng or random.SystemRandom()
+        self._effects: list[effects.Effect] = []
+        self._inherited = Inheritance(KernelState(), ())
+        self._peers: dict[PeerName, _Memory] = {}
+        self._routes: Mapping[PeerName, Path] = {}
+        self._probers: dict[ProbeKind, Prober] = {}
+        self._trials: PortTrials | None = None
+        self._chooser, self._ports = PortChooser(), PortChoice()
+        self._tcp: dict[tuple[PeerName, int], _TcpNeed] = {}
+        # The last request to the devices. None: it is due again, even if nothing has changed.
+        self._request: effects.ArrangeDevices | None = None
+        self._is_arranging = False
+        self._ask_at = self._busy_until = -inf
+        self._poll_at = self._open_at = inf
+
+    # Inputs
+
+    def restore(self, stored: StoredMode) -> None:
+        """Continues with the mode of the last process."""
+        self.own = OwnEncryption(self.own.option, stored.option, stored.mode, stored.choice)
+
+    def adopt(self, found: KernelState, universes: Sequence[Prefix]) -> None:
+        """Takes over the kernel of the last process. `wireguard_found` comes first: a TUN device
+        outlives sleeve, and is removed then."""
+        own, rounds = self.own, wireguard.found_rounds(found)
+        if rounds and own.has_wireguard:
+            own.progress = Progress(rounds[0], is_changing=len(rounds) > 1)
+            own.is_pending = self.is_open = True
+        own.is_sleeve = any(link.is_tun for link in found.links)
+        self.applied = Decision(own.stored, own.names if rounds else ())
+        self._inherited = Inheritance(found, universes)
+
+    def start_probes(self, kinds: Iterable[ProbeKind]) -> None:
+        """The driver has sockets for these kinds."""
+        slow = {ProbeKind.POD: probes.POD_INTERVAL_S}
+        self._probers = {kind: Prober(self._rng, slow.get(kind, 0)) for kind in kinds}
+        self.is_stale = True
+
+    def start_port_probes(self) -> None:
+        """The driver has bound the fallback port."""
+        self._trials, self.is_stale = PortTrials(self._rng), True
+
+    def learn(self, facts: Facts) -> None:
+        """Takes the current facts."""
+        if facts != self.facts:
+            self.facts = facts
+            self.own.secrets = facts.secrets or self.own.secrets or facts.secrets
+            self.own.is_frozen = self.own.secrets != facts.secrets
+            self._poll_soon()
+
+    def choose_mode(self, mode: Mode, unix_ms: int) -> None:
+        """Chooses a mode for all nodes. Raises Conflict or NotReady."""
+        self.own.choose(mode, self.facts, unix_ms)
+        self.is_stale = True
+
+    def rotate_keys(self, title: Callable[[PeerName], str] = str) -> None:
+        """Begins a key rotation of all nodes. Raises Conflict, with the `title` of late peers."""
+        self.own.rotate(self.facts, title)
+        self.is_stale = True
+
+    def kernel_applied(self, decision: Decision, now: float) -> None:
+        """The kernel follows an earlier value of `wanted` now."""
+        if decision != self.applied:
+            self._poll_soon()
+        self.applied = decision
+        for name, peer in self._peers.items():
+            if path := decision.paths.get(name):
+                since = now if peer.encrypted_since is None else peer.encrypted_since
+                peer.encrypted_since = since if path.stage.is_encrypted else None
+                peer.applied_trust = path.trust
+
+    def wireguard_found(self, now: float, *, is_there: bool) -> None:
+        """Takes whether the kernel has WireGuard, or sleeve can do its work."""
+        self.own.has_wireguard, self._ask_at, self.is_stale = is_there, now + _ASK_S, True
+
+    def devices_arranged(
+        self,
+        request: effects.ArrangeDevices,
+        found: Sequence[wireguard.Found],
+        error: str,
+        now: float,
+    ) -> None:
+        """Takes the state of the devices in their order, up to the one that had the `error`."""
+        own, before = self.own, self.own.failure
+        self._is_arranging, self._poll_at, self.is_stale = False, inf, True
+        since = before.since if before else now
+        own.failure = Failure([*request.tunnels][len(found)], error, since) if error else None
+        if error and not before:
+            # The device may be gone. It is tried again after the next plan has made it.
+            self.applied = replace(self.applied, devices=())
+            self._effects.append(effects.Replan())
+            return
+        if error and own.mode is Mode.OFF and own.is_pending:
+            own.forget_keys()
+        # After a while the node continues without the next device, if no peer uses it.
+        if not error or (found and not own.moved and now - since >= own_encryption.PATIENCE_S):
+            devices = {
+                round_: Device(each, {peer: t.key for peer, t in (given or {}).items()})
+                for (round_, given), each in zip(request.tunnels.items(), found, strict=False)
+            }
+            own.learn_devices(devices, self.facts)
+            own.is_pending &= None in request.tunnels.values()
+            for name, peer in self._peers.items():
+                seen = (d.found.sources.get(d.keys.get(name, b"")) for d in devices.values())
+                peer.sources = [each for each in seen if each] if peer.is_witness else ()
+        own.step_keys(self.facts, self.applied.moved, now)
+
+    def tcp_path_found(self, asked: effects.FindTcpPath, path: TcpPath | None, now: float) -> None:
+        """Takes gossip's answer. Each one counts at once, because a path may have ended with it."""
+        if need := self._tcp.get((asked.peer, asked.round)):
+            self.is_stale |= path != need.path
+            need.path, need.ask_at = path, now + _TCP_PERIOD_S
+
+    def probe_answered(self, kind: ProbeKind, token: int, now: float) -> None:
+        """Takes the answer to a probe."""
+        prober = self._probers[kind]
+        changes, peer = prober.changes, prober.addressee(token)
+        was_unproven = peer is not None and self._lacks_encrypted_probe(peer)
+        prober.answered(token, now)
+        self.is_stale |= was_unproven or prober.changes != changes
+
+    def port_probe_received(self, datagram: Datagram, now: float) -> None:
+        """Takes an answer, or answers a question."""
+        if datagram.is_answer and self._trials:
+            self._trials.answered(datagram)
+            return
+        self._send_port_probe(datagram._replace(is_answer=True))
+        places = [each.found.places.values() for each in self.own.devices.values()]
+        moved = Place(datagram.address.to_bytes(), SPARE_PORT)
+        if datagram.port == SPARE_PORT and any(moved not in each for each in places):
+            # The kernel does not tell when WireGuard follows the peer to that port.
+            self.is_stale |= now >= self._busy_until
+            self._busy_until = now + _MOVE_S
+
+    def tick(self, now: float) -> None:
+        """Sends the probes that are due. All answers that have arrived come first."""
+        for kind, prober in self._probers.items():
+            changes = prober.changes
+            self._effects += [effects.SendProbe(kind, probe) for probe in prober.due(now)]
+            self.is_stale |= prober.changes != changes
+        if self._trials:
+            findings = self._trials.findings()
+            for question in self._trials.due(now):
+                self._send_port_probe(question)
+            self.is_stale |= self._trials.findings() != findings
+        if now >= self._poll_at:
+            self._poll_soon()
+
+    def decide(self, now: float, unix_ms: int) -> None:
+        """Takes all steps that the inputs allow. A new mode changes the facts, so `learn` and
+        `decide` must be repeated while the machine `is_stale`."""
+        facts, own, paths = self.facts, self.own, self.wanted.paths
+        self.is_stale = False
+        if facts.knows_mesh and self.applied.stored.mode is own.mode:
+            own.step_mode(facts, unix_ms, sends_clear=self.sends_clear or facts.has_flow_cache)
+        if own.lacks_secret:
+            own.forget_keys()
+        if own.mode is not Mode.OFF and not own.has_wireguard and now >= self._ask_at:
+            self._ask_at = inf
+            self._effects.append(effects.FindWireGuard())
+        is_busy = own.progress.is_changing or (own.failure is not None and own.mode is not Mode.OFF)
+        if facts.options is None or facts.peers is None:
+            self.verdicts = {}
+            for each in (*self._probers.values(), self._trials):
+                if each:
+                    each.follow({}, now)
+        else:
+            paths = self._decide_paths(facts.options, facts.peers, now)
+            self._choose_ports(paths, now)
+            is_busy |= self._ask_for_tcp(facts.options.name, now) | self._await_sessions(now)
+        # Without options there is no plan that could make a device.
+        before, devices = self.wanted, own.names if facts.options else self.applied.devices
+        self.wanted = Decision(own.stored, devices, own.is_sleeve, own.is_pending, own.moved, paths)
+        if self.wanted != before:
+            self._effects.append(effects.Replan())
+        self._arrange_devices()
+        is_busy |= bool(self._ports.reopened) or now < self._busy_until
+        self._poll_at = min(self._poll_at, now + (_BUSY_S if is_busy else _IDLE_S))
+
+    # Outputs
+
+    def take_effects(self) -> list[effects.Effect]:
+        """What the driver must do now."""
+        taken, self._effects = self._effects, []
+        return taken
+
+    def next_deadline(self) -> float:
+        """When `tick` has work again."""
+        times = (each.next_at() for each in (*self._probers.values(), self._trials) if each)
+        return min([self._poll_at, *(at for at in times if at is not None)])
+
+    @property
+    def sends_clear(self) -> bool:
+        """Whether the FDB may send plaintext to a peer that is not trusted."""
+        applied = self.applied.paths
+        return self.applied.stored.mode is not Mode.ON and not all(
+            name in applied and applied[name].stage.is_protected for name in self._peers
+        )
+
+    def offer(self) -> Offer:
+        """What this node publishes about encryption. It names a peer as trusted only after the
+        kernel accepts its plaintext."""
+        own, mode, consent = self.own, self.applied.stored.mode, NO_CONSENT
+        if self.subnets and mode is not Mode.OFF:
+            both = {name: (peer.trust, peer.applied_trust) for name, peer in self._peers.items()}
+            named = (name for name, pair in both.items() if all(t and t.accepts for t in pair))
+            is_used = any(Trust.CLEAR in pair for pair in both.values())
+            consent = Consent(self.subnets, trust.pack(named), is_used)
+        next_key = own.device(own.progress.round + 1).found.key
+        ids = tuple(secret.id for secret in own.secrets or ())
+        return Offer(mode, own.key, next_key, own.progress_with(self.applied.moved), ids, consent)
+
+    def reach(self, now: float) -> Reach | None:
+        """What this node publishes about its tunnels. None: too little is known yet."""
+        if not self._probers or self.facts.options is None or self.facts.peers is None:
+            return None
+        if any(peer.name not in self._peers for peer in self.facts.peers):
+            return None
+        return path_choice.own_reach(self.verdicts, self._present(now))
+
+    def quality(self, peer: PeerName) -> Quality:
+        """The latest measurements of the direct path to a peer, or of its tunnel if that is up."""
+        verdict, kinds = self.verdicts.get(peer, _UNKNOWN), []
+        if self._routes.get(peer, _TUNNEL).kind is PathKind.DIRECT:
+            kinds = [ProbeKind.DIRECT]
+        elif verdict.state is State.UP:
+            kinds = [ProbeKind.POD] if verdict.is_by_pod else [*probes.OF_TUNNELS]
+        found = (self._probers[kind].quality(peer) for kind in kinds if kind in self._probers)
+        return max(found, key=lambda each: each.passed_at, default=Quality())
+
+    # The steps of a decision
+
+    def _decide_paths(
+        self, options: Options, peers: Sequence[Peer], now: float
+    ) -> dict[PeerName, PeerPath]:
+        facts, own = self.facts, self.own
+        self._remember(options, peers, now)
+        probed = probe_ends(options, peers, facts.endpoints)
+        if self._probers:
+            self._choose_routes(options, probes.targets(facts, options, probed), now)
+        claimed = claims.claimants(options.name, peers)
+        self.owners = claims.settle(claimed, self.verdicts, facts.present, self.owners)
+        relays = {route.via for route in self._routes.values()}
+        for peer in peers:
+            memory = self._peers[peer.name]
+            memory.trust = self._trust(options, peer, now, is_relay=peer.name in relays)
+            memory.stage = self._stage(peer.name)
+        # While a peer is `on` and is to stay so, no relayed packet may leave as plaintext.
+        is_strict = (own.choice is None or own.choice.mode is Mode.ON) and any(
+            endpoint.offer.mode is Mode.ON for endpoint in facts.endpoints.values()
+        )
+        vteps = wireguard.overlay_ends(facts.endpoints, facts.rings or {}) if own.names else {}
+        paths = {}
+        for peer in peers:
+            name, memory = peer.name, self._peers[peer.name]
+            endpoint, at = facts.endpoints.get(name), memory.stage
+            is_mutual = memory.trust is not None and memory.trust.is_mutual
+            is_inside = at.is_encrypted and name in vteps
+            path = PeerPath(
+                peer.underlay,
+                tunnels.ends(options, peer, self.owners),
+                self._routes.get(name, _TUNNEL),
+                at,
+                self._wireguard(name, vteps[name]) if is_inside else None,
+                on_fallback_port=name in self._ports.spare and at in (Stage.LISTEN, Stage.TRY),
+                reopened=tuple(a for a in peer.underlay if a in self._ports.reopened),
+                probe=probed.get(name),
+                allows_transit=not is_mutual
+                and (at.is_encrypted or (at.is_plain and not is_strict)),
+                trust=memory.trust,
+                accepts_direct=bool(facts.direct_link(peer)),
+                accepts_fallback_port=endpoint.has_spare_port if endpoint else None,
+            )
+            paths[name] = replace(path, health=self._health(options, name, path))
+        return paths
+
+    def _remember(self, options: Options, peers: Sequence[Peer], now: float) -> None:
+        """A new peer begins where the kernel of the last process left it."""
+        known, self._peers, found = self._peers, {}, self._inherited
+        for peer in peers:
+            if (memory := known.get(peer.name)) is None:
+                at, trusted = found.take(peer)
+                memory = _Memory(at, trusted, trusted)
+            until = min(memory.present_until, now + _ABSENCE_S)
+            memory.present_until = inf if peer.name in self.facts.present else until
+            self._peers[peer.name] = memory
+        if self.facts.rings is not None and (kernel := found.take_kernel()):
+            judged = (p for p, v in self.verdicts.items() if v.state is not State.UNKNOWN)
+            routes = adopt(options.name, kernel.routes, peers, self.facts.rings)
+            self._routes = routes | {name: self._routes.get(name, _TUNNEL) for name in judged}
+            spare = self._ports.spare.union(tunnels.on_spare_port(kernel.fdb, peers))
+            self._ports = replace(self._ports, spare=spare)
+
+    def _choose_routes(self, options: Options, targets: probes.Targets, now: float) -> None:
+        facts, present, before = self.facts, self._present(now), self.verdicts
+
+        def probe(kind: ProbeKind) -> dict[PeerName, Verdict]:
+            if kind not in self._probers:
+                return {}
+            self._probers[kind].follow(targets[kind], now)
+            return self._probers[kind].verdicts()
+
+        first, doubted = {}, {}
+        for kind in probes.OF_TUNNELS:
+            for name, verdict in probe(kind).items():
+                first[name] = verdict
+                if name in present and (verdict.is_in_doubt or verdict.state is State.DOWN):
+                    doubted[name] = targets[kind][name]
+        targets[ProbeKind.POD] = probes.pod_targets(facts, options, doubted)
+        pod = probe(ProbeKind.POD)
+        self.verdicts = {p: probes.joined(v, pod.get(p), before.get(p)) for p, v in first.items()}
+        if any(v.state is not before.get(p, _UNKNOWN).state for p, v in self.verdicts.items()):
+            self._request = None
+        links = targets[ProbeKind.DIRECT]
+        direct = {p: Direct(links[p].link, v) for p, v in probe(ProbeKind.DIRECT).items()}
+        self._routes = path_choice.choose(
+            options.name, self.verdicts, self._relays(), present, self._routes, direct
+        )
+
+    def _relays(self) -> Mapping[PeerName, Reach]:
+        """If this node sends no plaintext, its relays must not do so either."""
+        facts = self.facts
+        told = {p: e.offer.consent for p, e in facts.endpoints.items() if e.offer.consent.packed}
+        mutual = {name for name, peer in self._peers.items() if peer.trust and peer.trust.is_mutual}
+        reaches = path_choice.encrypted_relays(facts.reaches, self.verdicts, told, mutual)
+        is_on = self.own.mode is Mode.ON
+        return {p: reach for p, reach in reaches.items() if not (is_on and facts.sends_clear(p))}
+
+    def _trust(self, options: Options, peer: Peer, now: float, *, is_relay: bool) -> Trust | None:
+        if not self.subnets or self.own.mode is Mode.OFF:
+            return None
+        memory, consent = self._peers[peer.name], self.facts.offer(peer.name).consent
+        # The rules accept all addresses of a trusted peer.
+        owns_all = self._owned(options, peer) == peer.underlay
+        if self.own.is_pending:
+            # Trust can end, but not begin. A missing document ends none: gossip may have lost it.
+            agrees = peer.name not in self.facts.endpoints or consent.accepts(options.name)
+            stays = agrees and owns_all and trust.covers(self.subnets, peer.underlay)
+            return memory.trust if stays else None
+        is_down = self.verdicts.get(peer.name, _UNKNOWN).state is State.DOWN
+        if memory.trust in (None, Trust.OUTSIDE, Trust.ONE_SIDED):
+            # A changed option explains the last failure.
+            memory.pause = None
+        elif is_down and memory.trust is Trust.CLEAR:
+            memory.pause = trust.pause_after(memory.pause, now)
+        is_paused = memory.pause is not None and now < memory.pause.until
+        return trust.judge(
+            trust.Side(options.name, self.facts.underlay, Consent(self.subnets)),
+            trust.Side(peer.name, peer.underlay, consent),
+            trust.Evidence(memory.sources if owns_all else (), is_down, is_relay, is_paused),
+            memory.applied_trust or Trust.OUTSIDE,
+        )
+
+    def _stage(self, name: PeerName) -> Stage:
+        own, before, endpoint = self.own, self._peers[name].stage, self.facts.endpoints.get(name)
+        if self._peers[name].trust is Trust.CLEAR:
+            return Stage.TRUSTED
+        if own.is_pending and own.mode is not Mode.ON:
+            return Stage.SEND if before.is_protected else before
+        was_plain = own.mode is Mode.OFF and self._inherited.withheld_nothing
+        if before is Stage.WAIT and (own.secrets == () or (was_plain and self.facts.knows_mesh)):
+            before = Stage.LISTEN
+        if endpoint and is_outdated(endpoint.offer, endpoint.choice, own.choice):
+            endpoint = None
+        offer, is_answered = endpoint.offer if endpoint else None, own.has_session(name)
+        return stage(own.mode, offer, before, has_device=bool(own.key), is_answered=is_answered)
+
+    def _wireguard(self, name: PeerName, vteps: tuple[Prefix, ...]) -> WireGuard:
+        own, round_ = self.own, self.own.round_of(name)
+        found, keys = own.device(round_)
+        key = keys.get(name, b"")
+        return WireGuard(
+            naming.wireguard(round_),
+            vteps,
+            own.is_sleeve,
+            has_headers=bool(key) and key not in found.without_headers,
+            endpoint=found.places.get(key),
+            is_tcp=own.takes_tcp(name),
+        )
+
+    def _health(self, options: Options, name: PeerName, path: PeerPath) -> Health:
+        memory, route = self._peers[name], path.route
+        verdict = self.verdicts.get(name, _UNKNOWN)
+        is_trusted = route.via is None and Trust.CLEAR in (memory.trust, memory.applied_trust)
+        reason = self._why_not_encrypted(name, route.via)
+        state, error = path_state(
+            path,
+            verdict,
+            has_ipv6=any(universe.family is Family.IPV6 for universe in options.universes),
+            is_unproven=self._lacks_encrypted_probe(route.via or name),
+        )
+        return Health(
+            state,
+            error,
+            mtu=0 if path.kind is PathKind.NONE else route.mtu or verdict.limit or options.mtu,
+            is_narrowed=0 < route.mtu < (verdict.limit or inf),
+            is_encrypted=reason is None,
+            is_trusted=is_trusted,
+            not_encrypted=None if is_trusted or self.own.mode is Mode.OFF else reason,
+        )
+
+    def _why_not_encrypted(self, name: PeerName, via: PeerName | None) -> Reason | None:
+        facts, own = self.facts, self.own
+        if not own.key or facts.has_flow_cache:
+            return Reason.FAST_PATH if own.key else Reason.NO_OWN_KEY
+        if self._is_encrypted(via or name):
+            return Reason.RELAY if via and facts.sends_clear(via) else None
+        if via or name not in facts.present:
+            return Reason.NO_RELAY if via else Reason.ABSENT
+        offer = facts.offer(name) if name in facts.endpoints else None
+        has_secret = offer is not None and own.secret_with(offer) is not None
+        return why_not_with_peer(offer, has_secret=has_secret, has_session=own.has_session(name))
+
+    def _choose_ports(self, paths: Mapping[PeerName, PeerPath], now: float) -> None:
+        if self._trials is None:
+            return
+        # A peer without a document may have the port: gossip may have lost its state.
+        able = {name for name, path in paths.items() if path.accepts_fallback_port is not False}
+        ways = {p: way for p, path in paths.items() if p in able and (way := self._way(p, path))}
+        self._trials.follow({name: way.aim for name, way in ways.items()}, now)
+        ports = self._chooser.choose(ways, self._trials.findings(), self._ports.spare & able, now)
+        self.is_stale |= ports != self._ports
+        self._ports = ports
+
+    def _way(self, name: PeerName, path: PeerPath) -> Way | None:
+        """What the port probes of a peer test. None: it needs none, or cannot have any."""
+        verdict, endpoint = self.verdicts.get(name, _UNKNOWN), path.endpoint
+        is_down, is_present = verdict.state is State.DOWN, name in self.facts.present
+        is_suspect = is_present and (is_down or verdict.is_in_doubt)
+        is_tcp = is_present and self.own.takes_tcp(name)
+        is_moved = endpoint is not None and endpoint.port == SPARE_PORT
+        if not (is_moved or is_suspect or is_tcp) or not path.ends:
+            return None
+        if not path.stage.is_encrypted:
+            # A trusted pair is encrypted again if its port is blocked.
+            way = Way(Aim(path.ends[0].address, TUNNEL_PORT), is_moved, is_down)
+            return way if path.stage in (Stage.LISTEN, Stage.TRY) else None
+        # During a key rotation both devices would return, and only the port of one is tested.
+        port, may_return = wireguard_port(self.own.round_of(name)), len(self.own.names) == 1
+        if is_tcp:
+            way = Way(Aim(path.ends[0].address, port), False, is_down, is_by_tcp=True)
+            return way if may_return else None
+        # Behind NAT, the endpoint has another address than the peer.
+        if endpoint is None or endpoint.host not in path.underlay or (is_down and not is_present):
+            return None
+        return Way(Aim(endpoint.host, port), is_moved and may_return, is_down)
+
+    def _ask_for_tcp(self, own: PeerName, now: float) -> bool:
+        """Returns whether a TCP path is in use or wanted."""
+        known, self._tcp, is_busy = self._tcp, {}, False
+        for round_ in self.own.progress.rounds:
+            found, keys = self.own.device(round_)
+            for name, key in keys.items():
+                if key not in found.by_tcp and key not in found.unreached:
+                    continue
+                need = self._tcp[name, round_] = known.get((name, round_)) or _TcpNeed()
+                is_present, relay = name in self.facts.present, self._routes.get(name, _TUNNEL).via
+                is_lost = key in found.unreached or self.verdicts.get(name, _UNKNOWN).is_silent
+                need.lost_at = min(need.lost_at, now) if is_lost else inf
+                need.udp_until = min(need.udp_until, now + _SEARCH_S) if is_present else inf
+                # A relay carries more than a TCP path, unless a TCP path leads to it.
+                has_better = now < need.udp_until or (relay and not self.own.takes_tcp(relay))
+                if not is_present or (has_better and key not in found.by_tcp):
+                    need.path = None
+                    continue
+                is_busy = True
+                if now >= need.ask_at:
+                    need.ask_at = inf
+                    # WireGuard follows each packet to its path. With two paths it would never
+                    # settle, so the nodes take turns.
+                    waits = now < need.lost_at + (0 if own < name else _TURN_S)
+                    udp = name in self._ports.udp_open, name in self._ports.udp_blocked
+                    self._effects.append(effects.FindTcpPath(name, round_, waits, *udp))
+        return is_busy
+
+    def _await_sessions(self, now: float) -> bool:
+        """Returns whether a peer should answer through WireGuard, and does not."""
+        facts, own = self.facts, self.own
+        awaits = any(
+            (peer.stage.is_encrypted and name in facts.present and not own.has_session(name))
+            and (name not in facts.endpoints or facts.offer(name).key)
+            for name, peer in self._peers.items()
+        )
+        if facts.knows_mesh:
+            self._open_at = min(self._open_at, now + _OPEN_S)
+            lacks_key = own.mode is not Mode.OFF and not own.lacks_secret and not own.key
+            self.is_open |= not (awaits or lacks_key) or now >= self._open_at
+        return awaits or any(
+            peer.stage is Stage.TRY or self._is_silent(name) for name, peer in self._peers.items()
+        )
+
+    def _arrange_devices(self) -> None:
+        own, options = self.own, self.facts.options
+        exist = own.names and own.names == self.applied.devices
+        # Until the secrets are known, the peers keep their keys and this node publishes none.
+        if self._is_arranging or not (exist and options) or own.secrets is None or own.lacks_secret:
+            return
+        request = effects.ArrangeDevices(
+            {r: self._tunnels(options, r) for r in own.progress.rounds}
+        )
+        if request != self._request:
+            self._request, self._is_arranging = request, True
+            self._effects.append(request)
+            for name, peer in self._peers.items():
+                is_up = self.verdicts.get(name, _UNKNOWN).state is State.UP
+                peer.is_witness = is_up or (peer.trust is not None and peer.trust.accepts)
+
+    def _tunnels(self, options: Options, round_: int) -> dict[PeerName, wireguard.Tunnel] | None:
+        facts, made = self.facts, {}
+        if facts.rings is None or not facts.knows_mesh:
+            return None
+        blocks = blocks_by_owner(facts.rings)
+        for peer in facts.peers or ():
+            name, offer = peer.name, facts.offer(peer.name)
+            need, aim = self._tcp.get((name, round_)), self._ports.blocked.get(name)
+            if (key := offer.key_of(round_)) and (owned := self._owned(options, peer)):
+                made[name] = wireguard.Tunnel(
+                    key,
+                    owned,
+                    tuple(blocks.get(name, ())),
+                    waits=options.name > name,
+                    is_silent=self._is_silent(name),
+                    tcp=need.path if need else None,
+                    secret=self.own.secret_with(offer),
+                    blocked=Place(aim.address.to_bytes(), aim.port) if aim else None,
+                )
+        return made
+
+    def _poll_soon(self) -> None:
+        self._request, self._poll_at, self.is_stale = None, inf, True
+
+    def _send_port_probe(self, datagram: Datagram) -> None:
+        if self.facts.options:
+            source = tunnels.source(self.facts.options, datagram.address.family)
+            self._effects.append(effects.SendPortProbe(datagram, source))
+
+    def _present(self, now: float) -> set[PeerName]:
+        return {name for name, peer in self._peers.items() if now <= peer.present_until}
+
+    def _owned(self, options: Options, peer: Peer) -> tuple[Prefix, ...]:
+        """A peer could claim the address of a pod or of another peer, and get its packets."""
+        own = (a for a in peer.underlay if self.owners.get(a, peer.name) == peer.name)
+        return tuple(a for a in own if not trust.covers(options.universes, [a]))
+
+    def _is_encrypted(self, name: PeerName) -> bool:
+        """The kernel leads the tunnel into WireGuard, will go on so, and the peer answers there."""
+        peer = self._peers.get(name)
+        is_inside = peer and peer.stage.is_encrypted and peer.encrypted_since is not None
+        return bool(is_inside) and self.own.has_session(name)
+
+    def _is_silent(self, name: PeerName) -> bool:
+        return self.verdicts.get(name, _UNKNOWN).is_silent and self._is_encrypted(name)
+
+    def _lacks_encrypted_probe(self, name: PeerName) -> bool:
+        """The tunnel is inside WireGuard, but all answered probes are older than that."""
+        since = self._peers[name].encrypted_since if name in self._peers else None
+        return since is not None and self.quality(name).passed_at < since

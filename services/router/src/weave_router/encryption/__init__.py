@@ -1,1 +1,0 @@
-"""Encrypts the packets between nodes."""

@@ -1,1 +1,0 @@
-"""Finds a working path to each other node."""

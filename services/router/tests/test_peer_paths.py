@@ -1,0 +1,217 @@
+"""From probes and documents to routes and their health."""
+
+import pytest
+
+from services.router.tests.played_paths import OVERLAY, B, C, Rig, encrypting
+from services.router.tests.worlds import SELF
+from weave_model.prefix import Prefix
+from weave_router.core import naming
+from weave_router.core.encryption import Mode
+from weave_router.core.paths.liveness import State
+from weave_router.core.paths.path_choice import Reach
+from weave_router.core.paths.probes import ProbeKind
+from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.planner.peer_path import Path, PathKind, PathState, Transport
+from weave_router.core.trust import Consent, Trust
+from weave_router.core.unencrypted import Reason
+from weave_router.path_report import PATIENCE_S
+
+RELAYED, DIRECT = Path(PathKind.RELAY, via=B), Path(PathKind.DIRECT, link="eth0")
+NEAR = {B: Endpoint((OVERLAY[B],), 1450, is_direct=True), C: Endpoint((OVERLAY[C],), 1450)}
+SUBNETS = (Prefix.parse("10.99.0.0/24"),)
+
+
+def relayed(*args, **options):
+    """Only B reaches C."""
+    rig = Rig(*args, **options)
+    rig.cut(C)
+    rig.tell(reaches={B: Reach()}, nicknames={B: "n2", C: "n3"})
+    rig.until(lambda: rig[C].route == RELAYED)
+    return rig
+
+
+def test_reach_is_empty_when_all_tunnels_answer():
+    rig = Rig()
+    assert rig.paths.reach(rig.now) is None
+
+    rig.until(lambda: all(v.mtu == 1450 for v in rig.paths.verdicts.values()))
+
+    assert rig.paths.reach(rig.now) == Reach()
+    assert rig[B].route == rig[C].route == Path()
+    assert {(t.address, t.ceiling) for t in rig.targets(ProbeKind.TUNNEL)} == {
+        (naming.tunnel_link_local(peer), 1450) for peer in (B, C)
+    }
+    assert not rig.targets(ProbeKind.DIRECT)
+
+
+def test_log_tells_when_a_path_without_a_relay_breaks_and_recovers(caplog):
+    caplog.set_level("INFO")
+    rig = Rig()
+    rig.tell(nicknames={C: "n3"})
+    rig.run(5)
+
+    rig.cut(C)
+    rig.until(lambda: rig[C].health.state is PathState.FAILED)
+    rig.silent.clear()
+    rig.until(lambda: rig[C].health.state is PathState.ESTABLISHED)
+
+    assert [line for line in caplog.messages if "tunnel" in line] == [
+        f"->[{C}(n3)]: no answer through the tunnel",
+        f"->[{C}(n3)]: the tunnel answers again",
+    ]
+
+
+def test_reach_keeps_a_silent_peer_while_gossip_restarts():
+    rig = relayed()
+
+    rig.tell(present=frozenset())
+    rig.run(20)
+    assert rig.paths.reach(rig.now) == Reach({C: 0})
+
+    rig.run(20)
+    assert rig.paths.reach(rig.now) == Reach()
+
+
+def test_relay_is_used_until_the_tunnel_answers(caplog):
+    caplog.set_level("INFO")
+    rig = relayed()
+    assert f"->[{C}(n3)]: using relay via {B}(n2)" in caplog.messages
+
+    rig.silent.clear()
+
+    rig.until(lambda: rig[C].route == Path())
+    assert rig.report.changes == 2
+
+
+def test_path_is_direct_if_a_peer_on_the_link_allows_it():
+    rig = Rig()
+    rig.tell(endpoints=NEAR)
+
+    rig.run(10)
+
+    assert (rig[B].route, rig[C].route) == (DIRECT, Path())
+    assert {t.address for t in rig.targets(ProbeKind.DIRECT)} == {OVERLAY[B]}
+    assert not rig.targets(ProbeKind.POD)
+
+
+def test_direct_path_is_established_and_measured_while_the_tunnel_is_blocked():
+    rig = Rig()
+    rig.cut(B)
+    rig.tell(endpoints=NEAR)
+
+    rig.until(lambda: rig.paths.verdicts[B].state is State.DOWN)
+
+    assert (rig[B].health.state, rig[B].health.error) == (PathState.ESTABLISHED, "")
+    assert rig.paths.quality(B).rtt_s > 0
+
+
+def test_mtu_of_a_peer_below_the_minimum_is_ignored():
+    rig = Rig()
+    rig.tell(endpoints={B: Endpoint((), 100), C: Endpoint((), 1400)})
+
+    rig.run(5)
+
+    assert {t.ceiling for t in rig.targets(ProbeKind.TUNNEL)} == {576, 1400}
+
+
+def test_path_stays_when_only_packets_of_pods_are_answered(caplog):
+    caplog.set_level("INFO")
+    rig = Rig()
+    rig.silent.add((ProbeKind.TUNNEL, C))
+    rig.tell(endpoints=NEAR, reaches={B: Reach()})
+
+    rig.run(20)
+
+    assert (rig[C].route, rig[C].health.state) == (Path(), PathState.ESTABLISHED)
+    (target,) = rig.targets(ProbeKind.POD)
+    assert (target.address, target.beyond) == (OVERLAY[C], Prefix.parse("10.44.0.0"))
+    assert "no answer through the tunnel" not in caplog.text
+
+    rig.cut(C)
+    rig.until(lambda: rig[C].route == RELAYED)
+
+
+@pytest.mark.parametrize("told", [{}, {B: encrypting(B, sends_clear=True)}])
+def test_strict_node_uses_no_relay_that_may_send_plaintext(told):
+    rig = relayed(Mode.ON)
+
+    rig.tell(endpoints=told)
+
+    rig.until(lambda: rig[C].kind is PathKind.VXLAN, 1)
+
+
+def test_no_relay_forms_a_trusted_pair_with_the_far_end():
+    rig = relayed(Mode.ON)
+    b, c = (encrypting(one, consent=Consent(packed=other)) for one, other in ((B, C), (C, B)))
+
+    rig.tell(endpoints={B: b, C: encrypting(C)})
+    rig.run(1)
+    assert rig[C].route == RELAYED
+
+    rig.tell(endpoints={B: b, C: c})
+    rig.until(lambda: rig[C].kind is PathKind.VXLAN, 1)
+
+
+@pytest.mark.parametrize(("accepted", "route"), [(b"", RELAYED), (SELF, Path())])
+def test_no_relay_forms_a_trusted_pair_with_this_node(accepted, route):
+    """A node behind NAT is never accepted, and needs its relay."""
+    rig = Rig(Mode.ON, subnets=SUBNETS)
+    told = {B: encrypting(B, consent=Consent(SUBNETS, accepted)), C: encrypting(C)}
+    rig.tell(reaches={B: Reach()}, endpoints=told)
+    rig.until(lambda: rig[B].accepts_plaintext)
+
+    rig.cut(C)
+    rig.run(20)
+
+    assert rig[C].route == route
+
+
+def test_relay_stays_encrypted():
+    rig = relayed(Mode.ON, subnets=SUBNETS)
+
+    rig.tell(endpoints={B: encrypting(B, consent=Consent(SUBNETS, SELF))})
+    rig.run(20)
+
+    assert (rig[B].trust, rig[B].transport) == (Trust.RELAY, Transport.WIREGUARD)
+    assert not rig[B].accepts_plaintext
+
+
+def test_paths_are_established_only_after_an_encrypted_probe():
+    rig = relayed(Mode.PERMISSIVE)
+    rig.tell(endpoints={B: encrypting(B, Mode.OFF)})
+    rig.run(5)
+
+    rig.tell(endpoints={B: encrypting(B)})
+    rig.until(lambda: rig[B].health.is_encrypted)
+
+    assert rig[B].health.state is rig[C].health.state is PathState.PENDING
+    rig.until(lambda: rig[B].health.state is rig[C].health.state is PathState.ESTABLISHED, 3)
+
+
+def test_reason_of_a_relayed_peer_names_the_unencrypted_half():
+    rig = relayed(Mode.PERMISSIVE)
+
+    rig.tell(endpoints={B: encrypting(B, sends_clear=True)})
+    rig.until(lambda: rig[C].health.not_encrypted is Reason.RELAY)
+
+    rig.wireguard.answering.clear()
+    rig.until(lambda: rig[C].health.not_encrypted is Reason.NO_RELAY)
+
+
+def test_lasting_reason_is_a_problem_and_is_logged_once(caplog):
+    caplog.set_level("INFO")
+    rig = Rig(Mode.ON)
+    rig.wireguard.answering.remove(B)
+
+    rig.run(PATIENCE_S - 1)
+    assert not list(rig.node.problems)
+
+    rig.run(5)
+    (problem,) = rig.node.problems
+    assert problem.text.startswith(f"no encrypted packets pass to {B}")
+    assert "open UDP 6785" in problem.text
+    assert caplog.text.count("no encrypted packets: the peer does not answer") == 1
+
+    # On the way to `off`, peers stop encrypting one by one.
+    rig.paths.choose_mode(Mode.OFF, 1)
+    rig.until(lambda: not list(rig.node.problems), 1)
