@@ -78,6 +78,8 @@ def _group(item: pytest.Item) -> str | None:
     marker = privileged_marker(item)
     if marker != "lab" or SHARED_CLUSTERS.intersection(getattr(item, "fixturenames", ())):
         return marker
+    if item.get_closest_marker("xdist_group"):
+        return None
     if item.get_closest_marker("own_lab"):
         # xdist finds no group in a name with brackets.
         return f"lab {item.name}".replace("[", " ").replace("]", "")

@@ -23,11 +23,11 @@ from tests.lab.faults import (
 )
 from tests.lab.faults.fault import Fault, Variation
 from tests.lab.faults.paths import ENCRYPTED, PATHS, Path
-from tests.lab.faults.scene import Stage
+from tests.lab.faults.scene import SLOWNESS, Stage
 from tests.waiting import wait_until
 from weave.router.v1.inspection_pb2 import InspectionQuestion
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(240 * SLOWNESS)]
 
 # Sends questions to all peers, with payloads from the command line.
 ASK = """
@@ -59,6 +59,10 @@ ALSO_ON_ONE_NODE = ("vxlan", "cache")
 SAMPLE = ("other node", "nothing listens there", "foreign route to another node")
 
 
+def in_lab_of(path):
+    return pytest.mark.xdist_group(f"lab why {path.name}")
+
+
 def matrix(cases):
     """Each push runs a third of the cases over VXLAN and a few encrypted. The night runs all."""
     return [
@@ -66,7 +70,7 @@ def matrix(cases):
             path,
             case,
             id=f"{path.name}-{case.name}",
-            marks=[] if is_sampled else [pytest.mark.nightly],
+            marks=[in_lab_of(path), *([] if is_sampled else [pytest.mark.nightly])],
         )
         for path in PATHS
         for number, case in enumerate(cases)
@@ -123,6 +127,7 @@ def blames_nothing(stage: Stage, variation: Variation) -> None:
     assert status == 0
 
 
+@in_lab_of(PATHS[0])
 def test_routers_survive_questions_that_make_no_sense(stage_on) -> None:
     with stage_on(PATHS[0]).scene("n2") as made:
         address = made.target.address

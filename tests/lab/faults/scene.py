@@ -15,6 +15,8 @@ from typing import Any
 
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
+from weave_lab.node import READY_TIMEOUT_S
+from weave_lab.services import ALL, selected
 
 PORT = 8080
 # The API server of the lab. It is neither a node nor a pod.
@@ -46,6 +48,9 @@ _SCRIPTS = {
     "UDP": "exec 3<>/dev/udp/$0/$1; echo >&3; read -u 3",
     "ICMP": "ping -c 1 $0",
 }
+# In the image, root is in the groups of the sockets.
+_GROUPS = ",".join(str(each.gid) for name in (ALL, "npc") for each in selected(name))
+_WITHOUT_RIGHTS = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", f"--groups={_GROUPS}"]
 # A virtual machine without hardware support needs a multiple of all times.
 SLOWNESS = int(os.environ.get("WHY_SLOWNESS", "1"))
 _ANSWER_S = str(0.3 * SLOWNESS)
@@ -160,7 +165,7 @@ class Scene:
         options = ["--live"] if self.is_live and port is None else []
         known = "" if self.protocol == "ICMP" else f"{self.port}/{self.protocol}"
         asked = known if port is None else port
-        rights = [] if self.has_rights else ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+        rights = [] if self.has_rights else _WITHOUT_RIGHTS
         done = node.exec([*rights, "weave", "why", *options, *self.words, asked])
         assert "Traceback" not in done.stderr, done.stderr
         return done.returncode, done.stdout + done.stderr
@@ -241,7 +246,7 @@ class Stage:
         self._unchanged[node] = source, target
         if made.has_disturbed:
             # The next test must not see a fault that the services still remember.
-            wait_until(lambda: "STOP" not in made.why(made.near, "")[1])
+            wait_until(lambda: "STOP" not in made.why(made.near, "")[1], 60 * SLOWNESS)
 
     def _add(self, node: str) -> tuple[Pod, Pod]:
         number = next(self._numbers)
@@ -261,7 +266,7 @@ def add_pod(node: Node, name: str, app: str) -> Pod:
     item = {"metadata": metadata, "spec": {"nodeName": node.name, "containers": [{}]}}
     request(node, "POST", "/api/v1/namespaces/default/pods", item)
     # A fault of the test before may have kept the node from being ready.
-    node.wait_ready()
+    node.wait_ready(READY_TIMEOUT_S * SLOWNESS)
     pod = node.add_pod(name, f"uid-{name}")
     # As container runtimes do.
     assert pod.exec(["ip", "link", "set", "lo", "up"]).returncode == 0

@@ -44,7 +44,8 @@ def why(
     try:
         return _answer(node, read(node, *asked, is_live=is_live), question, is_live=is_live)
     except RouterDown as down:
-        if run_dir is None:
+        # A router that this user may not ask is not down.
+        if run_dir is None or "no permission" in str(down):
             raise
         with offline.without_router(run_dir, str(down)) as kernel:
             case = read(kernel, *asked, is_live=is_live)
