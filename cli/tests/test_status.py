@@ -167,6 +167,7 @@ def test_status_names_what_encrypts_a_path(kind: router_pb2.PathKind.ValueType, 
 
     assert f"established encrypted   {name:6} x(n2) mtu=1390" in lists.connections(answers)
     assert "pod packets encrypted" in status.summary(answers)
+    assert f"Paths: 1 (1 {name})" in status.summary(answers)
 
 
 @pytest.mark.parametrize(

@@ -82,6 +82,9 @@ def look(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> Look:
     node.answers["ipam", "List"] = ipam_pb2.ListResponse(allocations=[allocation])
     node.answers["router", "ReadFirewall"] = firewall()
     del node.answers["router", "GetStatus"].paths[1:]
+    path = node.answers["router", "GetStatus"].paths[0]
+    path.transport, path.vtep = router_pb2.TRANSPORT_VXLAN, "10.99.0.2"
+    path.device = path.tunnel_device = "vxlan-6784"
     peers = node.answers["gossip", "GetStatus"].peers
     next(peer for peer in peers if peer.name == N2).underlay_addresses.append("10.99.0.2")
     monkeypatch.setattr(command, "_PAUSE_S", 0)
@@ -123,7 +126,7 @@ def test_verify_ignores_changes_in_progress(weave: Weave, look: Look) -> None:
         ),
         (
             replace(HEALTHY, hops={**HEALTHY.hops, probe(BLOCK): Hop("tun0")}),
-            f"packets to {BLOCK}, a block of n2, leave through tun0, but n2 has 10.99.0.2",
+            f"packets to {BLOCK}, a block of n2, leave through tun0, but the path to n2 leads to",
         ),
     ],
 )

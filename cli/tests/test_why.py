@@ -8,7 +8,6 @@ import pytest
 from cli.tests.command import Weave
 from cli.tests.why_node import DB, OF_N3, REMOTE, SERVICE, WEB, Listener, answer_of_n2, item, view
 from weave.npc.v1 import npc_pb2
-from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.inspection_pb2 import InspectionAnswer
 from weave_client.testing.answers import N3
@@ -27,7 +26,7 @@ def test_why_sends_the_user_to_the_other_node(pods: FakeNode, weave: Weave) -> N
         "",
         f"ok    source       eth0 is complete, and packets to {REMOTE} leave through vxlan-6784",
         "ok    node         the router's test packets pass",
-        "ok    path         packets reach n2 directly, 0.4ms, up to 1450 bytes; " + lost,
+        "ok    path         packets reach n2 by the vxlan path, 0.4ms, up to 1450 bytes; " + lost,
         f"?     connection   {untried}",
         f"ask   target       {REMOTE} is on n2, and only n2 can examine it: {silent}",
         "",
@@ -40,13 +39,38 @@ def test_why_sends_the_user_to_the_other_node(pods: FakeNode, weave: Weave) -> N
 def test_why_says_that_the_path_is_encrypted(pods: FakeNode, weave: Weave) -> None:
     pods.answers["router", "GetStatus"].paths[0].encrypted = True
 
-    assert "packets reach n2 directly, encrypted, 0.4ms" in weave("why", "shop/web", REMOTE).out
+    assert (
+        "packets reach n2 by the wireguard path, encrypted, 0.4ms"
+        in weave("why", "shop/web", REMOTE).out
+    )
 
 
 def test_why_says_that_the_path_is_in_a_trusted_subnet(pods: FakeNode, weave: Weave) -> None:
     pods.answers["router", "GetStatus"].paths[0].trusted = True
 
-    assert "n2 directly, not encrypted (trusted subnet), " in weave("why", "shop/web", REMOTE).out
+    assert (
+        "n2 by the vxlan path, not encrypted (trusted subnet), "
+        in weave("why", "shop/web", REMOTE).out
+    )
+
+
+@pytest.mark.parametrize(("device", "status"), [("weave-wg", 0), ("vxlan.calico", 1)])
+def test_why_takes_the_device_of_a_path_from_the_router(pods, weave, device, status):
+    pods.answers["router", "GetStatus"].paths[0].device = "weave-wg"
+    pods.answers["router", "Inspect"] = view(device)
+
+    assert weave("why", "shop/web", REMOTE).status == status
+
+
+def test_why_blames_no_route_if_the_router_holds_packets_back(pods, weave, monkeypatch):
+    answer_of_n2(pods, monkeypatch, InspectionAnswer(item=item("api", REMOTE)).SerializeToString())
+    path = pods.answers["router", "GetStatus"].paths[0]
+    path.transport, path.not_encrypted_reason = pb.TRANSPORT_BLOCKED, "the peer has no key"
+    pods.answers["router", "Inspect"].second.refusal = "there is no route"
+
+    done = weave("why", "shop/web", REMOTE)
+
+    assert "fails: this node sends no packets to n2: the peer has no key." in done.out
 
 
 def test_why_names_a_node_that_is_out_of_reach(pods: FakeNode, weave: Weave) -> None:
@@ -56,25 +80,17 @@ def test_why_names_a_node_that_is_out_of_reach(pods: FakeNode, weave: Weave) -> 
     assert "fails: n3 is unreachable: neither its agent nor its tunnel answers." in done.out
 
 
-@pytest.mark.parametrize(
-    ("mode", "ports"),
-    [
-        (documents_pb2.ENCRYPTION_UNSPECIFIED, "6784"),
-        (documents_pb2.ENCRYPTION_OFF, "6784"),
-        (documents_pb2.ENCRYPTION_PERMISSIVE, "6784, 6785 and 6786"),
-        (documents_pb2.ENCRYPTION_ON, "6785 and 6786"),
-    ],
-)
+@pytest.mark.parametrize(("device", "ports"), [("", "6784"), ("weave-wg", "6785 and 6786")])
 def test_why_blames_the_tunnel_if_the_agents_are_connected(
     pods: FakeNode,
     weave: Weave,
     monkeypatch: pytest.MonkeyPatch,
-    mode: documents_pb2.Encryption,
+    device: str,
     ports: str,
 ) -> None:
     answer_of_n2(pods, monkeypatch, InspectionAnswer(item=item("api", REMOTE)).SerializeToString())
     pods.answers["router", "GetStatus"].paths[0].state = pb.PATH_STATE_FAILED
-    pods.answers["router", "GetStatus"].encryption = mode
+    pods.answers["router", "GetStatus"].paths[0].wireguard_device = device
 
     done = weave("why", "shop/web", REMOTE)
 

@@ -62,7 +62,7 @@ def test_verify_prints_one_difference_for_each_change(lab: Lab) -> None:
     expected = [
         f"packets to default/db ({db.address}) are not sent: no route to host",
         f"of default/old ({old.address}) is down",
-        "leave to 10.99.0.77 through vxlan-6784, but n2 has 10.99.0.2",
+        "leave to 10.99.0.77 through vxlan-6784, but the path to n2 leads to 10.99.0.2",
         f"the firewall drops packets from default/web ({web.address}) as forged",
         f"no network policies apply to packets from default/cache ({cache.address})",
     ]

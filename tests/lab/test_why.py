@@ -56,7 +56,7 @@ CONCLUSION = "The connection fails: "
 
 # Packets that stay on one node take no path. Only the flow cache treats them differently.
 ALSO_ON_ONE_NODE = ("vxlan", "cache")
-SAMPLE = ("other node", "nothing listens there", "foreign route to another node")
+SAMPLE = ("verify agrees", "nothing listens there", "foreign route to another node")
 
 
 def in_lab_of(path):

@@ -103,7 +103,7 @@ def _data_path(answers: Answers) -> list[str]:
         return [text.field("DataPath", answers.problems["router"])]
     # A working path shows its kind, any other path its state.
     words = [PATH_STATES.get(path.state, path_kind(path)) for path in router.paths]
-    names = (*PATH_KINDS.values(), *PATH_STATES.values())
+    names = (*PATH_KINDS.values(), "wireguard", *PATH_STATES.values())
     by_word = text.counted([(words.count(name), name) for name in names])
     addresses = " ".join(router.overlay_addresses) or "none yet"
     if not router.exposed:

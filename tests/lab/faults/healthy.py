@@ -165,6 +165,13 @@ def _small_route(scene: Scene) -> None:
     scene.is_spoiled = True
 
 
+def _verified(scene: Scene) -> None:
+    """`weave verify` reads the same path. Earlier cases may have damaged other pods."""
+    done = scene.near.exec(["weave", "verify"])
+    assert not done.stderr
+    assert "n2" not in done.stdout
+
+
 def _without_npc(scene: Scene) -> None:
     """The router of the other node knows the name, too."""
     scene.near.kill("npc")
@@ -184,6 +191,7 @@ def _live_udp(scene: Scene) -> None:
 VARIATIONS = [
     Variation("same node", nothing),
     Variation("other node", nothing, node="n2"),
+    Variation("verify agrees", _verified, node="n2"),
     Variation("both nodes answer", nothing, node="n2", shown="ok    program"),
     Variation("other node, asked there", nothing, node="n2", asked="n2"),
     Variation("listens on its address only", _listen("own")),

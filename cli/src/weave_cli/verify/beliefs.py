@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from weave.ipam.v1 import ipam_pb2
@@ -10,12 +10,15 @@ from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
 from weave_cli.answers import Answers, ask
 from weave_cli.failure import Unusable
+from weave_cli.verify.seen import Hop
 from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
 from weave_model.attachment import NODE_CONTAINER_ID
-from weave_model.prefix import Prefix, coalesce
+from weave_model.prefix import Family, Prefix, coalesce
 
 Item = router_pb2.ListAttachmentsResponse.Item
 Allocation = ipam_pb2.Allocation
+Path = router_pb2.GetStatusResponse.Path
+_NO_WAY = (router_pb2.TRANSPORT_UNSPECIFIED, router_pb2.TRANSPORT_BLOCKED)
 _OPEN = (router_pb2.ATTACHMENT_STATE_ACTIVE, router_pb2.ATTACHMENT_STATE_BROKEN)
 
 
@@ -43,8 +46,8 @@ class Peer:
     blocks: tuple[Prefix, ...]
     hop: str
     ends: frozenset[Prefix]
-    # An encrypted tunnel does not lead to an underlay address.
-    is_encrypted: bool = False
+    # The device and the VTEP or gateway that the router has planned, for each family.
+    ways: Mapping[Family, Hop]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,17 +84,27 @@ class Beliefs:
         assert router is not None
         known = {peer.name: peer for peer in gossip.peers}
         blocks = self.blocks()
+        paths = {path.peer: path for path in router.paths}
         for path in router.paths:
             hop = path.via or path.peer
-            if path.kind == router_pb2.PATH_KIND_NONE or not {path.peer, hop} <= known.keys():
+            if path.transport in _NO_WAY or not {path.peer, hop} <= known.keys():
                 continue
             yield Peer(
                 known[path.peer].nickname or path.peer,
                 tuple(blocks.get(path.peer, ())),
                 known[hop].nickname or hop,
                 frozenset(map(Prefix.parse, known[hop].underlay_addresses)),
-                path.encrypted,
+                _ways(path, paths.get(hop, path)),
             )
+
+
+def _ways(path: Path, first: Path) -> dict[Family, Hop]:
+    """`first`: the path to the next node, which may be a relay."""
+    tunnel = Hop(first.tunnel_device, Prefix.parse(first.vtep) if first.vtep else None)
+    if path.transport == router_pb2.TRANSPORT_DIRECT:
+        direct = Hop(path.device, Prefix.parse(path.underlay_address))
+        return {Family.IPV4: direct, Family.IPV6: tunnel}
+    return dict.fromkeys(Family, tunnel if path.device == tunnel.device else Hop(path.device))
 
 
 def read(node: Node) -> Beliefs:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.verify.beliefs import Beliefs, Peer, bare
-from weave_cli.verify.seen import Seen
+from weave_cli.verify.seen import Hop, Seen
 from weave_model.prefix import Prefix
 
 
@@ -27,9 +27,11 @@ def _of_peer(peer: Peer, seen: Seen) -> Iterator[str]:
         if hop.refusal:
             yield f"{there} are not sent: {hop.refusal}"
             return
-        if hop.end in peer.ends or (peer.is_encrypted and hop.end):
-            continue
-        where = f"to {bare(hop.end)} through {hop.device}" if hop.end else f"through {hop.device}"
-        known = " or ".join(map(bare, sorted(peer.ends)))
-        yield f"{there} leave {where}, but {peer.hop} has {known}"
-        return
+        planned = peer.ways[block.family]
+        if hop != planned:
+            yield f"{there} leave {_where(hop)}, but the path to {peer.hop} leads {_where(planned)}"
+            return
+
+
+def _where(hop: Hop) -> str:
+    return f"to {bare(hop.end)} through {hop.device}" if hop.end else f"through {hop.device}"

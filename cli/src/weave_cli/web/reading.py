@@ -9,7 +9,7 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2, router_pb2
 from weave_cli.answers import Answers
-from weave_cli.states import PATH_KINDS, path_state
+from weave_cli.states import path_kind, path_state
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Path, Ring
 from weave_cli.web.problems import problems
 from weave_model.prefix import Prefix
@@ -81,7 +81,7 @@ def _links(
 def _path(path: router_pb2.GetStatusResponse.Path) -> Path:
     return Path(
         peer=path.peer,
-        kind=PATH_KINDS.get(path.kind, str(path.kind)),
+        kind=path_kind(path),
         state=path_state(path),
         via=path.via,
         is_encrypted=path.encrypted,

@@ -10,7 +10,6 @@ from weave_cli.why.steps import Step, passes, stops, unclear
 from weave_model.prefix import Family
 
 _NEW_POD = "Delete the pod, so that a new one gets a complete interface"
-_TUNNELS = ("vxlan", "weave-wg")
 # Settings of the node, and of the node's end of the pod's link.
 _FORWARDING = {
     Family.IPV4: ("net.ipv4.ip_forward", "net.ipv4.conf.{}.forwarding"),
@@ -144,9 +143,8 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
             text = f"{node} sends packets for {other} to the hardware address {hop.mac}"
             return [stops("routes", text, f"The pod has {other.item.attachment.mac}")]
     elif far.place is Place.REMOTE_POD and other.place in (Place.POD, Place.REMOTE_POD):
-        is_right = (
-            path is None or path.kind == pb.PATH_KIND_DIRECT or hop.interface.startswith(_TUNNELS)
-        )
+        # An older router names no device. On a direct path, IPv6 takes the tunnel.
+        is_right = not (path and path.device) or hop.interface in (path.device, path.tunnel_device)
     else:
         is_right = True
     back = f"packets from {other} that arrive through {hop.interface}"

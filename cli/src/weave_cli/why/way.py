@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_cli import text
+from weave_cli.states import path_kind, takes_spare_port
 from weave_cli.why import masquerade, offline
 from weave_cli.why.connection import far_router
 from weave_cli.why.facts import Case, Path, Place, nickname, path_to
@@ -17,11 +17,6 @@ _FULL = 0.99
 _REMOTE = (Place.REMOTE_POD, Place.REMOTE_NODE)
 # Problems of the router that concern only packets to other nodes.
 _ONLY_REMOTE = ("tunnel-", "not-encrypted")
-# What the packets of a node use.
-_UDP_PORTS = {
-    documents_pb2.ENCRYPTION_PERMISSIVE: "6784, 6785 and 6786",
-    documents_pb2.ENCRYPTION_ON: "6785 and 6786",
-}
 
 
 def addresses(case: Case) -> Iterator[Step]:
@@ -133,6 +128,15 @@ def _path_without_router(case: Case, in_kernel: Step) -> Iterator[Step]:
 
 
 def _path(case: Case, name: str, found: Path) -> Step:
+    if (
+        found.transport == pb.TRANSPORT_BLOCKED
+        and found.not_encrypted_reason
+        and _is_in_mesh(case, found.peer)
+    ):
+        held = f"this node sends no packets to {name}: {found.not_encrypted_reason}"
+        if case.is_far_router_down:
+            return far_router(case, held, "path")
+        return stops("path", held, "See `weave encryption status`")
     if found.state == pb.PATH_STATE_FAILED:
         if found.last_error.startswith("refused here"):
             return stops("path", f"packets to and from {name} are {found.last_error}")
@@ -142,7 +146,7 @@ def _path(case: Case, name: str, found: Path) -> Step:
             return stops(
                 "path",
                 f"packets of pods do not reach {name}, but its agent answers: {found.last_error}",
-                f"Open UDP {_udp_ports(case)} between the two nodes, in both directions",
+                f"Open UDP {_ports(found)} between the two nodes, in both directions",
             )
         return stops(
             "path",
@@ -151,7 +155,12 @@ def _path(case: Case, name: str, found: Path) -> Step:
         )
     if found.state != pb.PATH_STATE_ESTABLISHED:
         return unclear("path", f"the path to {name} is not tested: {found.last_error}")
-    way = f"through {nickname(case.answers, found.via)}" if found.via else "directly"
+    way = (
+        f"through {nickname(case.answers, found.via)}"
+        if found.via
+        else f"by the {path_kind(found)} path"
+    )
+    way += f" on UDP {found.udp_port}" if takes_spare_port(found) else ""
     trip = f", {text.rtt(found.rtt_s)}" if found.rtt_s else ""
     lost = f"; {found.loss_percent} % of the test packets are lost" if found.loss_percent else ""
     clear = ", not encrypted (trusted subnet)" if found.trusted else ""
@@ -169,9 +178,9 @@ def size(case: Case) -> Iterator[Step]:
         yield stops_some("size", f"{text}, and only smaller ones arrive", advice)
 
 
-def _udp_ports(case: Case) -> str:
-    router = case.answers.router
-    return _UDP_PORTS.get(router.encryption, "6784") if router else "6784"
+def _ports(found: Path) -> str:
+    """The usual ports of a tunnel. WireGuard changes between two with each key rotation."""
+    return "6785 and 6786" if found.wireguard_device else "6784"
 
 
 def _claimed_address(case: Case, peer: str) -> str:
