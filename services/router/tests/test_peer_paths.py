@@ -1,12 +1,15 @@
 """From probes and documents to routes and their health."""
 
+from dataclasses import replace
+
 import pytest
 
 from services.router.tests.played_paths import OVERLAY, B, C, Rig, encrypting
+from services.router.tests.router_world import SECRET
 from services.router.tests.worlds import SELF
 from weave_model.prefix import Prefix
 from weave_router.core import naming
-from weave_router.core.encryption import Mode
+from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
@@ -215,3 +218,38 @@ def test_lasting_reason_is_a_problem_and_is_logged_once(caplog):
     # On the way to `off`, peers stop encrypting one by one.
     rig.paths.choose_mode(Mode.OFF, 1)
     rig.until(lambda: not list(rig.node.problems), 1)
+
+
+def test_strict_peer_without_a_key_gets_no_plaintext():
+    rig = Rig(Mode.PERMISSIVE)
+    rig.tell(endpoints={B: Endpoint((OVERLAY[B],), 1390, offer=Offer(Mode.ON))})
+
+    rig.run(5)
+
+    assert rig[B].transport is Transport.BLOCKED
+
+
+def test_relayed_peer_without_a_session_does_not_keep_the_node_from_on():
+    rig = Rig(Mode.PERMISSIVE)
+    rig.wireguard.answering.remove(C)
+    rig.cut(C)
+    rig.tell(reaches={B: Reach()})
+
+    rig.until(lambda: rig[C].route == RELAYED)
+    rig.paths.choose_mode(Mode.ON, 1)
+
+    rig.until(lambda: rig.paths.own.mode is Mode.ON)
+
+
+def test_choice_is_published_together_with_the_mode_that_follows_from_it():
+    """`off` with the latest choice would bring plaintext back."""
+    rig = Rig()
+    rig.node.settings = replace(rig.node.settings, direct=False)
+    rig.tell(secrets=(SECRET,))
+    rig.run(1)
+
+    rig.paths.choose_mode(Mode.PERMISSIVE, 1)
+    assert rig.node.endpoint().choice is None
+
+    rig.until(lambda: rig.node.endpoint().choice)
+    assert rig.node.endpoint().offer.mode is Mode.PERMISSIVE

@@ -95,6 +95,8 @@ def stage(
     if offer is None:
         # Gossip may have lost its memory. Unencrypted packets must not come back for that.
         return Stage.SEND if before.is_protected or before is Stage.HOLD else Stage.LISTEN
+    if offer.mode is Mode.ON:
+        return Stage.SEND
     if offer.mode is Mode.OFF or not offer.key:
         return Stage.LISTEN
-    return Stage.SEND if is_answered or before.is_protected or offer.mode is Mode.ON else Stage.TRY
+    return Stage.SEND if is_answered or before.is_protected else Stage.TRY

@@ -243,7 +243,7 @@ class Node:
             has_ipv6=self.host.has_ipv6,
             offer=self.paths.offer(),
             sends_clear=self.sends_clear,
-            choice=self.paths.own.choice,
+            choice=self.paths.applied.stored.choice,
             has_spare_port=True,
         )
 

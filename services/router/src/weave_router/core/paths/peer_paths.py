@@ -276,7 +276,8 @@ class PeerPaths:
         `decide` must be repeated while the machine `is_stale`."""
         facts, own, paths = self.facts, self.own, self.wanted.paths
         self.is_stale = False
-        if facts.knows_mesh and self.applied.stored.mode is own.mode:
+        # Only a step out of `permissive` depends on what the kernel does.
+        if facts.knows_mesh and own.mode in (Mode.OFF, Mode.ON, self.applied.stored.mode):
             own.step_mode(facts, unix_ms, sends_clear=self.sends_clear or facts.has_flow_cache)
         if own.lacks_secret:
             own.forget_keys()
@@ -488,7 +489,10 @@ class PeerPaths:
         if endpoint and is_outdated(endpoint.offer, endpoint.choice, own.choice):
             endpoint = None
         offer, is_answered = endpoint.offer if endpoint else None, own.has_session(name)
-        return stage(own.mode, offer, before, has_device=bool(own.key), is_answered=is_answered)
+        after = stage(own.mode, offer, before, has_device=bool(own.key), is_answered=is_answered)
+        # A relayed peer may never answer. Its idle tunnel must not keep the cluster from `on`.
+        is_idle = own.chosen is Mode.ON and self._routes.get(name, _TUNNEL).via is not None
+        return Stage.SEND if after is Stage.TRY and is_idle else after
 
     def _wireguard(self, name: PeerName, vteps: tuple[Prefix, ...]) -> WireGuard:
         own, round_ = self.own, self.own.round_of(name)
