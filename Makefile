@@ -31,7 +31,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -135,6 +135,9 @@ bench-mesh: setup ## 25 real gossip processes find each other and idle, with and
 
 sim: setup ## Simulate faults in meshes of 50 peers: SEED=1234 SEEDS=50 runs the seeds 1234 to 1283
 	$(SIM_PYTHON) -m tests.sim --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),50) --workers $(WORKERS) $(ARGS)
+
+sim-paths: setup ## Simulate the paths of small clusters with firewalls, NAT, restarts and encryption: SEED=1 SEEDS=50
+	$(BIN)/python -m tests.sim_paths --seed $(or $(SEED),1) --seeds $(or $(SEEDS),50)
 
 sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/mesh.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)
