@@ -117,6 +117,29 @@ async def test_host_of_a_peer_cannot_pretend_an_earlier_release(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("own", ["127.0.0.1", HOST])
+async def test_path_to_an_external_address_counts_as_behind_nat(make_side, wireguard, own):
+    """Trials never pass there. If they counted, packets would never return to UDP."""
+    dialler, listener = make_side(1, "a"), make_side(2, "a")
+    near = TcpPaths((), lambda _: Member(b"", [own]))
+    far = TcpPaths((), lambda _: Member(b"", [HOST]))
+    port, served = wireguard.getsockname()[1], []
+
+    async def serve(plain):
+        await far.accept(plain, listener, HOST, await greet(plain, listener, outbound=False))
+
+    async with await asyncio.start_server(
+        lambda *ends: served.append(asyncio.create_task(serve(PlainStream(*ends)))), "127.0.0.1"
+    ) as server:
+        target = Target(*server.sockets[0].getsockname())
+        path = await near.find(dialler, listener.name, [target], port)
+        await asyncio.gather(*served)
+        await asyncio.gather(near.close(), far.close())
+
+    assert path.is_behind_nat is (own == HOST)
+
+
+@pytest.mark.slow
 async def test_failed_tls_gives_a_reason_and_no_path(
     make_side: MakeSide, wireguard: socket.socket
 ) -> None:

@@ -66,7 +66,7 @@ class TcpPath:
     is_udp_open: bool = False
     # The peer behind `host`, if that is a gateway. Several peers may have the same gateway.
     peer: PeerName | None = None
-    # This node is behind a gateway.
+    # This node has dialled through a gateway: its own, or that of the peer.
     is_behind_nat: bool = False
     # The name in the certificate of the other node. None: the path has no TLS.
     certified: PeerName | None = None
@@ -204,6 +204,8 @@ class TcpPaths:
                 refusal = await _read_verdict(plain)
             if refusal is not None:
                 raise LinkError(refusal, told_by_peer=True)
+            member = self._members(peer)
+            is_behind_nat |= member is not None and target.host not in member.hosts
             path = TcpPath(target.host, port, is_behind_nat=is_behind_nat)
             path.certified = peer if has_tls else None
             await self._add(plain, path, _credentials(side, greeted), outbound=True)
