@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import permutations
 
@@ -50,9 +50,9 @@ def run(*argv: str, text: str | None = None) -> None:
     subprocess.run(argv, check=True, input=text, text=True)
 
 
-def put_behind_gateways(lab: Lab) -> None:
+def put_behind_gateways(lab: Lab, rules: Callable[[str], str] = lambda _: RULES) -> None:
     """Puts a gateway before each of these nodes. It looks like a part of the others' network, but
-    accepts no connections to its node."""
+    accepts no connections to its node. `rules` makes other rules from the node's address."""
     for name, number in GATEWAYS.items():
         wire, gateway = lab.layout.wire_netns, gateway_netns(lab.layout.name, name)
         run("ip", "netns", "add", gateway)
@@ -66,7 +66,7 @@ def put_behind_gateways(lab: Lab) -> None:
         run(*inside, "route", "add", lab.node(name).layout.address, "dev", "inside")
         enter = entering(gateway)
         run(*enter, "sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv4.conf.inside.proxy_arp=1")
-        run(*enter, "nft", "-f", "-", text=RULES)
+        run(*enter, "nft", "-f", "-", text=rules(lab.node(name).layout.address))
 
 
 def entering(netns: str) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ _FIREWALLS = [
     ALL_PORTS,
     ALL_PORTS,
 ]
+_NATS = ["", "", "", "", "one-to-one"]
 _SUBNETS = (Prefix.parse("10.99.0.0/24"),)
 
 
@@ -35,7 +36,7 @@ class Cluster(Network):
         masqueraded = rng.randint(1, 3 * size)
         for number in range(1, size + 1):
             traits = {
-                "nat": "masquerade" if number == masqueraded else "",
+                "nat": "masquerade" if number == masqueraded else rng.choice(_NATS),
                 "has_sleeve": rng.random() < 0.5,
                 "subnets": _SUBNETS if rng.random() < 0.4 else (),
                 "option": option if rng.random() < 0.8 else rng.choice(list(Mode)),

@@ -91,7 +91,6 @@ def why_not_recovered(cluster, mode):
         if mode is Mode.ON and is_plain and not (len(hops) == 1 and are_trusted(host, other)):
             return f"plaintext on the way {hops}"
         is_usual = path.transport in (Transport.VXLAN, Transport.WIREGUARD) and path.endpoint
-        is_free = not (cluster.blocked or host.nat or other.nat)
-        if is_free and not (is_usual and path.endpoint.port != SPARE_PORT):
+        if not cluster.blocked and not (is_usual and path.endpoint.port != SPARE_PORT):
             return f"{host} keeps a detour to {other}: {path}"
     return ""

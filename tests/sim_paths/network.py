@@ -183,7 +183,7 @@ class Network:
     def find_tcp_path(self, host, other, port, asked):
         for local, each in self.connections.items():
             if (each.hosts, each.port) == ({host, other}, port):
-                if asked.udp_blocked:
+                if asked.udp_blocked and not (host.nat or other.nat):
                     each.saw_udp.discard(host)
                 if not asked.udp_open and host not in each.saw_udp:
                     return TcpPath(local)
@@ -208,8 +208,9 @@ class Network:
             one.peers[other.key] = replace(one.peers[other.key], handshake_at=int(now))
         # gossip sends a copy over UDP, from a port that no firewall blocks.
         connection = self.connections.get(device.peers[key].endpoint.port)
-        if connection and self.udp(device.host, far.host.outer, far.port):
-            connection.saw_udp.add(device.host)
+        one, other = (far, device) if far.host.nat == "masquerade" else (device, far)
+        if connection and self.udp(one.host, other.host.outer, far.port):
+            connection.saw_udp.add(one.host)
 
     def _carry(self, device, key):
         """The device that gets a datagram. It answers to where that came from."""

@@ -106,3 +106,26 @@ def test_read_endpoint_refuses_impossible_trust(
 
     with pytest.raises(Invalid, match=reason):
         codec.read_endpoint(message.SerializeToString())
+
+
+@pytest.mark.parametrize(
+    ("link", "outside", "is_behind_nat"),
+    [
+        ("10.99.0.2", [], False),
+        ("", ["203.0.113.2"], False),
+        ("127.0.0.1", ["203.0.113.2"], False),
+        ("203.0.113.2", ["203.0.113.2"], True),
+        ("2001:db8::7", ["2001:db8::7", "203.0.113.2"], False),
+    ],
+)
+def test_peer_has_outside_addresses_unless_its_link_uses_its_own(link, outside, is_behind_nat):
+    message = gossip_pb2.Peer(
+        name="02:00:00:00:00:02",
+        underlay_addresses=["10.99.0.2"],
+        external_addresses=["203.0.113.2"],
+        link_address=link,
+    )
+
+    peer = codec.read_peer(message)
+
+    assert (peer.outside, peer.is_behind_nat) == (tuple(map(Prefix.parse, outside)), is_behind_nat)

@@ -4,8 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from services.router.tests.played_paths import AT_B, B, Rig
 from weave_model.prefix import Prefix
-from weave_router.checks.tunnel_check import explain, explain_callers, refusing_probes
+from weave_router.checks.tunnel_check import (
+    explain,
+    explain_callers,
+    refusing_probes,
+    tried_addresses,
+)
+from weave_router.core.encryption import Mode
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.tunnel_health import (
     FIRST_PATIENCE_S,
@@ -13,6 +20,7 @@ from weave_router.core.paths.tunnel_health import (
     Standing,
     TunnelHealth,
 )
+from weave_router.core.planner.inputs import Peer
 from weave_router.core.rules.packet_trace import Journey, Place
 from weave_router.core.state import Accept
 
@@ -115,3 +123,11 @@ def test_explain_callers_names_the_chain_that_refuses_the_mesh() -> None:
     assert "inet fw input refuses TCP 6783" in problem.text
     assert not problem.stops_pods
     assert explain_callers([Journey(Place.PREROUTING, Place.AFTER_INPUT)]) == []
+
+
+def test_explain_names_the_addresses_that_were_tried():
+    rig = Rig(Mode.ON)
+    rig.tell(peers=(Peer(B, (AT_B,), (Prefix.parse("203.0.113.2"),)),))
+    rig.run(1)
+
+    assert explain([], (6785,), tried_addresses(rig.node)).text.endswith(": 10.99.0.2, 203.0.113.2")

@@ -212,3 +212,18 @@ def test_session_has_its_usual_length_when_the_clock_is_set(
         assert device.arrange("weave-wg", tunnels, start + step_s + seconds).answered == {KEY}
         assert played.peers[KEY].endpoint.port == WIREGUARD_PORTS[0]
     assert not device.arrange("weave-wg", tunnels, start + step_s + 190).answered
+
+
+@pytest.mark.parametrize(("is_behind_nat", "turn"), [(True, 0), (False, 3)])
+def test_peer_is_looked_for_at_its_outside_address_and_stays_there(is_behind_nat, turn):
+    played, own, outer = PlayedClient(), Prefix.parse("10.99.0.2"), Prefix.parse("203.0.113.2")
+    device = WireguardDevices(played)
+    tunnel = Tunnel(KEY, (own,), (), outside=(outer,), is_behind_nat=is_behind_nat)
+    for step in range(turn + 1):
+        device.arrange("weave-wg", [tunnel], 1000 + 6 * step)
+    assert played.peers[KEY].ranges == {(own.to_bytes(), 32)}
+    played.peers[KEY] = replace(played.peers[KEY], handshake_at=1020)
+
+    device.arrange("weave-wg", [replace(tunnel, outside=())], 1030)
+
+    assert played.peers[KEY].endpoint == Endpoint(outer.to_bytes(), WIREGUARD_PORTS[0])

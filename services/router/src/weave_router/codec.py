@@ -3,7 +3,7 @@ with impossible values."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from ipaddress import ip_address
 from typing import TypeVar
 
@@ -99,9 +99,16 @@ def read_peer(message: gossip_pb2.Peer) -> Peer:
 
     Only the first MAX_ADDRESSES addresses count. Those that a node cannot have are left out.
     """
-    texts = message.underlay_addresses[:MAX_ADDRESSES]
-    addresses = [read_address(text, "underlay_addresses") for text in texts]
-    return Peer(read_peer_name(message.name), tuple(filter(_can_be_a_node, addresses)))
+    own = _read_node_addresses(message.underlay_addresses, "underlay_addresses")
+    external = _read_node_addresses(message.external_addresses, "external_addresses")
+    link = _read_node_addresses(message.link_address.split(), "link_address")
+    # An ExternalIP may cost money, so it is not used where the mesh does without.
+    outside = () if set(link) & set(own) else tuple(dict.fromkeys((*link, *external)))
+    return Peer(read_peer_name(message.name), own, outside, bool(set(link) & set(external)))
+
+
+def _read_node_addresses(texts: Sequence[str], what: str) -> tuple[Prefix, ...]:
+    return tuple(filter(_can_be_a_node, (read_address(t, what) for t in texts[:MAX_ADDRESSES])))
 
 
 def _can_be_a_node(address: Prefix) -> bool:

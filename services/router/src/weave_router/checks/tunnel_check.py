@@ -7,7 +7,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
 
-from weave_model.prefix import Family, format_address
+from weave_model.prefix import Family, Prefix, format_address
 from weave_router.checks.probe_place import Bench
 from weave_router.core.encryption import Stage
 from weave_router.core.paths.tunnel_health import Standing, TunnelHealth
@@ -35,6 +35,7 @@ PAUSE_ALONE_S = 15.0
 MAX_PAUSE_ALONE_S = 600.0
 # The same rules apply to the probes of all peers.
 _MAX_ENDS = 32
+_MAX_NAMED = 4
 
 log = logging.getLogger(__name__)
 
@@ -89,7 +90,7 @@ class TunnelCheck:
             self._node.data_path.stop_probes(chains)
             if chains:
                 return _untested(chains)
-        return explain(around, ports)
+        return explain(around, ports, tried_addresses(self._node))
 
     def _probes(self) -> list[str]:
         """Matches for the probes inside tunnels."""
@@ -140,7 +141,18 @@ def outer_ports(node: Node) -> list[int]:
     return ports
 
 
-def explain(journeys: Iterable[Journey], ports: Sequence[int] = (TUNNEL_PORT,)) -> Problem:
+def tried_addresses(node: Node) -> list[str]:
+    """Where the packets of tunnels to the present peers go, in turn."""
+    paths, tried = node.peer_paths(), list[Prefix]()
+    for peer in node.others:
+        if peer.name in node.mesh.present and (path := paths.get(peer.name)):
+            tried += (*peer.underlay, *peer.outside) if path.wireguard else peer.underlay
+    return [format_address(each.family, each.address) for each in tried]
+
+
+def explain(
+    journeys: Iterable[Journey], ports: Sequence[int] = (TUNNEL_PORT,), tried: Sequence[str] = ()
+) -> Problem:
     """The reason why no peer answers, from the way of the tunnel packets to these UDP ports.
 
     If packets of peers arrive, the fault is not on this node, and the node stays ready.
@@ -166,6 +178,11 @@ def explain(journeys: Iterable[Journey], ports: Sequence[int] = (TUNNEL_PORT,)) 
         )
         return Problem("tunnel-silent", text)
     text = f"{silence}, and no packet from a peer arrives here: {tunnel} is blocked on the way"
+    if tried:
+        more = " and others" if len(tried) > _MAX_NAMED else ""
+        text += (
+            f", or these addresses do not lead to the peers: {', '.join(tried[:_MAX_NAMED])}{more}"
+        )
     return Problem("tunnel-blocked", text, stops_pods=True)
 
 

@@ -652,6 +652,10 @@ class PeerPaths:
                     tcp=need.path if need else None,
                     secret=self.own.secret_with(offer),
                     blocked=Place(aim.address.to_bytes(), aim.port) if aim else None,
+                    outside=tuple(
+                        a for a in peer.outside if not trust.covers(options.universes, [a])
+                    ),
+                    is_behind_nat=peer.is_behind_nat,
                 )
         return made
 

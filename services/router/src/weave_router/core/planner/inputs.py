@@ -22,6 +22,10 @@ class Peer:
 
     name: PeerName
     underlay: tuple[Prefix, ...]
+    # Addresses that NAT may translate to its own. Only WireGuard goes there.
+    outside: tuple[Prefix, ...] = ()
+    # Its mesh link uses its ExternalIP.
+    is_behind_nat: bool = False
 
 
 @dataclass(frozen=True, slots=True)

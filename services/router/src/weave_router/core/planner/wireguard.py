@@ -42,6 +42,9 @@ class Tunnel:
     secret: MeshSecret | None = NO_SECRET
     # A trial has found this place blocked, and the spare port at its address open.
     blocked: Place | None = None
+    # See `Peer`. These are endpoints only: the device accepts no inner packets from them.
+    outside: tuple[Prefix, ...] = ()
+    is_behind_nat: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +103,7 @@ def _joined(one: Tunnel, other: Tunnel) -> Tunnel:
         waits=one.waits and other.waits,
         is_silent=one.is_silent and other.is_silent,
         tcp=one.tcp or other.tcp,
+        outside=one.outside + other.outside,
         blocked=one.blocked or other.blocked,
         # A peer cannot cut off the true owner by naming no secret, or an unknown one.
         secret=max(one.secret, other.secret, key=_rank),

@@ -169,19 +169,24 @@ def _endpoint(
     """Where the device sends packets to a peer.
 
     The device follows a peer to the address that its packets come from. A silent peer is tried at
-    all of its own addresses in turn.
+    all of its addresses in turn. The rules open the spare port to no address of a gateway.
     """
     places = [
         Place(address.to_bytes(), each)
         for each in (port, SPARE_PORT)
         for address in tunnel.underlay
     ]
+    outside = [Place(address.to_bytes(), port) for address in tunnel.outside]
+    places = outside + places if tunnel.is_behind_nat else places + outside
     present = Place(*found.endpoint) if found is not None and found.endpoint is not None else None
     has_session = found is not None and now - found.handshake_at < _SESSION_S
     search.step(
         places, present, tunnel.tcp, now, has_session=has_session, is_silent=tunnel.is_silent
     )
-    return Endpoint(*search.avoid(tunnel.blocked))
+    place = search.avoid(tunnel.blocked)
+    # A new gossip forgets the address of a link. That does not mean that the peer has left it.
+    search.listed = [each for each in places if each not in outside]
+    return Endpoint(*place)
 
 
 def _shared_key(tunnel: Tunnel, found: Device) -> bytes | None:
