@@ -236,8 +236,7 @@ class Driver:
         except OSError as error:
             reason = str(error) or repr(error)
         self._paths.devices_arranged(request, found, reason, time.monotonic())
-        # Documents and status must not show the new keys with the old paths.
-        self.decide()
+        self._wake.set()
 
     async def _find_tcp_path(self, asked: effects.FindTcpPath, gossip: GossipAsyncStub) -> None:
         request = gossip_pb2.FindTcpPathRequest(

@@ -268,8 +268,14 @@ class PeerPaths:
             for question in self._trials.due(now):
                 self._send_port_probe(question)
             self.is_stale |= self._trials.findings() != findings
-        if now >= self._poll_at:
+        if now < self._poll_at:
+            return
+        if self._request is None or self._is_arranging or self.is_stale:
             self._poll_soon()
+        else:
+            # The answer brings the next decision.
+            self._is_arranging, self._poll_at = True, now + _IDLE_S
+            self._effects.append(self._request)
 
     def decide(self, now: float, unix_ms: int) -> None:
         """Takes all steps that the inputs allow. A new mode changes the facts, so `learn` and
