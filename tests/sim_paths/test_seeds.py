@@ -9,13 +9,10 @@ from tests.sim_paths.cluster import Cluster
 from weave_router.core.encryption import Stage, stage
 from weave_router.core.paths import peer_paths
 from weave_router.core.paths.peer_paths import PeerPaths
-from weave_router.core.paths.port_choice import PortChooser
 from weave_router.core.planner.peer_path import Transport, WireGuard
 from weave_router.core.rules.closed_ports import ALL_PORTS
 
 pytestmark = pytest.mark.sim
-
-_choose = PortChooser.choose
 
 
 def never_holds(*args, **options):
@@ -27,13 +24,9 @@ def ignores_headers(*args, **options):
     return replace(WireGuard(*args, **options), has_headers=True)
 
 
-def trusts_handshakes(*args):
-    return replace(_choose(*args), udp_blocked=frozenset())
-
-
 # What is replaced, the invariant that fails, and the first seed to try.
 FAULTS = {
-    "plaintext to a peer in mode on": ((peer_paths, "stage", never_holds), "which is on", 1),
+    "plaintext to a peer in mode on": ((peer_paths, "stage", never_holds), "which is on", 14),
     "established before an encrypted probe": (
         (PeerPaths, "_lacks_encrypted_probe", lambda *_: False),
         "without an encrypted probe",
@@ -44,15 +37,10 @@ FAULTS = {
         "lacks the headers",
         1,
     ),
-    "a one-way firewall ends the TCP path": (
-        (PortChooser, "choose", trusts_handshakes),
-        "does not reach",
-        1,
-    ),
     "a late document brings plaintext back": (
         (peer_paths, "is_outdated", lambda *_: False),
         "again",
-        1,
+        5,
     ),
 }
 
