@@ -225,6 +225,7 @@ def test_why_refuses_a_question_that_it_cannot_answer(
     assert error in done.err
 
 
+@pytest.mark.slow
 def test_why_without_the_router_reads_no_kernel_but_that_of_a_node(
     pods: FakeNode, weave: Weave
 ) -> None:
@@ -234,6 +235,7 @@ def test_why_without_the_router_reads_no_kernel_but_that_of_a_node(
 
     assert done.status == 2
     assert "router does not answer" in done.err
+    assert "the kernel alone gives no answer" in done.err
 
 
 def test_why_examines_the_pod_behind_a_service(pods: FakeNode, weave: Weave) -> None:

@@ -6,6 +6,7 @@ from tests.debian_kernel.underlay import ALL_UDP, firewall
 from tests.lab.encrypted_lab import wire
 from tests.lab.faults.fault import Fault
 from tests.lab.faults.node_faults import wall
+from tests.lab.faults.route_faults import WITH_FDB
 from tests.lab.faults.scene import PORT, Scene
 from tests.waiting import wait_until
 
@@ -100,7 +101,14 @@ FAULTS = [
         "network drops the tunnel", _blocked_between, "but its agent answers", "n2", only=("vxlan",)
     ),
     Fault("too small a route, in secret", _hide_small_route, "and only smaller ones arrive"),
-    Fault("masquerade between pods", _masquerade, "changes the source of the packet to", "n2"),
+    # On a direct path the connection still works.
+    Fault(
+        "masquerade between pods",
+        _masquerade,
+        "changes the source of the packet to",
+        "n2",
+        only=(*WITH_FDB, "sleeve", "tcp"),
+    ),
     Fault("firewall there drops one port", _firewall_there, "chain ip wall f of n2 drops", "n2"),
     Fault("two nodes have one address", claim_address, "all claim the address", "n3"),
     Fault("other node is gone", _cut_off, "n2 is unreachable", "n2"),

@@ -7,15 +7,12 @@ then, so the reader of `weave verify` finds the path to the other node.
 from __future__ import annotations
 
 import contextlib
-import os
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from typing import Any, cast
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
 
-import grpc
-
-from weave.ipam.v1 import ipam_pb2
 from weave.router.v1.router_pb2 import PATH_STATE_ESTABLISHED
 from weave.router.v1.router_pb2_grpc import RouterStub
 from weave_cli.failure import Unusable
@@ -23,62 +20,42 @@ from weave_cli.verify.beliefs import bare
 from weave_cli.verify.seen import Hop
 from weave_cli.why.facts import Case, addresses_of
 from weave_cli.why.steps import Step, passes, stops
-from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
+from weave_client import Node
 
 _WIREGUARD = "weave-wg"
 _VXLAN = ("vxlan-6784", "vxlan6-6784")
-
-
-class _Pipe:
-    """What a gRPC stub needs of a channel. Other programs cannot connect to a pipe."""
-
-    def __init__(self, child: subprocess.Popen[bytes]) -> None:
-        self._child = child
-
-    def call(self, method: str, request: Any) -> bytes:
-        assert self._child.stdin is not None
-        assert self._child.stdout is not None
-        with contextlib.suppress(BrokenPipeError):
-            self._child.stdin.write(f"{method} {request.SerializeToString().hex()}\n".encode())
-            self._child.stdin.flush()
-        word, _, rest = self._child.stdout.readline().decode().strip().partition(" ")
-        if word != "ok":
-            reason = rest or "the process that reads the kernel has ended"
-            raise ServiceError(f"router: {reason}", grpc.StatusCode.UNAVAILABLE, reason)
-        return bytes.fromhex(rest)
-
-    def unary_unary(self, path: str, response_deserializer: Any, **_: object) -> Callable[..., Any]:
-        method = path.rpartition("/")[2]
-        return lambda request, **_: response_deserializer(self.call(method, request))
+# The root file system of the containers is read-only.
+_SCRATCH = "/dev/shm"  # noqa: S108 - the folder in it has a random name and mode 0700
 
 
 class _OfflineNode(Node):
-    def __init__(self, run_dir: os.PathLike[str], pipe: _Pipe) -> None:
+    def __init__(self, run_dir: Path, child: Node) -> None:
         super().__init__(run_dir)
-        self._pipe = pipe
+        self._child = child
 
     @property
     def router(self) -> RouterStub:
-        return RouterStub(cast("grpc.Channel", self._pipe))
+        return self._child.router
 
 
 @contextlib.contextmanager
-def without_router(run_dir: os.PathLike[str], problem: str) -> Iterator[Node]:
+def without_router(run_dir: Path, problem: str) -> Iterator[Node]:
     """This node, with the child process in place of its router. Raises Unusable."""
-    # -P: root may run the command in any folder.
-    command = [sys.executable, "-P", "-m", "weave_router.answers.offline"]
-    with (
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child,
-        _OfflineNode(run_dir, pipe := _Pipe(child)) as node,
-    ):
-        try:
-            with errors_of("ipam"):
-                pipe.call("Start", node.ipam.List(ipam_pb2.ListRequest(), timeout=ANSWER_TIMEOUT_S))
-        except ServiceError as failure:
-            raise Unusable(
-                f"{problem}; the kernel alone gives no answer: {failure.reason}"
-            ) from failure
-        yield node
+    with tempfile.TemporaryDirectory(prefix="weave-why-", dir=_SCRATCH) as private:
+        Path(private, "router").mkdir()
+        # -P: root may run the command in any folder.
+        command = [sys.executable, "-P", "-m", "weave_router.answers.offline"]
+        command += [f"{run_dir}/ipam/api.sock", f"{private}/router/api.sock"]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(
+            command, stdin=pipe, stdout=pipe, text=True, start_new_session=True
+        ) as child:
+            assert child.stdout is not None
+            said = child.stdout.readline().strip() or "its reader did not start"
+            if said != "ready":
+                raise Unusable(f"{problem}; the kernel alone gives no answer: {said}")
+            with Node(private) as served, _OfflineNode(run_dir, served) as node:
+                yield node
 
 
 def hop(case: Case) -> Hop | None:

@@ -1,25 +1,32 @@
 """Answers `weave why` from the kernel while the router is down.
 
-The command runs this module as a child process, with its own rights. Each line of the input is
-`METHOD REQUEST`, and each line of the output `ok RESPONSE` or `error TEXT`. Messages are those of
-router.proto, in hexadecimal. It opens no store and repairs nothing.
+The command runs this module as a child process, with its own rights. The arguments are ipam's
+socket and a private one, on which it serves a part of router.proto until its input ends. It prints
+`ready`, or why it cannot serve. It opens no store and repairs nothing.
 
 Routes, links and settings of the host need no capability. Sandboxes need CAP_SYS_ADMIN, and traces
 CAP_NET_ADMIN.
 """
+
+# gRPC handlers bear the names of the proto, and all take a context.
+# ruff: noqa: N802, ARG002
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cached_property
+from pathlib import Path
+from typing import Any
 
-from google.protobuf.message import Message
+import grpc
 
 from weave.ipam.v1 import ipam_pb2
+from weave.ipam.v1.ipam_pb2_grpc import IpamStub
 from weave.router.v1 import router_pb2 as pb
+from weave.router.v1.router_pb2_grpc import RouterServicer, add_RouterServicer_to_server
 from weave_model.attachment import NODE_CONTAINER_ID
 from weave_model.errors import Absent, DomainError, NotReady
 from weave_netlink.socket import NetlinkSocket
@@ -38,45 +45,73 @@ from weave_router.kernel.netlink import links
 from weave_router.kernel.pods import found_pods, views
 from weave_router.kernel.pods.pod_links import PodLinks
 from weave_router.kernel.probes.traced_connections import TracedConnections
+from weave_runtime.client import connect
 from weave_runtime.messages import read_address, read_key
+from weave_runtime.server import Server
+
+_IPAM_S = 5.0
 
 
-class OfflineRouter:
+class OfflineRouter(RouterServicer):
     """The pods to which ipam has given addresses, as the kernel shows them."""
 
-    def __init__(self, netlink: NetlinkSocket, pod_links: PodLinks) -> None:
+    def __init__(
+        self,
+        netlink: NetlinkSocket,
+        pod_links: PodLinks,
+        allocations: Iterable[ipam_pb2.Allocation],
+    ) -> None:
         self._pod_links = pod_links
         self._links = [links.decode(message) for message in netlink.dump(links.dump())]
         self._paths = found_pods.sandbox_paths(netlink)
         self._attachments = Attachments()
         self._items: list[pb.ListAttachmentsResponse.Item] = []
         self._status = pb.GetStatusResponse(exposed=True)
+        self._start(allocations)
 
-    async def answer(self, method: str, payload: bytes) -> Message:
-        """`Start` comes first, with ipam's list. Raises DomainError, NftablesError, OSError."""
-        answer: Message
-        match method:
-            case "Start":
-                self._start(ipam_pb2.ListResponse.FromString(payload).allocations)
-                answer = self._status
-            case "GetStatus":
-                answer = self._status
-            case "ListAttachments":
-                answer = pb.ListAttachmentsResponse(items=self._items)
-            case "Check":
-                answer = self._check(self._record(pb.CheckRequest.FromString(payload)))
-            case "Inspect":
-                answer = self._inspect(pb.InspectRequest.FromString(payload))
-            case "TraceConnection":
-                request = pb.TraceConnectionRequest.FromString(payload)
-                if request.HasField("key") and self._record(request).identity is None:
-                    raise NotReady("it is down, and this command may not enter the pod")
-                answer = await self._tracer.trace(request)
-            case "TraceTunnel":
-                answer = await self._tracer.trace_tunnel(pb.TraceTunnelRequest.FromString(payload))
-            case _:
-                raise NotReady("it is down")
+    async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
+        """It has no paths, because there is no plan."""
+        return self._status
+
+    async def ListAttachments(
+        self, request: pb.ListAttachmentsRequest, context: Any
+    ) -> pb.ListAttachmentsResponse:
+        """All of them."""
+        return pb.ListAttachmentsResponse(items=self._items)
+
+    async def Check(self, request: pb.CheckRequest, context: Any) -> pb.CheckResponse:
+        """Only the differences that show without a plan."""
+        return self._check(self._record(request))
+
+    async def Inspect(self, request: pb.InspectRequest, context: Any) -> pb.InspectResponse:
+        """`first` is absent if this process may not enter the sandbox."""
+        record = self._record(request)
+        destination = read_address(request.destination, "destination")
+        if record.identity is not None:
+            return inspection.write(views.look(record, destination, is_bound=request.bound))
+        answer = inspection.write(views.look_at_host(record, destination))
+        answer.ClearField("first")
         return answer
+
+    async def Translate(self, request: pb.TranslateRequest, context: Any) -> pb.TranslateResponse:
+        """It needs the router's own pods."""
+        raise NotReady("it is down")
+
+    async def TraceConnection(
+        self, request: pb.TraceConnectionRequest, context: Any
+    ) -> pb.TraceConnectionResponse:
+        """See the proto."""
+        if request.HasField("key") and self._record(request).identity is None:
+            raise NotReady("it is down, and this command may not enter the pod")
+        with _tracing():
+            return await self._tracer.trace(request)
+
+    async def TraceTunnel(
+        self, request: pb.TraceTunnelRequest, context: Any
+    ) -> pb.TraceTunnelResponse:
+        """See the proto."""
+        with _tracing():
+            return await self._tracer.trace_tunnel(request)
 
     @cached_property
     def _tracer(self) -> ConnectionTracer:
@@ -149,32 +184,32 @@ class OfflineRouter:
             ]
         )
 
-    def _inspect(self, request: pb.InspectRequest) -> pb.InspectResponse:
-        record, destination = (
-            self._record(request),
-            read_address(request.destination, "destination"),
-        )
-        if record.identity is not None:
-            return inspection.write(views.look(record, destination, is_bound=request.bound))
-        answer = inspection.write(views.look_at_host(record, destination))
-        answer.ClearField("first")
-        return answer
+
+@contextlib.contextmanager
+def _tracing() -> Iterator[None]:
+    try:
+        yield
+    except (NftablesError, OSError) as error:
+        raise NotReady(f"it is down, and this command cannot trace packets: {error}") from error
 
 
-def main() -> None:
-    """Answers until the input ends."""
+async def _serve(ipam_socket: Path, own_socket: Path) -> None:
+    async with connect(ipam_socket) as channel:
+        listed = await IpamStub(channel).List(ipam_pb2.ListRequest(), timeout=_IPAM_S)
     with NetlinkSocket() as netlink, contextlib.closing(PodLinks()) as pod_links:
-        router = OfflineRouter(netlink, pod_links)
-        for line in sys.stdin:
-            method, _, payload = line.partition(" ")
-            try:
-                answer = asyncio.run(router.answer(method, bytes.fromhex(payload)))
-                words = ["ok", answer.SerializeToString().hex()]
-            except (DomainError, NftablesError, OSError) as error:
-                words = ["error", *str(error).split()]
-            sys.stdout.write(" ".join(words) + "\n")
+        router = OfflineRouter(netlink, pod_links, listed.allocations)
+        server = Server(own_socket, ready=str, grace_s=0)
+        server.add(add_RouterServicer_to_server, router)
+        async with server:
+            sys.stdout.write("ready\n")
             sys.stdout.flush()
+            await asyncio.to_thread(sys.stdin.read)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        asyncio.run(_serve(*map(Path, sys.argv[1:])))
+    except grpc.RpcError:
+        sys.stdout.write("ipam does not answer either\n")
+    except (DomainError, OSError) as failure:
+        sys.stdout.write(f"{failure}\n")
