@@ -74,7 +74,7 @@ def _small_link(scene: Scene) -> None:
     """A switch between the nodes drops large packets."""
     link = ["ip", "-n", scene.lab.layout.wire_netns, "link", "set", "n2", "mtu"]
     scene.afterwards.callback(check, [*link, "1500"])
-    check([*link, "1400"])
+    check([*link, "1440"])
 
 
 def _to_itself(scene: Scene) -> None:
