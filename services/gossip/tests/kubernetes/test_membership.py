@@ -225,3 +225,16 @@ async def test_configmap_of_another_program_is_named(server: FakeApiServer) -> N
 
     with pytest.raises(Exception, match="ConfigMap ns/weave-net has unknown content"):
         await coordination.get("a")
+
+
+async def test_external_addresses_are_stored_apart_from_what_earlier_releases_read(server, store):
+    item = node("a", "127.0.0.1")
+    item["status"]["addresses"].append({"type": "ExternalIP", "address": "203.0.113.1"})
+    await server.put(f"{NODES}/a", item)
+
+    await member(server, store).start()
+
+    assert await store.load() == {
+        "kubernetes": b'[["a", "uid-a", "127.0.0.1"]]',
+        "kubernetes-external": b'[["a", "uid-a", "203.0.113.1"]]',
+    }

@@ -12,6 +12,7 @@ import pytest
 from services.gossip.tests.shell.cluster import PATIENCE_S, Node, errors
 from weave.gossip.v1 import gossip_pb2
 from weave_gossip.kubernetes import membership
+from weave_gossip.link import dialler
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 
@@ -189,3 +190,25 @@ async def test_external_address_is_tried_and_named_only_with_a_secret(
 
     [error] = errors(await one.until(errors))
     assert (f"ExternalIP {targets_of(one, 'b')[0]}: " in error) == is_tried
+
+
+@pytest.mark.slow
+async def test_node_that_starts_during_a_dial_gets_its_link_at_the_internal_address(
+    agents, api, monkeypatch
+):
+    one, other = agents("ab")
+    external, reach = "127.0.2.3", dialler.reach
+    await api.put(f"{NODES}/a", node("a", HIDDEN["a"]))
+    await register_with_external(api, "b", ADDRESSES["b"], external)
+
+    async def through_gateway(host, port):
+        if host == external:
+            await other.start(password=SECRET)
+        return await reach(ADDRESSES["b"] if host == external else host, port)
+
+    monkeypatch.setattr(dialler, "reach", through_gateway)
+    monkeypatch.setattr(dialler, "_SECOND_TRY_S", PATIENCE_S)
+    await one.start(password=SECRET)
+
+    assert not errors(await one.until_connected(2))
+    assert (await watched_peer(one, "b")).link_address == ADDRESSES["b"]
