@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from weave_gossip.link.certificate import authority_certificate, peer_certificate
 from weave_gossip.link.secret import derive_key
 
 
@@ -23,6 +22,9 @@ class Credentials:
 
 def make_credentials(secret: str, cluster_id: str, name: str) -> Credentials:
     """The credentials of the peer with this name. Blocks while scrypt runs."""
+    # A mesh without a secret does not need X.509 in memory.
+    from weave_gossip.link.certificate import authority_certificate, peer_certificate
+
     key = derive_key(secret, cluster_id)
     authority, chain = authority_certificate(key.authority), peer_certificate(key.authority, name)
     return Credentials(key.key_id, authority.decode(), chain.decode(), key.pair_value)
