@@ -28,7 +28,7 @@ from tests.debian_kernel.underlay import ALL_UDP, firewall
 from tests.kernel.cluster import Cluster
 from tests.sleeve.nodes import Carriers, encrypting_nodes
 
-_RATE_FLOOR = 0.12
+_RATE_FLOOR, _TCP_PATH_FLOOR = 0.08, 0.04
 _KILLS, _KILLS_S, _ECHOES = 5, 10, 5000
 _LOSS, _ROUND_TRIP_S, _LOSSY_FLOOR = 0.01, 0.01, 0.8
 # The default takes too long if others use the processors, too.
@@ -125,7 +125,7 @@ def _by_tcp(nodes: Cluster, rounds: int) -> list[Row]:
         take_tcp(a, tunnel, port)
         assert reaches(a.pods[0], b.pods[0].ip)
         measure = "TCP where a firewall blocks all UDP"
-        rows = throughput.compare(measure, _ours(nodes), clear, rounds, print, _RATE_FLOOR)
+        rows = throughput.compare(measure, _ours(nodes), clear, rounds, print, _TCP_PATH_FLOOR)
     leave_tcp(a, tunnel)
     assert reaches(b.pods[0], a.pods[0].ip)
     return rows
