@@ -14,15 +14,11 @@ import pytest
 from libs.runtime.tests.test_server import error_of
 from weave.calls.v1.calls_pb2 import Request, Response
 from weave.calls.v1.calls_pb2_grpc import CallsStub
-from weave_model.errors import Absent, NotReady
+from weave_model.errors import Absent
 from weave_runtime.client import connect as connect_channel
-from weave_runtime.open_calls.client import MAX_IDLE, over_streams
 from weave_runtime.server import Server
-from weave_runtime.status import error_of as domain_error_of
 from weave_runtime.status import is_away
-from weave_runtime.testing.waiting import eventually
 
-READY = grpc.ChannelConnectivity.READY
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
@@ -34,10 +30,33 @@ async def served(toy: Any, path: Path, grace_s: float = 0) -> AsyncIterator[None
         yield
 
 
+class OverStream:
+    """A client of an earlier release: its unary calls take streams that stay open."""
+
+    def __init__(self, channel):
+        self._open = CallsStub(channel).Open
+        self._idle = []
+
+    def unary_unary(self, method):
+        async def call(payload, **options):
+            stream = self._idle.pop() if self._idle else self._open()
+            await stream.write(
+                Request(method=method, payload=payload, timeout_s=options.get("timeout"))
+            )
+            response = await stream.read()
+            self._idle.append(stream)
+            if response.code:
+                [code] = (each for each in grpc.StatusCode if each.value[0] == response.code)
+                raise grpc.aio.AioRpcError(code, None, None, response.details)
+            return response.payload
+
+        return call
+
+
 @asynccontextmanager
-async def connect(path: Path) -> AsyncIterator[grpc.aio.Channel]:
+async def connect(path: Path) -> AsyncIterator[OverStream]:
     async with connect_channel(path) as channel:
-        yield over_streams(channel)
+        yield OverStream(channel)
 
 
 async def test_call_returns_the_answer(toy: Any, socket_path: Path) -> None:
@@ -132,31 +151,6 @@ async def test_late_answer_is_an_error(toy: Any, socket_path: Path) -> None:
     assert code == grpc.StatusCode.DEADLINE_EXCEEDED
 
 
-async def test_absent_service_is_down_until_it_starts(toy: Any, socket_path: Path) -> None:
-    async with connect(socket_path) as channel:
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await toy.call(channel)
-        async with served(toy, socket_path):
-            # The channel does not connect again at once.
-            await eventually(lambda: channel.get_state(try_to_connect=True) is READY)
-
-            assert await toy.call(channel, b"here") == b"here"
-
-    assert is_away(caught.value)
-    error = domain_error_of(caught.value)
-    assert (type(error), str(error)) == (NotReady, "service: socket absent")
-
-
-async def test_service_may_restart(toy: Any, socket_path: Path) -> None:
-    async with connect(socket_path) as channel:
-        async with served(toy, socket_path):
-            await toy.call(channel, b"before")
-        async with served(toy, socket_path):
-            answer = await toy.call(channel, b"after")
-
-    assert answer == b"after"
-
-
 async def test_service_that_ends_during_a_call_is_down(toy: Any, socket_path: Path) -> None:
     entered = asyncio.Event()
 
@@ -203,31 +197,6 @@ async def test_stop_ends_idle_streams_at_once(toy: Any, socket_path: Path) -> No
         served(toy, socket_path, grace_s=60),
     ):
         await toy.call(channel)
-
-
-async def test_stub_can_follow_a_stream_too(toy: Any, socket_path: Path) -> None:
-    async with served(toy, socket_path), connect(socket_path) as channel:
-        watch = toy.watch(channel, b"first")
-
-        assert await watch.read() == b"first"
-
-
-async def test_many_parallel_calls_leave_few_streams(toy: Any, socket_path: Path) -> None:
-    peers: set[asyncio.Task[Any] | None] = set()
-    together = asyncio.Barrier(3 * MAX_IDLE)
-
-    async def answer(request: bytes, context: Any) -> bytes:
-        peers.add(asyncio.current_task())
-        await together.wait()
-        return request
-
-    toy.answer = answer
-    async with served(toy, socket_path), connect(socket_path) as channel:
-        for _ in range(2):
-            await asyncio.gather(*(toy.call(channel) for _ in range(3 * MAX_IDLE)))
-
-    # The second round uses the streams that are left of the first one.
-    assert len(peers) == 5 * MAX_IDLE
 
 
 @pytest.mark.parametrize("method", ["Stream", "Nothing"])

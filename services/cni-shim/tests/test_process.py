@@ -105,9 +105,9 @@ async def services(folder: Path) -> AsyncIterator[None]:
     """ipam and router, both ready."""
     ready_ipam: Any = Ready(ipam_pb2.GetStatusResponse(ready=True))
     ready_router: Any = Ready(router_pb2.GetStatusResponse(ready=True))
-    ipam = Server(folder / "ipam/api.sock", ready=str, grace_s=0, has_open_calls=True)
+    ipam = Server(folder / "ipam/api.sock", ready=str, grace_s=0)
     ipam.add(add_IpamServicer_to_server, ready_ipam)
-    router = Server(folder / "router/api.sock", ready=str, grace_s=0, has_open_calls=True)
+    router = Server(folder / "router/api.sock", ready=str, grace_s=0)
     router.add(add_RouterServicer_to_server, ready_router)
     async with ipam, router:
         yield

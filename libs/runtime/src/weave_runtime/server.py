@@ -41,7 +41,7 @@ class Server:
     `ready` returns why the services cannot work, or an empty text. Each health check of a service
     calls it. A check with an empty name is about the process, which is healthy when it answers.
     `options` are gRPC's, for example limits of connections. `has_open_calls`: callers may also use
-    `open_calls.client`.
+    the deprecated `Calls.Open`.
     """
 
     def __init__(

@@ -34,7 +34,6 @@ from weave_model.errors import NotReady
 from weave_runtime import host_files
 from weave_runtime.client import connect
 from weave_runtime.http import HttpServer
-from weave_runtime.open_calls.client import over_streams
 from weave_runtime.process import Supervisor
 from weave_runtime.server import Server
 
@@ -68,10 +67,10 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         needed: dict[str, grpc.aio.Channel] = {}
 
         async def reach(name: str, service: str) -> grpc.aio.Channel:
-            """A fast channel to a service that an ADD needs."""
+            """A channel to a service that an ADD needs."""
             channel = connect(config.run_dir / name / "api.sock")
             needed[service] = await stack.enter_async_context(channel)
-            return over_streams(channel)
+            return channel
 
         ipam = IpamClient(await reach("ipam", "weave.ipam.v1.Ipam"))
         router = RouterClient(await reach("router", "weave.router.v1.Router"))

@@ -1,1 +1,1 @@
-"""Unary calls over gRPC streams that stay open (docs/adr/0025)."""
+"""The deprecated `Calls.Open`, which clients of earlier releases use."""

@@ -46,7 +46,7 @@ class CallsServicer:
 
     def Open(self, request_iterator, context):
         """Calls unary methods of this process, one after the other. Each request gets one response. If the
-        caller ends the stream, the running call is cancelled.
+        caller ends the stream, the running call is cancelled. Deprecated: call the methods directly.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
