@@ -132,6 +132,11 @@ def base_environment(lab: str, extra: Mapping[str, str]) -> dict[str, str]:
     }
 
 
+def byte_code() -> dict[str, str]:
+    """Deprecated. Services use ordinary byte code, which needs no variables."""
+    return {}
+
+
 def _ensure_owned(path: Path, uid: int, gid: int, mode: int) -> None:
     path.mkdir(parents=True, exist_ok=True)
     os.chown(path, uid, gid)
