@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from tests.debian_kernel.underlay import ALL_UDP, TUNNEL_PORTS, firewall
 from tests.lab import encrypted_lab
 from tests.lab.faults.scene import launch_npc
+from tests.lab.test_fast_path import ON as FLOW_CACHE
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.states import path_kind, path_state
 from weave_lab import Lab, LabSpec
@@ -75,5 +76,5 @@ PATHS = [
     Path("fallback", "vxlan", blocked=TUNNEL_PORTS, port=6783),
     Path(ENCRYPTED, ENCRYPTED, _SECRET),
     Path("tcp", "tcp", _SECRET, blocked=ALL_UDP),
-    Path("cache", "vxlan", {"WEAVE_FAST_PATH": "auto", "WEAVE_FAST_PATH_DELAY": "1s"}),
+    Path("cache", "vxlan", FLOW_CACHE),
 ]

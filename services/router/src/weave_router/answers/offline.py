@@ -197,7 +197,8 @@ async def _serve(ipam_socket: Path, own_socket: Path) -> None:
     async with connect(ipam_socket) as channel:
         listed = await IpamStub(channel).List(ipam_pb2.ListRequest(), timeout=_IPAM_S)
     with NetlinkSocket() as netlink, contextlib.closing(PodLinks()) as pod_links:
-        router = OfflineRouter(netlink, pod_links, listed.allocations)
+        # The other calls answer UNIMPLEMENTED.
+        router = OfflineRouter(netlink, pod_links, listed.allocations)  # type: ignore[abstract]
         server = Server(own_socket, ready=str, grace_s=0)
         server.add(add_RouterServicer_to_server, router)
         async with server:
