@@ -73,6 +73,20 @@ def test_why_blames_no_route_if_the_router_holds_packets_back(pods, weave, monke
     assert "fails: this node sends no packets to n2: the peer has no key." in done.out
 
 
+@pytest.mark.parametrize(
+    ("target", "kind", "is_named"),
+    [
+        (REMOTE, "not-encrypted", True),
+        (OF_N3, "tunnel-blocked", True),
+        (REMOTE, "tunnel-blocked", False),
+    ],
+)
+def test_silent_far_router_excuses_only_the_silence_of_tunnels(pods, weave, target, kind, is_named):
+    pods.answers["router", "GetStatus"].problems.add(kind=kind, text="our fault", stops_pods=True)
+
+    assert ("fails: our fault" in weave("why", "shop/web", target).out) is is_named
+
+
 def test_why_names_a_node_that_is_out_of_reach(pods: FakeNode, weave: Weave) -> None:
     done = weave("why", "shop/web", OF_N3)
 
@@ -212,6 +226,7 @@ def test_why_reports_a_pod_that_no_node_has(pods: FakeNode, weave: Weave) -> Non
             ["shop/web", "shop/else"],
             "found no pod shop/else; no answer came from the router of n2, n3",
         ),
+        (["shop/web", "shop/else"], "older releases resolve no names"),
         (["shop/web", "fd00::1"], "have no address family in common"),
         ([REMOTE, OF_N3], "neither end is on this node: run the command on n2"),
     ],

@@ -89,4 +89,4 @@ def _hop(
         return Hop(device)
     address = Prefix.parse(gateway)
     mac = neighbours.get((device, address), "")
-    return Hop(device, ends[device].get(mac) if device in ends else address)
+    return Hop(device, ends[device].get(mac) if device in ends else address, gateway=address)

@@ -20,6 +20,8 @@ class Hop:
     end: Prefix | None = None
     # The kernel's reason for sending nothing. Empty: it sends the packet.
     refusal: str = ""
+    # That of the route. It tells for which peer a tunnel is meant.
+    gateway: Prefix | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,9 +18,11 @@ from weave.router.v1.router_pb2_grpc import RouterStub
 from weave_cli.failure import Unusable
 from weave_cli.verify.beliefs import bare
 from weave_cli.verify.seen import Hop
-from weave_cli.why.facts import Case, addresses_of
-from weave_cli.why.steps import Step, passes, stops
+from weave_cli.why.facts import Case, addresses_of, nickname
+from weave_cli.why.steps import Step, passes, stops, unclear
 from weave_client import Node
+from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 
 _WIREGUARD = "weave-wg"
 _VXLAN = ("vxlan-6784", "vxlan6-6784")
@@ -71,23 +73,38 @@ def hop(case: Case) -> Hop | None:
 
 
 def path(case: Case, found: Hop) -> Step:
-    """Whether the kernel sends packets to a peer. Any peer may be a relay."""
+    """Whether the kernel sends packets to the other node, or to a relay."""
     assert case.remote is not None
     name, gossip = case.node_of(case.remote), case.answers.gossip
     if found.refusal:
         return stops("path", f"this node does not send packets to {name}: {found.refusal}")
     if found.device.startswith(_WIREGUARD):
         return passes("path", f"packets to {name} enter {found.device}")
-    peers = gossip.peers if gossip else ()
-    is_known = any(found.end in addresses_of(peer) for peer in peers)
+    advice, is_tunnel = "The router restores it when it starts", found.device in _VXLAN
+    if is_tunnel and found.end is None:
+        text = f"{found.device} has lost the FDB entry or the neighbour entry for {name}"
+        return stops("path", text, advice)
+    end = bare(found.end or case.remote.address)
+    text = f"packets to {name} go to {end} through {found.device}"
+    meant = _peer_at(case, found.gateway) if is_tunnel else case.remote.peer
+    if found.end and (gossip is None or not meant):
+        return unclear("path", f"{text}, and gossip does not say whether that is right")
+    reached = _peer_at(case, found.end)
     # Behind NAT a peer has another address. Answers to its probes prove the FDB entry.
     is_probed = case.path_back is not None and case.path_back.state == PATH_STATE_ESTABLISHED
-    if found.end and (is_known or gossip is None or (is_probed and found.device in _VXLAN)):
-        return passes("path", f"packets to {name} go to {bare(found.end)} through {found.device}")
-    if found.device not in _VXLAN:
-        text = f"a route or rule of this node leads packets for {case.remote} to {found.device}"
-        return stops("routes", text, f"Find it with `ip route get {case.remote.bare}`")
-    text = f"{found.device} has lost the FDB entry or the neighbour entry for {name}"
-    if found.end:
-        text = f"the FDB entry for {name} leads to {bare(found.end)}, which no node has"
-    return stops("path", text, "The router restores it when it starts")
+    if reached == meant or (is_tunnel and is_probed and not reached):
+        return passes("path", text)
+    if is_tunnel:
+        owner = nickname(case.answers, meant)
+        return stops("path", f"the FDB entry for {owner} leads to {end}, not to {owner}", advice)
+    text = f"a route or rule of this node leads packets for {case.remote} to {found.device}"
+    return stops("routes", text, f"Find it with `ip route get {case.remote.bare}`")
+
+
+def _peer_at(case: Case, address: Prefix | None) -> str:
+    """The peer with this underlay or link-local address. Empty: there is none."""
+    for peer in case.answers.gossip.peers if case.answers.gossip else ():
+        link_local = Prefix.from_bytes(PeerName.parse(peer.name).link_local, 128)
+        if address in (link_local, *addresses_of(peer)):
+            return peer.name
+    return ""

@@ -91,7 +91,8 @@ def _on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
         return addresses
     names = ", ".join(sorted(nickname(answers, peer) for peer in silent))
     reason = f"; no answer came from the router of {names}" if silent else ""
-    raise Unusable(f"found no pod {pod}{reason}: check its name, or use its address")
+    advice = "check its name, or use its address. Routers of older releases resolve no names"
+    raise Unusable(f"found no pod {pod}{reason}: {advice}")
 
 
 def _after_masquerade(node: Node, ends: Ends, case: Case) -> Case:

@@ -60,10 +60,15 @@ def this_node(case: Case) -> Iterator[Step]:
     assert router is not None
     is_remote = any(end.place in _REMOTE for end in case.ends)
     is_outside = any(end.place in (Place.OUTSIDE, Place.REMOTE_NODE) for end in case.ends)
+    # With few nodes, one router that is down can silence all tunnels.
+    is_their_silence = (
+        case.remote and case.is_far_router_down and _is_in_mesh(case, case.remote.peer)
+    )
     found = False
     for problem in router.problems:
-        # With few nodes, one router that is down can silence all tunnels.
-        if (not is_remote or case.is_far_router_down) and problem.kind.startswith(_ONLY_REMOTE):
+        if is_their_silence and problem.kind in ("tunnel-silent", "tunnel-blocked"):
+            continue
+        if not is_remote and problem.kind.startswith(_ONLY_REMOTE):
             continue
         if problem.stops_pods or (is_outside and problem.kind == "outside-blocked"):
             found = True
