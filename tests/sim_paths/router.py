@@ -57,7 +57,12 @@ class Router:
     def learn_peers(self):
         hosts = self.cluster.hosts
         self.node.mesh.learn_peers(
-            Peer(h.name, (h.address,), (h.outer,) if h.nat else (), h.nat == "one-to-one")
+            Peer(
+                h.name,
+                (h.address,),
+                (h.outer,) if h.nat else (),
+                (h.outer,) * (h.nat == "one-to-one"),
+            )
             for h in hosts
         )
         self.node.mesh.learn_present(host.name for host in hosts if host.is_up)

@@ -128,4 +128,5 @@ def test_peer_has_outside_addresses_unless_its_link_uses_its_own(link, outside, 
 
     peer = codec.read_peer(message)
 
-    assert (peer.outside, peer.is_behind_nat) == (tuple(map(Prefix.parse, outside)), is_behind_nat)
+    assert {*peer.link, *peer.external} == set(map(Prefix.parse, outside))
+    assert peer.is_behind_nat is is_behind_nat

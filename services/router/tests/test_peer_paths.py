@@ -4,17 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.played_paths import OVERLAY, B, C, Rig, encrypting
+from services.router.tests.played_paths import AT_B, OVERLAY, B, C, Rig, encrypting
 from services.router.tests.router_world import SECRET
-from services.router.tests.worlds import SELF
+from services.router.tests.worlds import SELF, V4
+from weave.gossip.v1 import gossip_pb2
 from weave_model.prefix import Prefix
+from weave_router.codec import read_peer
 from weave_router.core import naming
+from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.planner.peer_path import Path, PathKind, PathState, Transport
+from weave_router.core.state import FdbEntry, KernelState, Link, LinkKind
 from weave_router.core.trust import Consent, Trust
 from weave_router.core.unencrypted import Reason
 from weave_router.path_report import PATIENCE_S
@@ -253,3 +257,56 @@ def test_choice_is_published_together_with_the_mode_that_follows_from_it():
 
     rig.until(lambda: rig.node.endpoint().choice)
     assert rig.node.endpoint().offer.mode is Mode.PERMISSIVE
+
+
+def restart(rig, vtep):
+    """The last process left a device, and this VTEP for B."""
+    link = Link("weave-wg", LinkKind.WIREGUARD, b"", 1440)
+    entry = FdbEntry("vxlan-6784", naming.tunnel_mac(B), vtep)
+    rig.paths.wireguard_found(0, is_there=True)
+    rig.paths.adopt(KernelState(links=frozenset({link}), fdb=frozenset({entry})), (V4,))
+
+
+def test_restart_without_store_and_documents_brings_no_plaintext():
+    """The option says `off`, and a command had turned the cluster on."""
+    rig = Rig()
+    rig.tell(secrets=(SECRET,))
+    restart(rig, OVERLAY[B])
+
+    rig.run(5)
+
+    assert rig[B].transport is rig[C].transport is Transport.BLOCKED
+
+
+def test_restarted_node_does_not_become_on_while_its_fdb_has_plaintext():
+    rig = Rig(Mode.PERMISSIVE)
+    rig.wireguard.answering.clear()
+    rig.tell(
+        endpoints={
+            p: replace(e, choice=Choice(1, Mode.ON)) for p, e in rig.node.mesh.endpoints.items()
+        }
+    )
+    restart(rig, AT_B)
+
+    rig.run(5)
+
+    assert rig.paths.own.mode is Mode.PERMISSIVE
+
+
+@pytest.mark.parametrize("has_nat", [False, True])
+@pytest.mark.parametrize("is_present", [False, True])
+def test_external_ip_is_tried_only_for_a_present_peer_of_a_cluster_with_nat(has_nat, is_present):
+    """Traffic to it may be billed. This node has no link to C."""
+    b = gossip_pb2.Peer(
+        name=str(B), underlay_addresses=["10.99.0.2"], external_addresses=["203.0.113.2"]
+    )
+    c = gossip_pb2.Peer(
+        name=str(C), underlay_addresses=["10.99.0.3"], external_addresses=["203.0.113.3"]
+    )
+    b.link_address = "203.0.113.2" if has_nat else "10.99.0.2"
+    rig = Rig(Mode.ON)
+    rig.tell(peers=(read_peer(b), read_peer(c)), present=frozenset({B, C} if is_present else {B}))
+
+    rig.run(1)
+
+    assert bool(rig.wireguard.tunnels["weave-wg"][C].outside) is (has_nat and is_present)

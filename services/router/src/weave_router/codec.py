@@ -102,9 +102,8 @@ def read_peer(message: gossip_pb2.Peer) -> Peer:
     own = _read_node_addresses(message.underlay_addresses, "underlay_addresses")
     external = _read_node_addresses(message.external_addresses, "external_addresses")
     link = _read_node_addresses(message.link_address.split(), "link_address")
-    # An ExternalIP may cost money, so it is not used where the mesh does without.
-    outside = () if set(link) & set(own) else tuple(dict.fromkeys((*link, *external)))
-    return Peer(read_peer_name(message.name), own, outside, bool(set(link) & set(external)))
+    name = read_peer_name(message.name)
+    return Peer(name, own) if set(link) & set(own) else Peer(name, own, link, external)
 
 
 def _read_node_addresses(texts: Sequence[str], what: str) -> tuple[Prefix, ...]:

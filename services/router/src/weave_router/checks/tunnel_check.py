@@ -143,10 +143,12 @@ def outer_ports(node: Node) -> list[int]:
 
 def tried_addresses(node: Node) -> list[str]:
     """Where the packets of tunnels to the present peers go, in turn."""
-    paths, tried = node.peer_paths(), list[Prefix]()
+    paths, outside, tried = node.peer_paths(), node.paths.facts.outside(), list[Prefix]()
     for peer in node.others:
         if peer.name in node.mesh.present and (path := paths.get(peer.name)):
-            tried += (*peer.underlay, *peer.outside) if path.wireguard else peer.underlay
+            tried += (
+                (*peer.underlay, *outside.get(peer.name, ())) if path.wireguard else peer.underlay
+            )
     return [format_address(each.family, each.address) for each in tried]
 
 

@@ -89,6 +89,9 @@ def stage(
         return Stage.REFUSE
     if offer is None and before is Stage.WAIT:
         return before
+    if offer is None and before.is_encrypted:
+        # A router that has lost its store is `off` until the documents tell the choice.
+        return Stage.SEND if has_device else Stage.WAIT
     if mode is Mode.OFF or not has_device:
         is_refused = before is Stage.HOLD if offer is None else offer.mode is Mode.ON
         return Stage.HOLD if is_refused else Stage.LISTEN

@@ -12,6 +12,7 @@ from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.planner.inputs import Endpoint, Options, Peer
 from weave_router.core.shared_keys import MeshSecret
+from weave_router.core.trust import covers
 from weave_router.core.underlay import Uplink
 
 
@@ -51,6 +52,18 @@ class Facts:
     def sends_clear(self, peer: PeerName) -> bool:
         """Whether a peer may send plaintext to a node that it does not trust."""
         return peer not in self.endpoints or self.endpoints[peer].sends_clear
+
+    def outside(self) -> dict[PeerName, tuple[Prefix, ...]]:
+        """Further endpoints of the present peers. Traffic to an ExternalIP may be billed, so these
+        count only if a mesh link of this node needs one."""
+        peers, ranges = self.peers or (), self.options.universes if self.options else ()
+        has_nat = any(peer.is_behind_nat for peer in peers)
+        return {
+            peer.name: tuple(a for a in dict.fromkeys(found) if not covers(ranges, [a]))
+            for peer in peers
+            if peer.name in self.present
+            and (found := peer.link + (peer.external if has_nat else ()))
+        }
 
     def direct_link(self, peer: Peer) -> str:
         """The device for packets to and from a peer without a tunnel. Empty: not allowed."""

@@ -32,7 +32,8 @@ class Inheritance:
         was_plain = any(e.mac not in inside and e.remote not in self._trusted for e in found.fdb)
         self._default = Stage.LISTEN if was_plain else Stage.WAIT
         # A peer that got no packets on purpose has its blocks in this set.
-        self.withheld_nothing = bool(self._stages) and not sets.addresses("relayed", found.sets)
+        withheld = sets.addresses("relayed", found.sets)
+        self.withheld_nothing = bool(self._stages) and not (inside or withheld)
 
     def take(self, peer: Peer) -> tuple[Stage, Trust | None]:
         """The first states of a peer. A new peer at a trusted address inherits no trust."""

@@ -324,9 +324,9 @@ class PeerPaths:
     @property
     def sends_clear(self) -> bool:
         """Whether the FDB may send plaintext to a peer that is not trusted."""
-        applied = self.applied.paths
+        applied, names = self.applied.paths, (peer.name for peer in self.facts.peers or ())
         return self.applied.stored.mode is not Mode.ON and not all(
-            name in applied and applied[name].stage.is_protected for name in self._peers
+            name in applied and applied[name].stage.is_protected for name in names
         )
 
     def offer(self) -> Offer:
@@ -644,7 +644,7 @@ class PeerPaths:
         facts, made = self.facts, {}
         if facts.rings is None or not facts.knows_mesh:
             return None
-        blocks = blocks_by_owner(facts.rings)
+        blocks, outside = blocks_by_owner(facts.rings), facts.outside()
         for peer in facts.peers or ():
             name, offer = peer.name, facts.offer(peer.name)
             need, aim = self._tcp.get((name, round_)), self._ports.blocked.get(name)
@@ -658,9 +658,7 @@ class PeerPaths:
                     tcp=need.path if need else None,
                     secret=self.own.secret_with(offer),
                     blocked=Place(aim.address.to_bytes(), aim.port) if aim else None,
-                    outside=tuple(
-                        a for a in peer.outside if not trust.covers(options.universes, [a])
-                    ),
+                    outside=outside.get(name, ()),
                     is_behind_nat=peer.is_behind_nat,
                 )
         return made

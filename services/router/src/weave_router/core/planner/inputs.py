@@ -22,10 +22,14 @@ class Peer:
 
     name: PeerName
     underlay: tuple[Prefix, ...]
-    # Addresses that NAT may translate to its own. Only WireGuard goes there.
-    outside: tuple[Prefix, ...] = ()
-    # Its mesh link uses its ExternalIP.
-    is_behind_nat: bool = False
+    # The far end of the mesh link, and its ExternalIPs. Empty if the link uses its own address.
+    link: tuple[Prefix, ...] = ()
+    external: tuple[Prefix, ...] = ()
+
+    @property
+    def is_behind_nat(self) -> bool:
+        """Whether its mesh link uses its ExternalIP."""
+        return any(address in self.external for address in self.link)
 
 
 @dataclass(frozen=True, slots=True)

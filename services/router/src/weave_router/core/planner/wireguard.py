@@ -42,7 +42,7 @@ class Tunnel:
     secret: MeshSecret | None = NO_SECRET
     # A trial has found this place blocked, and the spare port at its address open.
     blocked: Place | None = None
-    # See `Peer`. These are endpoints only: the device accepts no inner packets from them.
+    # Further endpoints, for NAT: the device accepts no inner packets from them.
     outside: tuple[Prefix, ...] = ()
     is_behind_nat: bool = False
 
