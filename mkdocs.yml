@@ -6,48 +6,47 @@ site_dir: html
 use_directory_urls: false
 
 nav:
-  - Start here:
-      - Overview: index.md
-      - glossary.md
-      - from-weave-net.md
-      - changelog.md
-  - Concepts:
-      - architecture.md
-      - mesh.md
-      - security.md
-      - Services: [services/*]
-  - Tasks:
+  - Overview: index.md
+  - Install:
       - install.md
       - The chart: chart.md
       - plain-host.md
+      - from-weave-net.md
       - upgrade.md
+  - Operate:
       - operations.md
-      - host.md
       - address-range.md
+      - firewalls.md
       - network-policy.md
-      - api.md
-      - remote-clients.md
-      - examples.md
-      - contributing.md
-  - Troubleshooting:
-      - why.md
-      - policy-mistake.md
-      - flows.md
-      - web.md
+      - encryption.md
+      - fast-path.md
+      - observe.md
+  - Repair:
       - troubleshooting.md
+      - why.md
+      - recovery.md
   - Reference:
+      - security.md
+      - performance.md
+      - api.md
+      - examples.md
       - reference/command.md
       - reference/options.md
       - reference/metrics.md
       - reference/values.md
-      - formats.md
-      - conformance.md
       - gRPC interfaces: [reference/interfaces.md, reference/interfaces/*]
-      - Defects of Weave Net's mesh: mesh-defects.md
-      - Defects of Weave Net's addresses: address-defects.md
-  - Decisions:
-      - adr/README.md
-      - adr/0*
+      - glossary.md
+      - changelog.md
+  - Design:
+      - design/overview.md
+      - design/data-path.md
+      - design/paths.md
+      - design/mesh.md
+      - design/addresses.md
+      - formats.md
+      - Services: [services/*]
+      - Decisions: [adr/README.md, adr/0*]
+      - contributing.md
 
 theme:
   name: material

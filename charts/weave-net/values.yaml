@@ -23,7 +23,7 @@ ipam:
 mtu: 0
 # Keeps the source address of clients outside the cluster if they reach a pod through its own node.
 noMasqLocal: true
-# Networks outside the cluster that have a route to the pods. Packets to and from them keep their addresses. See docs/host.md.
+# Networks outside the cluster that have a route to the pods. Packets to and from them keep their addresses. See docs/firewalls.md.
 nonMasqueradeCidrs: []
 # Pods that may send from further networks: a list of `namespace`, `name` (`*` matches any text) and `networks`. See docs/network-policy.md.
 gatewayPods: []
@@ -46,7 +46,7 @@ mesh:
     required: true
 
 # Encrypts packets of pods between nodes with WireGuard: `off`, `permissive` (to each node that can) or `on` (no unencrypted packet passes).
-# Nodes need no kernel module for it. Experimental. See docs/operations.md.
+# Nodes need no kernel module for it. Experimental. See docs/encryption.md.
 # The long form has `encryption.mode` and `encryption.reserveMtu`, which overrides `reserveMtu`. Helm warns `Not a table`, and uses it.
 encryption: "off"
 # Subnets of the underlay, such as `10.0.1.0/24`. Packets of pods are NOT encrypted between two nodes that have all their addresses in them.

@@ -13,7 +13,7 @@ _NAME = re.compile(r"weave\w+")
 
 INTRODUCTION = """# Metrics
 
-[Operations](../operations.md#metrics-and-alerts) shows how to turn them on and explains the alerts.
+[Operations](../observe.md#metrics) shows how to turn them on and explains the alerts.
 
 Port 6782 also serves `weave_service_up` with the label `service`. It is 0 for a service whose
 metrics could not be read. The metrics `process_*` of each service, such as

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import configparser
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -11,9 +12,8 @@ import pytest
 ROOT = Path(__file__).parents[2]
 REFERENCE = re.compile(r"`([\w/.-]+\.py)::(\w+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#]+)")
-DOCUMENTS = [
-    path for path in sorted(ROOT.glob("docs/**/*.md")) if REFERENCE.search(path.read_text())
-]
+PAGES = sorted([*ROOT.glob("docs/**/*.md"), *ROOT.glob("tests/**/*.md")])
+DOCUMENTS = [path for path in PAGES if REFERENCE.search(path.read_text())]
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
@@ -41,7 +41,7 @@ def test_defects_of_weave_net_are_mapped(name: str) -> None:
         ROOT / "README.md",
         ROOT / "examples" / "README.md",
         ROOT / "proto" / "README.md",
-        *sorted(ROOT.glob("docs/**/*.md")),
+        *PAGES,
         *sorted(ROOT.glob("charts/*/*.md")),
     ],
     ids=lambda path: str(path.relative_to(ROOT)),
@@ -50,6 +50,13 @@ def test_links_in_documents_have_a_target(document: Path) -> None:
     links = LINK.findall(document.read_text())
 
     assert [link for link in links if not (document.parent / link).exists()] == []
+
+
+def test_pages_named_in_code_exist():
+    search = ["git", "grep", "-ohP", r"(?<![/\w])docs/(adr/\d{4}|[\w/-]+\.md)"]
+    named = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+
+    assert {name for name in named.split() if not any(ROOT.glob(f"{name}*"))} == set()
 
 
 def test_readme_links_each_page_once() -> None:

@@ -47,7 +47,7 @@ def test_metric_has_type_and_labels(reference: dict[str, str]) -> None:
 def test_operations_page_says_what_to_do_after_each_alert() -> None:
     rules = yaml.safe_load((ROOT / "charts/weave-net/monitoring/alerts.yaml").read_text())
     alerts = {rule["alert"] for group in rules["groups"] for rule in group["rules"]}
-    page = (ROOT / "docs/operations.md").read_text().partition("## Metrics and alerts")[2]
+    page = (ROOT / "docs/observe.md").read_text().partition("## Alerts")[2]
 
     explained = re.findall(r"^\| (`Weave\w+`(?:, `Weave\w+`)*) \|", page, re.MULTILINE)
 

@@ -83,7 +83,8 @@ def output_of(node: Node, command: list[str], folder: Path, is_done: Callable[[s
 
 def solutions() -> Iterator[tuple[str, str, str]]:
     """The title, the language and the text of each solution in docs/api.md."""
-    for section in (ROOT / "docs" / "api.md").read_text().split("\n## ")[1:]:
+    page = (ROOT / "docs" / "api.md").read_text().partition("## Remote clients")[0]
+    for section in page.split("\n## ")[1:]:
         for language, text in re.findall(r"```(\w+)\n(.*?)```", section, re.DOTALL):
             yield section.partition("\n")[0], language, text
 

@@ -86,7 +86,7 @@ def test_neither_node_adds_pods_while_both_have_one_identity(lab: Lab) -> None:
         with pytest.raises(LabError, match=r"another machine uses|has no network configuration"):
             node.add_pod("during")
 
-    # The remedy of docs/operations.md.
+    # The remedy of docs/recovery.md.
     copy.kill()
     forget(copy)
     for service in SERVICES:

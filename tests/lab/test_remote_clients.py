@@ -115,7 +115,7 @@ def test_stranger_on_another_node_is_refused(
 
 
 def test_documented_commands_give_access(n1: Node, n2: Node, tmp_path: Path) -> None:
-    page = (ROOT / "docs" / "remote-clients.md").read_text()
+    page = (ROOT / "docs" / "api.md").read_text().partition("## Remote clients")[2]
     page = page.replace("10.0.0.7", n1.layout.address)
     create, *_ = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
     [program] = re.findall(r"```python\n(.*?)```", page, re.DOTALL)

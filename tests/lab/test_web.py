@@ -18,7 +18,7 @@ for ((port = 9000; port < 9500; port++)); do
   for place in "$1/$2" "$1/$port"; do timeout 0.2 bash -c "exec 3<>/dev/tcp/$place"; done
 done
 """
-# The pixels of the page that docs/web.md shows.
+# The pixels of the page that docs/observe.md shows.
 SHOWN = 630
 RELAYED = """document.querySelector('[aria-label="Paths of pod packets"]')
     .innerText.includes('relay n2')"""

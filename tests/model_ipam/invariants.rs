@@ -13,7 +13,7 @@ pub fn check(protocol: &Protocol, state: &State) -> Option<String> {
 /// No two running peers may allocate the same address, unless one could not know of its removal.
 ///
 /// That is a peer that was removed while it ran, does not reach Coordination, and has no document
-/// that names its removal. docs/operations.md warns the operator of it. A scope without such
+/// that names its removal. docs/recovery.md warns the operator of it. A scope without such
 /// removals has no exception.
 pub fn twice(protocol: &Protocol, state: &State) -> Option<String> {
     let mut owned = 0;

@@ -5,7 +5,7 @@
 //!
 //! The model leaves out two kinds of history after a loss of Coordination:
 //!
-//! - A removed peer starts before its fence is back. docs/operations.md allows that if the peer
+//! - A removed peer starts before its fence is back. docs/recovery.md allows that if the peer
 //!   reaches the others. The real peer then listens to them first, which the model lacks.
 //! - A peer in a later life is down before it has registered again. No document forbids that. The
 //!   real core has rules for it, which the model lacks (README.md).

@@ -1,6 +1,6 @@
 """Random operations on a random cluster, and what must hold whatever happens.
 
-Some histories are left out. docs/operations.md warns of them:
+Some histories are left out. docs/recovery.md warns of them:
 
 - A machine is removed that runs on without the mesh and without Coordination, or without ipam.
   Or it is only suspended.
@@ -246,7 +246,7 @@ class Chaos:
 
     def _seed_ring(self) -> None:
         """Makes a node the only seed if it has lost its state and still finds no ring.
-        docs/operations.md has these steps."""
+        docs/recovery.md has these steps."""
         if not isinstance(self.stage.late, Observer):
             return
         if self.stage.is_current and self._waiting(SEARCHES):

@@ -180,7 +180,7 @@ class Faults:
         elif self._stage.is_newer and not self._is_registered(number):
             return  # Coordination has lost its registration, and only this node can write it again.
         elif self.knows_its_removal(number) and not self._is_being_removed(number):
-            # A machine that runs without Coordination must not be removed (docs/operations.md).
+            # A machine that runs without Coordination must not be removed (docs/recovery.md).
             coordination.cut(name)
 
     def _is_registered(self, number: int) -> bool:

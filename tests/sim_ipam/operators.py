@@ -1,6 +1,6 @@
 """What operators of a random cluster do, mistakes included.
 
-They keep the rules of docs/operations.md. `chaos` lists the histories that they leave out.
+They keep the rules of docs/recovery.md. `chaos` lists the histories that they leave out.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ class Operators:
         self._world.scheduler.after(60.0 * self._world.rng.random(), self.stop_copy, copy)
 
     def stop_copy(self, copy: int) -> None:
-        """Stops the copy and empties its disk, as docs/operations.md says."""
+        """Stops the copy and empties its disk, as docs/recovery.md says."""
         if copy in self._world.peers:
             self._stage.note("stop copy", f"{copy - COPY}")
             self._world.discard(copy)

@@ -78,7 +78,7 @@ class Stage:
         )
 
     def connect(self) -> None:
-        """Repairs the mesh before a dead node starts again, as docs/operations.md says after a loss
+        """Repairs the mesh before a dead node starts again, as docs/recovery.md says after a loss
         of records.
         """
         if self.has_lost_records and not (self.is_newer and self.has_fences):

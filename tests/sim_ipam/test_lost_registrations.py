@@ -50,7 +50,7 @@ def test_removal_ends_a_later_life_that_its_writer_did_not_know(*, has_fence: bo
 
 
 def test_second_removal_ends_a_life_whose_registration_was_restored() -> None:
-    """docs/operations.md demands this step. Without it, both peers give the same addresses."""
+    """docs/recovery.md demands this step. Without it, both peers give the same addresses."""
     world = in_second_life(1)
     backup = world.coordination.copy()
     replace_without_records(world)

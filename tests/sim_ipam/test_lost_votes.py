@@ -87,7 +87,7 @@ def test_idle_voter_helps_voters_without_files() -> None:
 
 
 def test_seed_gives_voters_without_files_a_ring_while_one_is_dead() -> None:
-    """docs/operations.md has these steps."""
+    """docs/recovery.md has these steps."""
     world = elected()
     dead(world, 3)
     delete_files(world, 1, 2)

@@ -1,4 +1,4 @@
-# A file of rules for Prometheus. docs/operations.md says what to do after each alert.
+# A file of rules for Prometheus. docs/observe.md says what to do after each alert.
 groups:
   - name: weave-net
     rules:

@@ -1,4 +1,4 @@
-"""docs/policy-mistake.md has the texts that npc gives. The end-to-end tests run its commands."""
+"""docs/network-policy.md has the texts that npc gives. The end-to-end tests run its commands."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.core.policies.network_policy import parse_network_policy
 
-PAGE = (Path(__file__).parents[3] / "docs" / "policy-mistake.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs" / "network-policy.md").read_text()
+PAGE = MANUAL.partition("## Find a mistake")[2].partition("\n## ")[0]
 
 
 @pytest.mark.parametrize(("label", "verdict"), [("frontend", "DENIED"), ("web", "allowed")])

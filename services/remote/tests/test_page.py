@@ -1,4 +1,4 @@
-"""The commands of docs/remote-clients.md, run as written but for the address of the node."""
+"""The commands of docs/api.md, run as written but for the address of the node."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from services.remote.tests.place import Log, Place
 from tests.lab.test_api import GRPCURL
 from weave_client.testing.node import FakeNode
 
-PAGE = (Path(__file__).parents[3] / "docs" / "remote-clients.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "api.md").read_text()
 
 
 def block(title: str, language: str) -> str:
-    section = PAGE.partition(f"\n## {title}\n")[2]
+    section = PAGE.partition(f"\n### {title}\n")[2]
     found = re.search(rf"```{language}\n(.*?)```", section, re.DOTALL)
     assert found
     return found[1]

@@ -24,7 +24,7 @@ _SUITES = {
     "cyclonus": suites.cyclonus,
 }
 _TESTED = ("Dockerfile", "charts", "cli", "images", "libs", "proto", "requirements", "services")
-# It exists once the cluster is prepared: two cells of the table in docs/conformance.md.
+# It exists once the cluster is prepared: two cells of the table of results.
 _CELLS = FOLDER / "conformance-cells"
 _LOGS = ROOT / "build" / "conformance"
 _TABLE = _LOGS / "results.md"
@@ -96,7 +96,7 @@ def _run(name: str, cluster: Cluster, mode: suites.Mode) -> Result:
 
 
 def _row(result: Result, mode: suites.Mode, tested: str) -> str:
-    """A line for the table of docs/conformance.md."""
+    """A line for the table of results."""
     counts = [len(result.names(each)) for each in Verdict]
     date = time.strftime("%Y-%m-%d", time.gmtime())
     suite = [result.suite]

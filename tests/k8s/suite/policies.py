@@ -132,7 +132,7 @@ def test_changed_label_changes_the_verdict_soon(cluster: Cluster, isolated: list
 
 @pytest.fixture
 def shop(cluster: Cluster) -> Iterator[None]:
-    """The pods of docs/policy-mistake.md."""
+    """The pods of docs/network-policy.md."""
     cluster.kubectl("create", "namespace", "shop")
     for name in ("web", "db"):
         metadata = {"namespace": "shop", "name": name, "labels": {"app": name}}
@@ -145,7 +145,8 @@ def shop(cluster: Cluster) -> Iterator[None]:
 
 @pytest.mark.usefixtures("shop")
 def test_three_commands_find_and_repair_a_mistake_as_documented(cluster: Cluster) -> None:
-    page = (ROOT / "docs" / "policy-mistake.md").read_text()
+    page = (ROOT / "docs" / "network-policy.md").read_text()
+    page = page.partition("## Find a mistake")[2].partition("\n## ")[0]
     [policy] = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     [transcript] = re.findall(r"```text\n(.*?)```", page, re.DOTALL)
     cluster.kubectl("apply", "-f", "-", stdin=policy)

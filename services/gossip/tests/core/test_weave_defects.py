@@ -1,4 +1,4 @@
-"""Known defects of Weave Net's links and restarts. docs/mesh-defects.md lists them."""
+"""Known defects of Weave Net's links and restarts. tests/mesh-defects.md lists them."""
 
 from __future__ import annotations
 

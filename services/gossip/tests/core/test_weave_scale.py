@@ -1,4 +1,4 @@
-"""Known costs of Weave Net in large meshes. docs/mesh-defects.md lists them with these tests."""
+"""Known costs of Weave Net in large meshes. tests/mesh-defects.md lists them with these tests."""
 
 from __future__ import annotations
 
