@@ -134,7 +134,7 @@ async def test_pods_are_not_known_while_ipam_has_no_ring():
     """A restarted ipam says so until its first commit. The table would lose all remote pods."""
 
     class NoRing(ipam_pb2_grpc.IpamServicer):
-        async def WatchRing(self, _request, _context):  # noqa: N802
+        async def WatchRing(self, _request, _context):  # noqa: N802 - the name of the RPC
             yield ipam_pb2.WatchRingResponse(snapshot_start=types_pb2.SnapshotStart())
             yield ipam_pb2.WatchRingResponse(synced=types_pb2.Synced())
             # The second call proves that the first answer was read.

@@ -152,18 +152,22 @@ async def test_lost_hash_is_written_again_as_a_whole(redis_server, caplog):
     assert "has lost" in caplog.text
 
 
+def point(link, target):
+    link.unlink(missing_ok=True)
+    link.symlink_to(target)
+
+
 async def test_store_follows_its_address_to_a_new_primary(redis_server):
     with tempfile.TemporaryDirectory() as folder, socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         address, second = Path(folder, "primary"), RedisServer(Path(folder))
-        address.symlink_to(redis_server.url.removeprefix("unix://"))  # noqa: ASYNC240
+        point(address, redis_server.url.removeprefix("unix://"))
         second.start()
         try:
             async with await open_at(f"unix://{address}") as store:
                 await store.commit({"a": b"1"})
                 redis_server.ask("replicaof", *map(str, silent.getsockname()))
-                address.unlink()  # noqa: ASYNC240
-                address.symlink_to("redis.sock")  # noqa: ASYNC240
+                point(address, "redis.sock")
                 await store.commit({"b": b"2"})
 
             assert second.ask("hget", "weave:toy:state", "b") == "2"

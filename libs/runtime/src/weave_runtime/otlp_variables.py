@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 
 def collector(signal: str, general: str) -> str:
-    """The URL that a signal goes to. Empty: it is off, or a variable cannot be obeyed.
+    """The URL that a signal goes to. Empty if the signal is off, or a setting is unsupported.
 
     The latter is only logged, because the network must start.
     """

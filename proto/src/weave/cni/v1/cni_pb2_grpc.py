@@ -60,8 +60,8 @@ class CniServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetStatus(self, request, context):
-        """Returns whether an ADD would succeed now, and the reasons if not. STATUS, the conflist and
-        readiness show the same. If the range is full, `shortage` is set and the node stays ready.
+        """Returns whether an ADD would succeed now, and the reasons if not. If the range is full,
+        only `shortage` says so. On Kubernetes, CNI STATUS succeeds whatever the answer is.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -34,8 +34,8 @@ class CniStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> CniAsyncStub: ...
     GetStatus: _grpc.UnaryUnaryMultiCallable[_cni_pb2.GetStatusRequest, _cni_pb2.GetStatusResponse]
-    """Returns whether an ADD would succeed now, and the reasons if not. STATUS, the conflist and
-    readiness show the same. If the range is full, `shortage` is set and the node stays ready.
+    """Returns whether an ADD would succeed now, and the reasons if not. If the range is full,
+    only `shortage` says so. On Kubernetes, CNI STATUS succeeds whatever the answer is.
     """
     Attach: _grpc.UnaryUnaryMultiCallable[_cni_pb2.AttachRequest, _cni_pb2.AttachResponse]
     """Attaches an existing network namespace (weave attach), with the same steps and the same undo as
@@ -52,8 +52,8 @@ class CniStub:
 class CniAsyncStub(CniStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetStatus: _aio.UnaryUnaryMultiCallable[_cni_pb2.GetStatusRequest, _cni_pb2.GetStatusResponse]  # type: ignore[assignment]
-    """Returns whether an ADD would succeed now, and the reasons if not. STATUS, the conflist and
-    readiness show the same. If the range is full, `shortage` is set and the node stays ready.
+    """Returns whether an ADD would succeed now, and the reasons if not. If the range is full,
+    only `shortage` says so. On Kubernetes, CNI STATUS succeeds whatever the answer is.
     """
     Attach: _aio.UnaryUnaryMultiCallable[_cni_pb2.AttachRequest, _cni_pb2.AttachResponse]  # type: ignore[assignment]
     """Attaches an existing network namespace (weave attach), with the same steps and the same undo as
@@ -73,8 +73,8 @@ class CniServicer(metaclass=_abc_1.ABCMeta):
         request: _cni_pb2.GetStatusRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_cni_pb2.GetStatusResponse, _abc.Awaitable[_cni_pb2.GetStatusResponse]]:
-        """Returns whether an ADD would succeed now, and the reasons if not. STATUS, the conflist and
-        readiness show the same. If the range is full, `shortage` is set and the node stays ready.
+        """Returns whether an ADD would succeed now, and the reasons if not. If the range is full,
+        only `shortage` says so. On Kubernetes, CNI STATUS succeeds whatever the answer is.
         """
 
     @_abc_1.abstractmethod

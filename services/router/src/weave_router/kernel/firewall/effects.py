@@ -24,7 +24,7 @@ _NO_CONDITIONS = {"counter", "comment", "immediate", *_LOGS, *_REJECTS}
 _NFPROTO, _L4PROTO, _STATE, _EQUAL, _UNEQUAL = 15, 16, 0, 0, 1
 # Base, offset and length of the protocol in the headers of IPv4 and IPv6.
 _PROTOCOL_FIELDS = ([1, 9, 1], [1, 6, 1])
-# struct xt_conntrack_mtinfo3: what is compared, what is inverted, and the states.
+# match_flags, invert_flags and state_mask of iptables' conntrack match (xt_conntrack_mtinfo3).
 _CONNTRACK = struct.Struct("=146xHHH")
 _ONLY_STATE, _STATE_ALIAS, _NEW = 1, 1 << 13, 8
 
