@@ -174,6 +174,9 @@ class Cluster:
                     os.waitpid(int(path.read_text()), 0)
         for path in Path("/run/netns").glob("wk-*"):
             run("ip", "netns", "del", path.name, check=False)
+        # Closing TCP sockets keep a deleted namespace, and so its veth, for a minute or more.
+        for path in Path("/sys/class/net", BRIDGE, "brif").glob("*"):
+            run("ip", "link", "del", path.name, check=False)
         run("ip", "link", "del", BRIDGE, check=False)
         time.sleep(0.5)
         for group in sorted(Path("/sys/fs/cgroup").glob("**/k8s.io/**/"), reverse=True):
