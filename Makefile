@@ -69,7 +69,7 @@ $(FRONT_END): cli/front-end/npm-shrinkwrap.json
 	cp build/front-end/node_modules/lit-html/lit-html.js $@
 	@touch $@
 
-recording: setup build front-end ## Record the page of `weave web` for docs/web.md, while a node is cut off and comes back; needs root
+recording: setup build front-end ## Record the page of `weave web` for docs/observe.md, while a node is cut off and comes back; needs root
 	$(PYTEST) -n0 tests/lab/test_web.py
 	cp build/screenshots/page-*.png docs/pictures
 
@@ -139,7 +139,7 @@ sim: setup ## Simulate faults in meshes of 50 peers: SEED=1234 SEEDS=50 runs the
 sim-paths: setup ## Simulate the paths of small clusters with firewalls, NAT, restarts and encryption: SEED=1 SEEDS=50
 	$(BIN)/python -m tests.sim_paths --seed $(or $(SEED),1) --seeds $(or $(SEEDS),50)
 
-sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/mesh.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
+sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/performance.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)
 
 bench-pods: setup build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
