@@ -227,6 +227,13 @@ async def test_configmap_of_another_program_is_named(server: FakeApiServer) -> N
         await coordination.get("a")
 
 
+# A sample of the stored format. Never change it.
+STORED_NODES = {
+    "kubernetes": b'[["a", "uid-a", "127.0.0.1"]]',
+    "kubernetes-external": b'[["a", "uid-a", "203.0.113.1"]]',
+}
+
+
 async def test_external_addresses_are_stored_apart_from_what_earlier_releases_read(server, store):
     item = node("a", "127.0.0.1")
     item["status"]["addresses"].append({"type": "ExternalIP", "address": "203.0.113.1"})
@@ -234,7 +241,17 @@ async def test_external_addresses_are_stored_apart_from_what_earlier_releases_re
 
     await member(server, store).start()
 
-    assert await store.load() == {
-        "kubernetes": b'[["a", "uid-a", "127.0.0.1"]]',
-        "kubernetes-external": b'[["a", "uid-a", "203.0.113.1"]]',
-    }
+    assert await store.load() == STORED_NODES
+
+
+async def test_stored_external_addresses_are_read_without_the_api_server(
+    server, store, monkeypatch
+):
+    await store.commit(STORED_NODES)
+    monkeypatch.setattr(membership, "FIRST_LIST_S", 0.05)
+    server.is_away = True
+    cluster = member(server, store)
+
+    await cluster.start()
+
+    assert [each.external for each in cluster.all()] == [("203.0.113.1",)]
