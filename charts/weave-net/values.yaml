@@ -29,7 +29,7 @@ nonMasqueradeCidrs: []
 gatewayPods: []
 # Sends packets between nodes in the same layer 2 network without a tunnel if probes pass. Sets rp_filter to loose on the uplinks.
 direct: false
-# Fast path for known connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Experimental.
+# eBPF flow cache for established connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Experimental.
 fastPath: "off"
 
 mesh:
@@ -123,13 +123,13 @@ api:
   remote:
     # Lets gRPC clients on other machines call the services of each node, on port 6790. They need a certificate.
     enabled: false
-    # An existing Secret with the keys `tls.crt` and `tls.key` (certificate of the nodes) and `ca.crt` (authority of the clients).
+    # An existing Secret with the keys `tls.crt` and `tls.key` (certificate of the nodes) and `ca.crt` (CA of the clients).
     existingSecret: ""
     # Common names in the certificates of clients that may change something. All others only read.
     administrators: []
 
 web:
-  # Runs the page of `weave web` for the whole cluster in one pod. It only reads, and `kubectl port-forward` opens it. Needs api.remote.
+  # Runs the web UI for the whole cluster in one pod. It only reads, and `kubectl port-forward` opens it. Needs api.remote.
   enabled: false
   # An existing Secret with the certificate of a remote client that is not an administrator: `tls.crt`, `tls.key` and `ca.crt`.
   existingSecret: ""
