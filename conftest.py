@@ -49,7 +49,7 @@ def sim_seeds(config: pytest.Config) -> list[int]:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Keeps tests in one worker that would meet otherwise: see _group."""
     for item in items:
-        if group := _group(item):
+        if (group := _group(item)) and not item.get_closest_marker("xdist_group"):
             item.add_marker(pytest.mark.xdist_group(group))
 
 
@@ -78,8 +78,8 @@ def _group(item: pytest.Item) -> str | None:
     marker = privileged_marker(item)
     if marker != "lab" or SHARED_CLUSTERS.intersection(getattr(item, "fixturenames", ())):
         return marker
-    if item.get_closest_marker("xdist_group"):
-        return None
+    if chosen := item.get_closest_marker("xdist_group"):
+        return str(chosen.args[0])
     if item.get_closest_marker("own_lab"):
         # xdist finds no group in a name with brackets.
         return f"lab {item.name}".replace("[", " ").replace("]", "")
