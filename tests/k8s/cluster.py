@@ -156,7 +156,6 @@ class Cluster:
         run("ip", "link", "set", BRIDGE, "up")
         self._control_plane.start_store()
         self.start_api_server()
-        self._control_plane.start_controllers(PODS)
         share_with_containers(len(self.nodes))
         for node in self.nodes:
             self.start_node(node)
@@ -265,17 +264,23 @@ class Cluster:
         spawn(log, pid, *node.enter(), *argv)
 
     def start_api_server(self) -> None:
-        """Starts the API server, or starts it again, and waits until it answers."""
+        """Starts the API server and, once it answers, the controllers and the scheduler."""
         self._control_plane.start_api_server()
         wait("the API server is ready", self.answers, 120)
+        self._control_plane.start_controllers(PODS)
 
     def answers(self) -> bool:
         """Whether the API server is ready."""
         return self.kubectl("get", "--raw", "/readyz", check=False) == "ok"
 
     def stop_api_server(self) -> None:
-        """Kills the API server."""
-        os.kill(int((FOLDER / "pid.api").read_text()), signal.SIGKILL)
+        """Kills the API server, and the programs that would lose their leader lease without it.
+
+        A controller that outlived the outage would see stale heartbeats, and mark all pods
+        as not ready at some moment after it.
+        """
+        for name in ("controllers", "scheduler", "api"):
+            os.kill(int((FOLDER / f"pid.{name}").read_text()), signal.SIGKILL)
 
 
 def _uses(folder: Path) -> bool:

@@ -105,8 +105,7 @@ def _check_new_pods(cluster: Cluster, name: str) -> None:
 
 def test_node_registered_again_keeps_its_addresses_and_pods(cluster: Cluster) -> None:
     node = cluster.nodes[1]
-    # After an outage of the API server, the pods of a node may count as not ready for a while.
-    wait("the node has a ready pod", lambda: node.name in _nodes_with_pods(cluster), 120)
+    wait("each node has a ready pod", lambda: len(_nodes_with_pods(cluster)) == 3, 120)
     pods = running(cluster, "web")
     here = [pod for pod in pods if pod["spec"]["nodeName"] == node.name]
     there = [pod for pod in pods if pod["spec"]["nodeName"] != node.name]
@@ -124,8 +123,7 @@ def test_node_registered_again_keeps_its_addresses_and_pods(cluster: Cluster) ->
     assert peer_name(cluster, node) == name
     assert _owners(cluster) == before
     assert network_reason(cluster, node) == "WeaveIsUp"
-    kept = {pod["metadata"]["uid"] for pod in running(cluster, "web")}
-    assert {pod["metadata"]["uid"] for pod in here} <= kept
+    wait("the same pods are ready", lambda: _uids(here) <= _uids(running(cluster, "web")), 120)
     deploy(cluster, "again", 3)
     assert failures(cluster, running(cluster, "again"), here + there[:2], "ping", "fetch") == []
     remove(cluster, "again")
@@ -224,3 +222,7 @@ def test_nodes_write_the_records_of_a_deleted_configmap_again(cluster: Cluster) 
 
 def _nodes_with_pods(cluster: Cluster) -> set[str]:
     return {pod["spec"]["nodeName"] for pod in running(cluster, "web")}
+
+
+def _uids(pods):
+    return {pod["metadata"]["uid"] for pod in pods}
