@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from pathlib import Path
 
@@ -108,7 +109,9 @@ def test_status_gives_the_commands_for_firewalld(node):
 
 def test_services_and_the_nft_of_both_debian_releases_bear_each_other(node, pods):
     script = Path(__file__).parents[2] / "scripts/download-newer-nft"
-    newer = subprocess.check_output([script], text=True).strip()
+    program = subprocess.check_output([script], text=True).strip()
+    # With a clone in a private home folder, a node sees nothing else of that folder.
+    newer = f"nsenter --target={os.getpid()} --mount {program}"
     for nft in ("nft", "nft -j", newer, f"{newer} -j"):
         assert "weave-npc" in run(node, f"{nft} list ruleset")
     ban = "chain f { type filter hook forward priority 0; policy drop; tcp dport @s drop; }"
