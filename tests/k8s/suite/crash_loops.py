@@ -27,7 +27,7 @@ def test_crash_loop_harms_no_running_pod(cluster, impatient, container):
     module, reason = SERVICES[container]
     since, name = ready_since(cluster), f"without-{container}"
     with Counting(cluster, *impatient[:2]) as one, Counting(cluster, *impatient[1:]) as other:
-        _kill_again_and_again(cluster, module)
+        kill_again_and_again(cluster, module)
         wait("no agent is ready", lambda: not any(map(is_ready, agents(cluster))))
         if reason:
             wait("all nodes keep new pods away", lambda: len(tainted_nodes(cluster)) == 3)
@@ -50,7 +50,7 @@ def test_crash_loop_harms_no_running_pod(cluster, impatient, container):
     remove(cluster, name)
 
 
-def _kill_again_and_again(cluster, module):
+def kill_again_and_again(cluster, module):
     # The process ids are those of the node's namespace, so no other process is found.
     loop = f"while :; do pkill -9 -f '^python3 -m {module}( |$)'; sleep 0.3; done"
     for node in cluster.nodes:

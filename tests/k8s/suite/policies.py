@@ -159,6 +159,13 @@ def test_three_commands_find_and_repair_a_mistake_as_documented(cluster: Cluster
 
 def prints(cluster: Cluster, command: str, expected: str) -> bool:
     """Whether a user of the cluster sees this text. Addresses may differ."""
+    texts = output_of(cluster, command), expected
+    said, wanted = (re.sub(r"\d+(\.\d+){3}", "ADDRESS", text) for text in texts)
+    return said.strip() == wanted.strip()
+
+
+def output_of(cluster, command):
+    """What a shell command prints for a user of the cluster."""
     folder = find("kubectl").parent
     environment = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"}
     environment["KUBECONFIG"] = str(cluster.kubeconfig)
@@ -169,5 +176,4 @@ def prints(cluster: Cluster, command: str, expected: str) -> bool:
         text=True,
         check=False,
     )
-    said, wanted = (re.sub(r"\d+(\.\d+){3}", "ADDRESS", text) for text in (done.stdout, expected))
-    return said.strip() == wanted.strip()
+    return done.stdout
