@@ -46,7 +46,7 @@ def wait_for_text(node: Node, text: str, command: str) -> None:
     """Returns when the command `weave` prints the text."""
 
     def why_not() -> str:
-        done = node.exec(["weave", *command.split()])
+        done = node.exec(["weave", *command.split()], timeout_s=PATIENCE_S)
         return "" if text in done.stdout else f"no {text!r} in: {done.stdout}{done.stderr}"
 
     until(why_not)

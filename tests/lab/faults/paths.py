@@ -67,7 +67,7 @@ class Path:
         return ""
 
 
-# `make test-debian-cluster` has a kernel with WireGuard.
+# `.ci/nightly machines` has a kernel with WireGuard.
 ENCRYPTED = "wireguard" if WireguardDevices.is_possible() else "sleeve"
 PATHS = [
     Path("vxlan", "vxlan", port=6784),

@@ -166,7 +166,8 @@ class Scene:
         known = "" if self.protocol == "ICMP" else f"{self.port}/{self.protocol}"
         asked = known if port is None else port
         rights = [] if self.has_rights else _WITHOUT_RIGHTS
-        done = node.exec([*rights, "weave", "why", *options, *self.words, asked])
+        command = [*rights, "weave", "why", *options, *self.words, asked]
+        done = node.exec(command, timeout_s=60 * SLOWNESS)
         assert "Traceback" not in done.stderr, done.stderr
         return done.returncode, done.stdout + done.stderr
 
