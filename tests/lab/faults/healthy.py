@@ -147,6 +147,10 @@ def nothing(scene: Scene) -> None:
 def _old_datagrams(scene: Scene) -> None:
     """A client sends from one port forever, and its first pod is gone."""
     scene.use_udp()
+    # One datagram stands for all. Its conntrack entry must outlast a slow test.
+    timeout = "sysctl net.netfilter.nf_conntrack_udp_timeout"
+    scene.run(scene.near, f"{timeout}=600", undo=f"{timeout}=30")
+    scene.is_spoiled = True
     name = f"old-{scene.target.name}"
     old = add_pod(scene.far, name, "db")
     service_faults.serve_each(scene, {}, old.address)
