@@ -16,11 +16,12 @@ from weave_lab.layout import NETNS_ROOT, LabLayout, NodeLayout
 BRIDGE = "wire"
 
 # Each cut adds both directions to the set. The ports of the bridge have the names of their nodes.
+# With br_netfilter, Linux 6.1 skips a chain of priority 0.
 _RULES = """
 table bridge weave-lab {
     set cuts { type ifname . ifname; }
     chain forward {
-        type filter hook forward priority 0; policy accept;
+        type filter hook forward priority -2; policy accept;
         iifname . oifname @cuts drop
     }
 }
