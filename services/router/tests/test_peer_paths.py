@@ -310,3 +310,17 @@ def test_external_ip_is_tried_only_for_a_present_peer_of_a_cluster_with_nat(has_
     rig.run(1)
 
     assert bool(rig.wireguard.tunnels["weave-wg"][C].outside) is (has_nat and is_present)
+
+
+@pytest.mark.parametrize(("holder", "claimant"), [(B, C), (C, B)])
+def test_peer_keeps_its_address_when_another_one_that_answers_claims_it(holder, claimant):
+    """WireGuard follows the claimant to its true address, so its probes may never fail."""
+    rig = Rig()
+    rig.run(5)
+    held = rig[holder].underlay
+
+    rig.tell(peers=tuple(replace(peer, underlay=held) for peer in rig.node.mesh.peers))
+    rig.run(5)
+
+    assert rig[holder].transport is Transport.VXLAN
+    assert rig[claimant].transport is Transport.BLOCKED

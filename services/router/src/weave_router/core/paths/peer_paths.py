@@ -371,7 +371,8 @@ class PeerPaths:
         if self._probers:
             self._choose_routes(options, probes.targets(facts, options, probed), now)
         claimed = claims.claimants(options.name, peers)
-        self.owners = claims.settle(claimed, self.verdicts, facts.present, self.owners)
+        held = {a: name for name, path in self.wanted.paths.items() for a in path.underlay}
+        self.owners = claims.settle(claimed, self.verdicts, facts.present, {**held, **self.owners})
         relays = {route.via for route in self._routes.values()}
         for peer in peers:
             memory = self._peers[peer.name]
