@@ -101,9 +101,9 @@ def stage_on() -> Iterator[Callable[[Path], Stage]]:
 
 def names_the_cause(stage: Stage, fault: Fault) -> None:
     with stage.scene(fault.node) as made:
-        wait_until(made.connects)
+        wait_until(made.connects, 60 * SLOWNESS)
         fault.cause(made)
-        wait_until(lambda: not made.connects())
+        wait_until(lambda: not made.connects(), 60 * SLOWNESS)
 
         status, text = made.why_names(stage.lab.node(fault.asked), fault.blame, CONCLUSION)
 
@@ -115,7 +115,7 @@ def names_the_cause(stage: Stage, fault: Fault) -> None:
 def blames_nothing(stage: Stage, variation: Variation) -> None:
     with stage.scene(variation.node) as made:
         variation.cause(made)
-        wait_until(made.connects)
+        wait_until(made.connects, 60 * SLOWNESS)
 
         status, text = made.why_names(stage.lab.node(variation.asked), variation.shown)
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from tests.debian_kernel.underlay import ALL_UDP, firewall
-from tests.lab.encrypted_lab import wire
+from tests.lab.encrypted_lab import PATIENCE_S, start, wire
 from tests.lab.faults.fault import Fault
 from tests.lab.faults.node_faults import wall
 from tests.lab.faults.route_faults import WITH_FDB
 from tests.lab.faults.scene import PORT, Scene
 from tests.waiting import wait_until
+from weave_lab.services import selected
 
 
 def refuse(scene: Scene, node: str, match: str, hook: str = "input") -> None:
@@ -66,8 +67,9 @@ def claim_address(scene: Scene) -> None:
     scene.has_disturbed = True
     copy, address = scene.lab.node("n3"), scene.lab.node("n2").layout.address
     copy.kill("gossip")
-    copy.start("gossip", environment={"WEAVE_UNDERLAY_ADDRESS": address})
-    scene.afterwards.callback(copy.start, "gossip")
+    copy.launch("gossip", environment={"WEAVE_UNDERLAY_ADDRESS": address})
+    copy.wait_serving(*selected("gossip"), PATIENCE_S)
+    scene.afterwards.callback(start, copy)
     scene.afterwards.callback(copy.kill, "gossip")
 
 
