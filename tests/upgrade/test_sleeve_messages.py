@@ -45,7 +45,10 @@ def restart(ends, library):
 def ends(tmp_path):
     """The second node has just been upgraded."""
     with joined(tmp_path, releases.built(resolve("7e9261b2")).packet_loops) as made:
-        answer(made[1], made[0], b"old")
+        # The restart may repeat the packet that waited for the session, and the last one.
+        # These have no padding, so they do not end the offer in the padding of the second.
+        for content in (b"wait", b"old", b"last"):
+            answer(made[1], made[0], content)
         restart(made, LIBRARY)
         yield made
 
