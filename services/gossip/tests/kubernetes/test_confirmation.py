@@ -9,8 +9,8 @@ import pytest
 from weave_gossip.core.status import PeerView
 from weave_gossip.kubernetes import membership
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.kubernetes.nodes import NODES
 from weave_gossip.views import Views
+from weave_kubernetes.survey import NODES
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
 from weave_runtime.store import Format, Store

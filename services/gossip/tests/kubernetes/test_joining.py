@@ -3,7 +3,8 @@
 import pytest
 
 from weave_gossip.kubernetes.joining import Joining
-from weave_gossip.kubernetes.nodes import NOT_READY, WORKS, see
+from weave_gossip.kubernetes.nodes import NOT_READY, see
+from weave_kubernetes.survey import WORKS
 
 
 @pytest.mark.parametrize(

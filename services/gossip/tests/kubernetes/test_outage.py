@@ -22,10 +22,10 @@ from weave_gossip.core.status import PeerView
 from weave_gossip.errors import CoordinationAwayError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination, encode_key
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.kubernetes.nodes import NODES
 from weave_gossip.views import Views
 from weave_kubernetes.api import TIMEOUT_S, ApiAway, ApiClient, Object, Page
 from weave_kubernetes.follower import LONGEST_RETRY_S
+from weave_kubernetes.survey import NODES
 from weave_kubernetes.testing.api_server import node
 from weave_model.peer import PeerName
 from weave_runtime.store import Store

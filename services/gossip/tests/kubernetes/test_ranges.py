@@ -10,10 +10,9 @@ import pytest
 from weave_gossip.config import Config
 from weave_gossip.errors import StartError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-from weave_gossip.kubernetes.nodes import NODES, WORKS
 from weave_gossip.kubernetes.ranges import keeper
 from weave_gossip.kubernetes.ranges.choice import joined
-from weave_gossip.kubernetes.ranges.survey import SERVICE_CIDRS, SYSTEM, prefixes
+from weave_kubernetes.survey import NODES, SERVICE_CIDRS, SYSTEM, WORKS, prefixes
 from weave_kubernetes.testing.api_server import node
 from weave_runtime import cluster_ranges, removal
 from weave_runtime.testing.waiting import eventually

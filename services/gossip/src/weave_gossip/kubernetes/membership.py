@@ -18,11 +18,12 @@ from weave_gossip.core.status import PeerView
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes import nodes
 from weave_gossip.kubernetes.confirmation import Confirmation
-from weave_gossip.kubernetes.nodes import NODES, NodeSeen
+from weave_gossip.kubernetes.nodes import NodeSeen
 from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.mirror import Mirror
+from weave_kubernetes.survey import NODES
 from weave_model.peer import PeerName
 from weave_runtime.store import Store, StoreError
 

@@ -7,8 +7,8 @@ import logging
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from weave_gossip.kubernetes.nodes import WORKS
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
+from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import set_taint
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.logs import once_per

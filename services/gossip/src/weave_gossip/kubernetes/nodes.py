@@ -13,13 +13,10 @@ from typing import Any
 
 from weave_gossip.core.status import PeerView
 from weave_gossip.node_facts import NodeFacts
+from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import NOT_READY
 from weave_model.peer import PeerName
 from weave_model.target import format_endpoint
-
-NODES = "/api/v1/nodes"
-# The reason in the condition NetworkUnavailable=False. Weave Net writes the same.
-WORKS = "WeaveIsUp"
 
 
 def parse_node(item: Mapping[str, Any]) -> NodeFacts:

@@ -21,8 +21,8 @@ from urllib.parse import quote
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
 from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-from weave_gossip.kubernetes.nodes import NODES, WORKS
 from weave_kubernetes.api import ApiClient, ApiRefused, Object
+from weave_kubernetes.survey import NODES, WORKS
 from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_model.errors import DomainError
 from weave_runtime import logs

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from weave_gossip.errors import StartError
-from weave_gossip.kubernetes.ranges.survey import Survey
+from weave_kubernetes.survey import Survey
 from weave_model.prefix import Family, Prefix, intersect, overlap, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.cluster_ranges import ClusterRanges, Mismatch

@@ -17,13 +17,13 @@ from weave_gossip.config import Config
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination, Entry
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError, StartError
 from weave_gossip.kubernetes.ranges.choice import compare, first_ranges, joined
-from weave_gossip.kubernetes.ranges.survey import (
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.survey import (
     prefixes,
     read_agent_ranges,
     read_pods,
     read_survey,
 )
-from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_model.errors import DomainError
 from weave_model.prefix import Prefix, intersect, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range

@@ -11,7 +11,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from weave_gossip.kubernetes.nodes import NODES, WORKS, parse_node
 from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
 from weave_model.prefix import Prefix
 from weave_runtime.logs import once_per
@@ -19,6 +18,9 @@ from weave_runtime.logs import once_per
 log = logging.getLogger(__name__)
 log.addFilter(once_per(3600))
 
+NODES = "/api/v1/nodes"
+# The reason in the condition NetworkUnavailable=False. Weave Net writes the same.
+WORKS = "WeaveIsUp"
 SYSTEM = "/api/v1/namespaces/kube-system"
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
 _FORBIDDEN, _NOT_FOUND = 403, 404
@@ -48,7 +50,8 @@ class Survey:
     def add_node(self, item: Object) -> None:
         """Takes a Node. k3s and RKE2 keep the arguments of a server in an annotation."""
         self.slices.update(prefixes(_at(item, "spec", "podCIDRs") or _at(item, "spec", "podCIDR")))
-        self.node_addresses.update(prefixes(parse_node(item).addresses))
+        addresses = _at(item, "status", "addresses") or ()
+        self.node_addresses.update(prefixes([_at(each, "address") for each in addresses]))
         conditions = _at(item, "status", "conditions") or ()
         self.has_run |= any(_at(each, "reason") == WORKS for each in conditions)
         for name in ("k3s.io/node-args", "rke2.io/node-args"):
