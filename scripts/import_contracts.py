@@ -7,6 +7,7 @@ As the allowed modules of ours are pure themselves, only direct imports have to 
 
 from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, fields, output
+from importlinter.application.contract_utils import AlertLevel, remove_ignored_imports
 from importlinter.domain.helpers import module_expressions_to_modules
 from importlinter.domain.imports import Module
 
@@ -16,8 +17,10 @@ class PureContract(Contract):
 
     pure_modules = fields.SetField(subfield=fields.ModuleExpressionField())
     allowed_modules = fields.SetField(subfield=fields.ModuleField())
+    ignore_imports = fields.SetField(subfield=fields.ImportExpressionField(), required=False)
 
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:  # noqa: ARG002
+        remove_ignored_imports(graph, self.ignore_imports, AlertLevel.ERROR)  # type: ignore[arg-type]
         roots = module_expressions_to_modules(graph, self.pure_modules)  # type: ignore[arg-type]
         violations = []
         for root in sorted(roots, key=str):

@@ -13,9 +13,10 @@ from pathlib import Path
 
 from weave_cli import sandboxes
 from weave_cli.failure import Failure
+from weave_model.footprint import FOOTPRINT
 from weave_runtime import host_files
 
-_BRIDGE = "weave"
+_BRIDGE = FOOTPRINT.bridge
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import router_pb2
+from weave_model.footprint import FOOTPRINT
 
 # In the order of the output.
 STATES = {
@@ -14,7 +15,7 @@ STATES = {
     gossip_pb2.CONNECTION_STATE_CONNECTING: "connecting",
 }
 LIVE = (gossip_pb2.CONNECTION_STATE_ESTABLISHED, gossip_pb2.CONNECTION_STATE_PENDING)
-SPARE_PORT = 6783
+SPARE_PORT = FOOTPRINT.port
 PATH_KINDS = {
     router_pb2.PATH_KIND_UNSPECIFIED: "?",
     router_pb2.PATH_KIND_NONE: "none",

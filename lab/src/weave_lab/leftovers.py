@@ -19,7 +19,7 @@ from weave_lab.command import run
 from weave_lab.layout import DISK_ROOT, NETNS_ROOT, RUN_ROOT, LabLayout
 
 # Names that the product uses in a node. They must not appear on the host.
-_LINK = re.compile(r"weave.*|vethwe.*|vxlan6?-6784|wire")
+_LINK = re.compile(r"weave.*|vethwe.*|vxlan6?-67[89]4|wire")
 _ROUTE_PROTOCOL = "84"
 _TABLE = "6784"
 _PORTS = range(6781, 6789)

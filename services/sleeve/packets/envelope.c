@@ -15,19 +15,21 @@ enum {
 	DO_NOT_FRAGMENT = 0x4000,
 };
 
+uint16_t envelope_port = VXLAN_PORT;
+
 bool envelope_is_here(const uint8_t *packet, int length)
 {
 	if (length < ENVELOPE + 20 || packet[0] != 0x45 || packet[9] != IP_UDP || get16(packet + FRAGMENT) & 0x3fff)
 		return false;
 	unsigned protocol = get16(packet + PROTOCOL);
-	return get16(packet + UDP + 2) == VXLAN_PORT && packet[VXLAN] == WITH_ID && (protocol == 0x0800 || protocol == 0x86dd);
+	return get16(packet + UDP + 2) == envelope_port && packet[VXLAN] == WITH_ID && (protocol == 0x0800 || protocol == 0x86dd);
 }
 
 bool envelope_is_likely(const uint8_t *packet, const struct ip *ip)
 {
 	int protocol = ip->is_v6 ? packet[6] : packet[9];
 	if (protocol == IP_UDP)
-		return ip->length < ip->header + 4 || get16(packet + ip->header + 2) == VXLAN_PORT;
+		return ip->length < ip->header + 4 || get16(packet + ip->header + 2) == envelope_port;
 	/* IPv6 may have more headers before that of UDP. */
 	return ip->is_v6 && protocol != IP_TCP && protocol != ICMPV6;
 }
@@ -40,7 +42,7 @@ void envelope_copy(uint8_t *model, const uint8_t *packet)
 	put16(model + FRAGMENT, DO_NOT_FRAGMENT);
 	put16(model + IP_SUM, 0);
 	/* The port would tell apart the connections, but WireGuard hides it. */
-	put16(model + UDP, VXLAN_PORT);
+	put16(model + UDP, envelope_port);
 	/* VXLAN over IPv4 needs no checksum (RFC 7348). */
 	put32(model + UDP + 4, 0);
 	put16(model + PROTOCOL, 0);

@@ -7,6 +7,9 @@
 
 enum { ENVELOPE = 50, VXLAN_PORT = 6784 }; /* headers of IPv4, UDP, VXLAN and Ethernet */
 
+/* VXLAN_PORT, unless the process sets another one before the loops start. */
+extern uint16_t envelope_port;
+
 /* Whether the packet has these headers, and an IP packet behind them. Pods may send such packets, too, but not from or
  * to the address of a tunnel. */
 bool envelope_is_here(const uint8_t *packet, int length);

@@ -21,11 +21,12 @@ from weave_cli.verify.seen import Hop
 from weave_cli.why.facts import Case, addresses_of, nickname
 from weave_cli.why.steps import Step, passes, stops, unclear
 from weave_client import Node
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
 _WIREGUARD = "weave-wg"
-_VXLAN = ("vxlan-6784", "vxlan6-6784")
+_VXLAN = FOOTPRINT.vxlan_devices
 # The root file system of the containers is read-only.
 _SCRATCH = "/dev/shm"  # noqa: S108 - the folder in it has a random name and mode 0700
 

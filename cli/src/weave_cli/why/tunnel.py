@@ -60,7 +60,8 @@ def steps(case: Case) -> Iterator[Step]:
             continue
         advice = fault.advice
         if drop.packet.port not in _USUAL_PORTS:
-            advice += ". It closes only the fallback: also open UDP 6784-6786 between the nodes"
+            usual = f"{_USUAL_PORTS[0]}-{_USUAL_PORTS[-1]}"
+            advice += f". It closes only the fallback: also open UDP {usual} between the nodes"
         yield stops("tunnel", fault.text, advice)
 
 

@@ -11,6 +11,7 @@ from weave_cli.why import masquerade, offline
 from weave_cli.why.connection import far_router
 from weave_cli.why.facts import Case, Path, Place, nickname, path_to
 from weave_cli.why.steps import Result, Step, passes, stops, stops_some, unclear
+from weave_model.footprint import FOOTPRINT
 
 # The share of the table of tracked connections that is in use at its limit.
 _FULL = 0.99
@@ -185,7 +186,8 @@ def size(case: Case) -> Iterator[Step]:
 
 def _ports(found: Path) -> str:
     """The usual ports of a tunnel. WireGuard changes between two with each key rotation."""
-    return "6785 and 6786" if found.wireguard_device else "6784"
+    ports = FOOTPRINT.wireguard_ports if found.wireguard_device else (FOOTPRINT.vxlan_port,)
+    return " and ".join(map(str, ports))
 
 
 def _claimed_address(case: Case, peer: str) -> str:

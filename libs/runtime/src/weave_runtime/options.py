@@ -6,6 +6,7 @@ import enum
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from weave_model.footprint import FOOTPRINT
 from weave_runtime.addresses import (
     hide_password,
     parse_collector,
@@ -87,7 +88,7 @@ class MetricsOptions:
         (
             ("gossip", "127.0.0.1:6786"),
             ("ipam", "127.0.0.1:6787"),
-            ("router", "127.0.0.1:6784"),
+            ("router", f"127.0.0.1:{FOOTPRINT.router_http_port}"),
             ("cni-shim", "127.0.0.1:6788"),
         ),
         parse=parse_service,

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from weave_gossip.core.options import MeshOptions
 from weave_gossip.underlay import show_addresses
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName, parse_unicast_name
 from weave_model.prefix import Prefix, address_from_bytes, parse_address
 from weave_model.target import Target, check_target, is_any_address, names_no_host, parse_target
@@ -24,7 +25,7 @@ from weave_runtime.config import option
 from weave_runtime.option_values import parse_count, parse_folder, parse_int
 from weave_runtime.options import MetricsOptions, StoreOptions
 
-DEFAULT_PORT = 6783
+DEFAULT_PORT = FOOTPRINT.port
 # Weave Net's default was 200. Here a mesh of up to 31 peers is a full mesh. In a larger one each
 # peer wants 14 links and accepts up to 20, see core/peering/overlay.py.
 DEFAULT_CONN_LIMIT = 30

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 
 _DEVICES = Path("/sys/class/net")
-_TUNNELS = ("vxlan-6784", "vxlan6-6784")
+_TUNNELS = FOOTPRINT.vxlan_devices
 # The router sets this ifalias on each of them, followed by the name of the peer.
 _ALIAS = "weave peer "
 

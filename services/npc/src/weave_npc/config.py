@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
+from weave_model.footprint import FOOTPRINT
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.config import option
@@ -46,7 +47,7 @@ class Config(StoreOptions):
         help="directory of the durable state",
     )
     http_addr: str = option(
-        "127.0.0.1:6781",
+        f"127.0.0.1:{FOOTPRINT.npc_http_port}",
         env="WEAVE_NPC_HTTP_ADDR",
         parse=parse_listener,
         help="host:port for health, readiness and metrics; empty: off",

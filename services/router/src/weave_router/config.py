@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_router.core.attach.gateways import Gateway, parse_gateway
@@ -67,7 +68,7 @@ class Config(StoreOptions, RangeOptions):
         help="directory of the durable state",
     )
     http_addr: str = option(
-        "127.0.0.1:6784",
+        f"127.0.0.1:{FOOTPRINT.router_http_port}",
         env="WEAVE_HTTP_ADDR",
         parse=parse_listener,
         help="host:port for health, readiness and metrics; empty: off",

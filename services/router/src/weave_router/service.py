@@ -169,6 +169,12 @@ class RouterService(RouterServicer):
         """See the proto."""
         return pb.ResetResponse(left=await self._router.reset())
 
+    async def FinishMigration(
+        self, request: pb.FinishMigrationRequest, context: Any
+    ) -> pb.FinishMigrationResponse:
+        """See the proto."""
+        return pb.FinishMigrationResponse()
+
     async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
         """See the proto."""
         router, node = self._router, self._router.node

@@ -14,6 +14,7 @@ from ctypes import c_char_p, c_double, c_int, c_int64, c_size_t, c_uint32, c_voi
 from dataclasses import dataclass
 from enum import IntEnum
 
+from weave_model.footprint import FOOTPRINT
 from weave_sleeve.core.effects import Session
 from weave_sleeve.core.noise import KEY_BYTES, Keys
 from weave_sleeve.core.peer import Traffic
@@ -100,6 +101,9 @@ class PacketLoops:
         """The numbers are file descriptors. `table`: memory that outlives this process. `events`:
         where the loops report to."""
         self._library = ctypes.CDLL(library)
+        if not FOOTPRINT.is_default:
+            # Libraries of former releases lack the symbol.
+            ctypes.c_uint16.in_dll(self._library, "envelope_port").value = FOOTPRINT.vxlan_port
         for name, arguments in _ARGUMENTS.items():
             function = getattr(self._library, name)
             function.argtypes, function.restype = arguments, None

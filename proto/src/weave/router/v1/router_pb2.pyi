@@ -1121,6 +1121,49 @@ class SwitchFastPathResponse(_message.Message):
 Global___SwitchFastPathResponse: _TypeAlias = SwitchFastPathResponse  # noqa: Y015
 
 @_typing.final
+class FinishMigrationRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FinishMigrationRequest: _TypeAlias = FinishMigrationRequest  # noqa: Y015
+
+@_typing.final
+class FinishMigrationResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REMOVED_FIELD_NUMBER: _builtins.int
+    LEFT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What this call removed: "device weave"."""
+
+    @_builtins.property
+    def left(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the router cannot remove, with the reason. The migration ends only when this is empty."""
+
+    def __init__(
+        self,
+        *,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
+        left: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["left", b"left", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FinishMigrationResponse: _TypeAlias = FinishMigrationResponse  # noqa: Y015
+
+@_typing.final
 class ResetRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1426,6 +1469,7 @@ class GetStatusResponse(_message.Message):
     KEY_ROUND_FIELD_NUMBER: _builtins.int
     TRUSTED_SUBNETS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
+    MIGRATION_FROM_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """True while Prepare would succeed and no problem stops the packets of pods."""
     reason: _builtins.str
@@ -1475,6 +1519,10 @@ class GetStatusResponse(_message.Message):
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
 
+    @_builtins.property
+    def migration_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The pod CIDRs of the old network, until FinishMigration has left nothing: "10.32.0.0/12"."""
+
     def __init__(
         self,
         *,
@@ -1498,10 +1546,11 @@ class GetStatusResponse(_message.Message):
         key_round: _builtins.int = ...,
         trusted_subnets: _abc.Iterable[_builtins.str] | None = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
+        migration_from: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "mtu", b"mtu", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -109,6 +109,11 @@ class RouterStub:
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.ResetRequest.SerializeToString,
                 response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ResetResponse.FromString,
                 _registered_method=True)
+        self.FinishMigration = channel.unary_unary(
+                '/weave.router.v1.Router/FinishMigration',
+                request_serializer=weave_dot_router_dot_v1_dot_router__pb2.FinishMigrationRequest.SerializeToString,
+                response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.FinishMigrationResponse.FromString,
+                _registered_method=True)
         self.SwitchFastPath = channel.unary_unary(
                 '/weave.router.v1.Router/SwitchFastPath',
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.SwitchFastPathRequest.SerializeToString,
@@ -262,6 +267,16 @@ class RouterServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FinishMigration(self, request, context):
+        """Ends a migration on this node: removes the devices, routes, rules, ipsets and IPsec state of the
+        old network, then forgets its ranges. The caller makes sure that no other node has old pods.
+        Idempotent; without a migration it removes nothing. Errors: FAILED_PRECONDITION (the option
+        --migration-from is still set, or the node has old pods), UNAVAILABLE (the kernel refuses).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SwitchFastPath(self, request, context):
         """Lets packets of known connections use the fast path, or keeps them from it, for example so that
         a capture on the host shows all packets. This lasts until the router restarts. Idempotent.
@@ -356,6 +371,11 @@ def add_RouterServicer_to_server(servicer, server):
                     servicer.Reset,
                     request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ResetRequest.FromString,
                     response_serializer=weave_dot_router_dot_v1_dot_router__pb2.ResetResponse.SerializeToString,
+            ),
+            'FinishMigration': grpc.unary_unary_rpc_method_handler(
+                    servicer.FinishMigration,
+                    request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.FinishMigrationRequest.FromString,
+                    response_serializer=weave_dot_router_dot_v1_dot_router__pb2.FinishMigrationResponse.SerializeToString,
             ),
             'SwitchFastPath': grpc.unary_unary_rpc_method_handler(
                     servicer.SwitchFastPath,
@@ -773,6 +793,33 @@ class Router:
             '/weave.router.v1.Router/Reset',
             weave_dot_router_dot_v1_dot_router__pb2.ResetRequest.SerializeToString,
             weave_dot_router_dot_v1_dot_router__pb2.ResetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FinishMigration(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weave.router.v1.Router/FinishMigration',
+            weave_dot_router_dot_v1_dot_router__pb2.FinishMigrationRequest.SerializeToString,
+            weave_dot_router_dot_v1_dot_router__pb2.FinishMigrationResponse.FromString,
             options,
             channel_credentials,
             insecure,

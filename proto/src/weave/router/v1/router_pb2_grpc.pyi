@@ -110,6 +110,12 @@ class RouterStub:
     """Removes all objects of the router from the kernel. Attached sandboxes lose their network.
     Idempotent. Afterwards the router stays idle until it is restarted.
     """
+    FinishMigration: _grpc.UnaryUnaryMultiCallable[_router_pb2.FinishMigrationRequest, _router_pb2.FinishMigrationResponse]
+    """Ends a migration on this node: removes the devices, routes, rules, ipsets and IPsec state of the
+    old network, then forgets its ranges. The caller makes sure that no other node has old pods.
+    Idempotent; without a migration it removes nothing. Errors: FAILED_PRECONDITION (the option
+    --migration-from is still set, or the node has old pods), UNAVAILABLE (the kernel refuses).
+    """
     SwitchFastPath: _grpc.UnaryUnaryMultiCallable[_router_pb2.SwitchFastPathRequest, _router_pb2.SwitchFastPathResponse]
     """Lets packets of known connections use the fast path, or keeps them from it, for example so that
     a capture on the host shows all packets. This lasts until the router restarts. Idempotent.
@@ -199,6 +205,12 @@ class RouterAsyncStub(RouterStub):
     Reset: _aio.UnaryUnaryMultiCallable[_router_pb2.ResetRequest, _router_pb2.ResetResponse]  # type: ignore[assignment]
     """Removes all objects of the router from the kernel. Attached sandboxes lose their network.
     Idempotent. Afterwards the router stays idle until it is restarted.
+    """
+    FinishMigration: _aio.UnaryUnaryMultiCallable[_router_pb2.FinishMigrationRequest, _router_pb2.FinishMigrationResponse]  # type: ignore[assignment]
+    """Ends a migration on this node: removes the devices, routes, rules, ipsets and IPsec state of the
+    old network, then forgets its ranges. The caller makes sure that no other node has old pods.
+    Idempotent; without a migration it removes nothing. Errors: FAILED_PRECONDITION (the option
+    --migration-from is still set, or the node has old pods), UNAVAILABLE (the kernel refuses).
     """
     SwitchFastPath: _aio.UnaryUnaryMultiCallable[_router_pb2.SwitchFastPathRequest, _router_pb2.SwitchFastPathResponse]  # type: ignore[assignment]
     """Lets packets of known connections use the fast path, or keeps them from it, for example so that
@@ -376,6 +388,18 @@ class RouterServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_router_pb2.ResetResponse, _abc.Awaitable[_router_pb2.ResetResponse]]:
         """Removes all objects of the router from the kernel. Attached sandboxes lose their network.
         Idempotent. Afterwards the router stays idle until it is restarted.
+        """
+
+    @_abc_1.abstractmethod
+    def FinishMigration(
+        self,
+        request: _router_pb2.FinishMigrationRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_router_pb2.FinishMigrationResponse, _abc.Awaitable[_router_pb2.FinishMigrationResponse]]:
+        """Ends a migration on this node: removes the devices, routes, rules, ipsets and IPsec state of the
+        old network, then forgets its ranges. The caller makes sure that no other node has old pods.
+        Idempotent; without a migration it removes nothing. Errors: FAILED_PRECONDITION (the option
+        --migration-from is still set, or the node has old pods), UNAVAILABLE (the kernel refuses).
         """
 
     @_abc_1.abstractmethod

@@ -25,13 +25,14 @@ from weave_gossip.tcp_path.orders import Event, Order, Report, Tls
 from weave_gossip.tcp_path.process import Process
 from weave_gossip.tcp_path.proof import Members, check_proof, prove
 from weave_model.errors import Absent, Invalid
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 from weave_model.target import Target
 
 log = logging.getLogger(__name__)
 
 # WireGuard has one of these ports, and both while keys change.
-WIREGUARD_PORTS = frozenset({6785, 6786})
+WIREGUARD_PORTS = frozenset(FOOTPRINT.wireguard_ports)
 _LOOPBACK = "127.0.0.1"
 # A connection that has broken unnoticed stays for a few seconds, and both nodes may connect.
 _MOST_FROM_HOST = 8

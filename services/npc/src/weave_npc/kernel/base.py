@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family
 from weave_netlink.nftables import Code, Messages, SetFlag, Type, decide
 from weave_netlink.wire import Request
@@ -29,7 +30,7 @@ from weave_npc.kernel import expressions
 
 TABLE = "weave-npc"
 CUT = "cut"
-LOG_GROUP = 86
+LOG_GROUP = FOOTPRINT.log_group
 # One packet of a connection is reported, then none for this time.
 SEEN_S = 60
 _SEEN_ELEMENTS = 65535

@@ -7,14 +7,15 @@ import base64
 import hashlib
 
 from weave_model.attachment import AttachmentKey, ContainerId
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 
-BRIDGE = "weave"
-VXLAN = {Family.IPV4: "vxlan-6784", Family.IPV6: "vxlan6-6784"}
+BRIDGE = FOOTPRINT.bridge
+VXLAN = dict(zip(Family, FOOTPRINT.vxlan_devices, strict=True))
 _WIREGUARD = "weave-wg"
 _OWN_DEVICES = frozenset({BRIDGE, *VXLAN.values()})
-POD_LINK_PREFIX = "vethwepl"
+POD_LINK_PREFIX = FOOTPRINT.pod_link_prefix
 # Links of the router's own two pods (`probe_pods`). `pod_link` never returns these names.
 PROBE_LINKS = (f"{POD_LINK_PREFIX}probe1", f"{POD_LINK_PREFIX}probe2")
 # Device groups (IFLA_GROUP). The rules test them for each packet, and an integer compares faster

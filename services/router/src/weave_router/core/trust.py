@@ -11,6 +11,7 @@ import enum
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
@@ -26,7 +27,7 @@ class Trust(enum.Enum):
 
     OUTSIDE = "the peer has an address outside the trusted subnets"
     ONE_SIDED = "the peer does not trust all addresses of this node"
-    FAILED = "unencrypted packets were lost; is UDP 6784 open?"
+    FAILED = f"unencrypted packets were lost; is UDP {FOOTPRINT.vxlan_port} open?"
     UNPROVEN = "the peer has not answered from its own address"
     RELAY = "the peer relays packets to other nodes"
     # From here on, this node accepts unencrypted packets of the peer.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Sequence
 
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.mtu import MIN_IPV6_MTU
@@ -19,7 +20,10 @@ class Reason(enum.Enum):
     PEER_OFF = "encryption is off on the peer, or its release has none; see `weave status` there"
     NO_KEY = "the peer has no WireGuard key; `weave status` there says why"
     STRANGER = "the peer has another mesh secret; set the same WEAVE_PASSWORD on all nodes"
-    NO_ANSWER = "the peer does not answer through WireGuard; open UDP 6785 and 6786, or UDP 6783"
+    NO_ANSWER = (
+        f"the peer does not answer through WireGuard; open UDP {FOOTPRINT.wireguard_ports[0]} "
+        f"and {FOOTPRINT.wireguard_ports[1]}, or UDP {FOOTPRINT.port}"
+    )
     NO_RELAY = "no encrypted packets pass to its relay"
     RELAY = "its relay does not encrypt all packets; see `weave encryption status` there"
     FAST_PATH = "the fast path of this node is still on; see `weave status fastpath`"

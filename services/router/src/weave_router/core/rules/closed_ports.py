@@ -10,19 +10,21 @@ import enum
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from weave_model.footprint import FOOTPRINT
+
 # IANA protocol numbers.
 TCP, UDP = 6, 17
 Ports = Mapping[int, range]
 
 # Links between peers use TCP, and tunnels UDP.
-MESH_PORT, TUNNEL_PORT = 6783, 6784
+MESH_PORT, TUNNEL_PORT = FOOTPRINT.port, FOOTPRINT.vxlan_port
 # Of the WireGuard devices for even and for odd rounds of keys.
-WIREGUARD_PORTS = (6785, 6786)
+WIREGUARD_PORTS = FOOTPRINT.wireguard_ports
 # VXLAN and WireGuard send to this port if a firewall between the nodes blocks the others.
-SPARE_PORT = 6783
+SPARE_PORT = FOOTPRINT.port
 # Unencrypted packets to these ports enter the tunnel if they come from a peer.
 VXLAN_PORTS = range(SPARE_PORT, TUNNEL_PORT + 1)
-ALL_PORTS = range(6783, 6787)
+ALL_PORTS = FOOTPRINT.udp_ports
 MESH_PORTS: Ports = {UDP: ALL_PORTS, TCP: range(MESH_PORT, MESH_PORT + 1)}
 _PORTS_IN_USE: Ports = {UDP: VXLAN_PORTS, TCP: MESH_PORTS[TCP]}
 
