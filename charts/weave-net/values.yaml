@@ -1,5 +1,15 @@
 # `make chart` copies these comments into the table of README.md.
 
+# Name of the DaemonSet, and the beginning of the names of all other objects. An upgrade cannot change it.
+name: weave-net
+# TCP port of the mesh. The other ports between nodes follow from it. With any other than 6783, devices and files get names that Weave Net does not use.
+# An upgrade cannot change it.
+port: 6783
+
+migration:
+  # Pod CIDR of a running Weave Net or flannel, or two with a comma. The agents then run beside it. Empty it to finish. See docs/migration.md.
+  from: ""
+
 image:
   # Image of all services, without a tag. In a published chart the default stands for its own image.
   repository: weave-net
@@ -99,7 +109,7 @@ cni:
   exclusive: false
 
 metrics:
-  # Serves the metrics of all services on port 6782 of each node, without authentication.
+  # Serves the metrics of all services on port 6782 of each node (with another `port`: that plus 5), without authentication.
   enabled: false
   podMonitor:
     # Creates a PodMonitor for the Prometheus operator.

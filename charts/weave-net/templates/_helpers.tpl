@@ -1,6 +1,14 @@
-{{/* All objects are named weave-net. A cluster can have only one release. */}}
-{{- define "weave-net.name" -}}
-weave-net
+{{/* A port that follows from the value `port`, as in weave_model.footprint. The argument is a list: the root context, and its use. */}}
+{{- define "weave-net.port" -}}
+{{- $port := int (first .).Values.port }}
+{{- $offsets := eq $port 6783 | ternary (dict "router" 1 "npc" -2 "metrics" -1) (dict "router" 1 "npc" 4 "metrics" 5) }}
+{{- add $port (get $offsets (last .)) }}
+{{- end }}
+
+{{- define "weave-net.portEnv" -}}
+{{- if ne (int .Values.port) 6783 -}}
+- {name: WEAVE_BASE_PORT, value: {{ .Values.port | quote }}}
+{{- end }}
 {{- end }}
 
 {{- define "weave-net.labels" -}}
@@ -11,7 +19,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
 {{- define "weave-net.selector" -}}
-name: weave-net
+name: {{ .Values.name }}
 {{- end }}
 
 {{/*
@@ -119,7 +127,7 @@ does not answer. Such a node is often the emptiest, so the scheduler would prefe
 {{- end }}
 
 {{- define "weave-net.secretName" -}}
-{{ .Values.mesh.secret.existingSecret | default "weave-net-mesh" }}
+{{ .Values.mesh.secret.existingSecret | default (print .Values.name "-mesh") }}
 {{- end }}
 
 {{/* Not empty if a Redis runs in the agent pod. */}}
@@ -164,11 +172,11 @@ true
 {{/* Environment of the services that serve the metrics of all. */}}
 {{- define "weave-net.metricsEnv" -}}
 {{- if .Values.metrics.enabled }}
-{{- $services := list "gossip=127.0.0.1:6786" "ipam=127.0.0.1:6787" "router=127.0.0.1:6784" "cni-shim=127.0.0.1:6788" }}
+{{- $services := list "gossip=127.0.0.1:6786" "ipam=127.0.0.1:6787" (print "router=127.0.0.1:" (include "weave-net.port" (list . "router"))) "cni-shim=127.0.0.1:6788" }}
 {{- if .Values.networkPolicy.enabled }}
-{{- $services = append $services "npc=127.0.0.1:6781" }}
+{{- $services = append $services (print "npc=127.0.0.1:" (include "weave-net.port" (list . "npc"))) }}
 {{- end }}
-- {name: WEAVE_METRICS_ADDR, value: ":6782"}
+- {name: WEAVE_METRICS_ADDR, value: ":{{ include "weave-net.port" (list . "metrics") }}"}
 - {name: WEAVE_METRICS_OF, value: {{ join "," $services | quote }}}
 {{- end }}
 {{- end }}
@@ -177,6 +185,12 @@ true
 {{- define "weave-net.commonEnv" -}}
 - {name: WEAVE_LOG_LEVEL, value: {{ .Values.log.level }}}
 - {name: WEAVE_LOG_FORMAT, value: {{ .Values.log.format }}}
+{{- with include "weave-net.portEnv" . }}
+{{ . }}
+{{- end }}
+{{- with .Values.migration.from }}
+- {name: WEAVE_MIGRATION_FROM, value: {{ . | quote }}}
+{{- end }}
 {{- with .Values.otlpEndpoint }}
 - {name: OTEL_EXPORTER_OTLP_ENDPOINT, value: {{ . | quote }}}
 - {name: WEAVE_OTLP_SIGNALS, value: {{ join "," $.Values.otlpSignals | quote }}}
@@ -244,7 +258,7 @@ after that one removes what encryption needs.
 */}}
 {{- define "weave-net.encrypts" -}}
 {{- $modes := list (include "weave-net.encryption" .) }}
-{{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace (include "weave-net.name" .) }}
+{{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name }}
 {{- range dig "spec" "template" "spec" "containers" list $agents }}
 {{- range .env }}{{ if eq .name "WEAVE_ENCRYPTION" }}{{ $modes = append $modes .value }}{{ end }}{{ end }}
 {{- end }}

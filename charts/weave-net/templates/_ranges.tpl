@@ -101,7 +101,7 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 
 {{/* The ranges that the agents have recorded as "revision:base64". Agents that cannot widen a range record none. */}}
 {{- define "weave-net.recordedRanges" -}}
-{{ dig "data" "ranges" "" (lookup "v1" "ConfigMap" .Release.Namespace "weave-net") | splitList ":" | last | b64dec }}
+{{ dig "data" "ranges" "" (lookup "v1" "ConfigMap" .Release.Namespace .Values.name) | splitList ":" | last | b64dec }}
 {{- end }}
 
 {{/* Environment of gossip, ipam and the router. */}}
@@ -118,7 +118,7 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 
 {{/* Stops an upgrade that changes the range of a running cluster, unless it widens it. A second address family may come or go. */}}
 {{- define "weave-net.rangesStay" -}}
-{{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace (include "weave-net.name" .) }}
+{{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name }}
 {{- $present := list }}
 {{- $record := "" }}
 {{- $isEarlier := eq (dig "metadata" "labels" "app.kubernetes.io/version" "" $agents) "0.1.0" }}

@@ -19,6 +19,8 @@
 {{- include "weave-net.onePerFamily" (list "ipam.ranges" .Values.ipam.ranges) }}
 {{- include "weave-net.onePerFamily" (list "ipam.defaultSubnets" .Values.ipam.defaultSubnets) }}
 {{- range .Values.ipam.ranges }}{{ include "weave-net.usable" (list "ipam.ranges" .) }}{{ end }}
+{{- include "weave-net.validateFootprint" . }}
+{{- include (empty .Values.migration.from | ternary "weave-net.validateFinish" "weave-net.validateMigration") . }}
 {{- include "weave-net.subnetsInside" . }}
 {{- include "weave-net.rangesStay" . }}
 {{- if eq (int .Values.mesh.connLimit) 1 }}
@@ -39,10 +41,10 @@
 {{- if and (not .Values.mesh.secret.enabled) .Values.mesh.secret.existingSecret }}
 {{- fail (printf "mesh.secret.existingSecret=%s with mesh.secret.enabled=false: the Secret would not be used; set mesh.secret.enabled=true, or leave the name empty." .Values.mesh.secret.existingSecret) }}
 {{- end }}
-{{- if eq .Values.mesh.secret.existingSecret "weave-net-mesh" }}
-{{- $present := lookup "v1" "Secret" .Release.Namespace "weave-net-mesh" }}
+{{- if eq .Values.mesh.secret.existingSecret (print .Values.name "-mesh") }}
+{{- $present := lookup "v1" "Secret" .Release.Namespace (print .Values.name "-mesh") }}
 {{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $present) .Release.Name }}
-{{- fail "mesh.secret.existingSecret=weave-net-mesh: Helm has created this Secret and would delete it now; copy it to another name, and set this name." }}
+{{- fail (printf "mesh.secret.existingSecret=%s-mesh: Helm has created this Secret and would delete it now; copy it to another name, and set this name." .Values.name) }}
 {{- end }}
 {{- end }}
 {{- if and (eq .Values.store.type "sqlite") .Values.store.redis.url }}
@@ -85,7 +87,7 @@
   "WEAVE_STORE_URL" "store" "WEAVE_CHAIN" "cni.hostPort and cni.bandwidth" "WEAVE_EXCLUSIVE" "cni.exclusive"
   "WEAVE_METRICS_ADDR" "metrics.enabled" "WEAVE_LOG_LEVEL" "log.level" "WEAVE_LOG_FORMAT" "log.format"
   "OTEL_EXPORTER_OTLP_ENDPOINT" "otlpEndpoint" "WEAVE_OTLP_SIGNALS" "otlpSignals"
-  "WEAVE_METRICS_OF" "metrics.enabled"
+  "WEAVE_METRICS_OF" "metrics.enabled" "WEAVE_BASE_PORT" "port" "WEAVE_MIGRATION_FROM" "migration.from" "WEAVE_KUBE_DAEMON_SET" "name"
   "WEAVE_KUBE_API_SERVER" "kubernetes.apiServer" "WEAVE_KUBE_STARTUP_TAINT" "kubernetes.startupTaint"
   "WEAVE_REMOTE_ADMINISTRATORS" "api.remote.administrators"
   "WEAVE_NON_MASQUERADE_CIDRS" "nonMasqueradeCidrs" "WEAVE_GATEWAY_PODS" "gatewayPods"

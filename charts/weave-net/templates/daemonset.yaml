@@ -4,7 +4,7 @@
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 spec:
@@ -34,7 +34,7 @@ spec:
       # The DNS of the nodes: that of the cluster needs the pod network, which does not run yet.
       dnsPolicy: Default
       priorityClassName: {{ .Values.priorityClassName | quote }}
-      serviceAccountName: {{ include "weave-net.name" . }}
+      serviceAccountName: {{ .Values.name }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       {{- with include "weave-net.pullSecrets" . }}
@@ -137,7 +137,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: WEAVE_COORDINATION, value: configmap:{{ .Release.Namespace }}/weave-net}
+            - {name: WEAVE_COORDINATION, value: configmap:{{ .Release.Namespace }}/{{ .Values.name }}}
             {{- include "weave-net.rangeEnv" . | nindent 12 }}
             {{- if .Values.mesh.secret.enabled }}
             # The old secret is accepted during a rotation.
@@ -163,10 +163,10 @@ spec:
             {{- end }}
             {{- include "weave-net.commonEnv" . | nindent 12 }}
           ports:
-            - {name: mesh, containerPort: 6783, hostPort: 6783, protocol: TCP}
+            - {name: mesh, containerPort: {{ .Values.port }}, hostPort: {{ .Values.port }}, protocol: TCP}
             {{- if .Values.metrics.enabled }}
             # The container ipam serves this port while gossip is down.
-            - {name: metrics, containerPort: 6782, hostPort: 6782, protocol: TCP}
+            - {name: metrics, containerPort: {{ include "weave-net.port" (list . "metrics") }}, hostPort: {{ include "weave-net.port" (list . "metrics") }}, protocol: TCP}
             {{- end }}
           {{- include "weave-net.probes" 6786 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "gossip") | nindent 12 }}
@@ -238,7 +238,7 @@ spec:
             {{- . | trim | nindent 12 }}
             {{- end }}
             {{- include "weave-net.commonEnv" . | nindent 12 }}
-          {{- include "weave-net.probes" 6784 | nindent 10 }}
+          {{- include "weave-net.probes" (include "weave-net.port" (list . "router")) | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "router") | nindent 12 }}
           # NET_ADMIN: devices, routes, nftables. SYS_ADMIN: enter the network namespace of a pod.
           securityContext: {{- include "weave-net.securityContext" (list . "router" 56784 "NET_ADMIN" "SYS_ADMIN") | nindent 12 }}
@@ -271,7 +271,7 @@ spec:
             {{- . | trim | nindent 12 }}
             {{- end }}
             {{- include "weave-net.commonEnv" . | nindent 12 }}
-          {{- include "weave-net.probes" 6781 | nindent 10 }}
+          {{- include "weave-net.probes" (include "weave-net.port" (list . "npc")) | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "npc") | nindent 12 }}
           # NET_ADMIN: the nftables table of npc, and marks on tracked connections.
           securityContext: {{- include "weave-net.securityContext" (list . "npc" 56781 "NET_ADMIN") | nindent 12 }}
@@ -333,6 +333,9 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- if ne .Values.name "weave-net" }}
+            - {name: WEAVE_KUBE_DAEMON_SET, value: {{ .Values.name }}}
+            {{- end }}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}

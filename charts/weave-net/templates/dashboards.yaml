@@ -5,7 +5,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "weave-net.name" $ }}-dashboard-{{ base $path | trimSuffix ".json" }}
+  name: {{ $.Values.name }}-dashboard-{{ base $path | trimSuffix ".json" }}
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "weave-net.labels" $ | nindent 4 }}

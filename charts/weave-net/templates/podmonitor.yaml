@@ -3,7 +3,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "weave-net.labels" . | nindent 4 }}
@@ -21,5 +21,5 @@ spec:
         # Shows the name of the node instead of its address.
         - sourceLabels: [__meta_kubernetes_pod_node_name]
           targetLabel: instance
-          replacement: $1:6782
+          replacement: $1:{{ include "weave-net.port" (list . "metrics") }}
 {{- end }}

@@ -3,7 +3,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "weave-net.labels" . | nindent 4 }}
@@ -11,5 +11,5 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "monitoring/alerts.yaml" | nindent 2 }}
+  {{- .Files.Get "monitoring/alerts.yaml" | replace "(.+/)?weave-net" (print "(.+/)?" .Values.name) | nindent 2 }}
 {{- end }}

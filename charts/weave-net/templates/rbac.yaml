@@ -3,7 +3,7 @@
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 rules:
   # The addresses of the Nodes are the peers of the mesh.
@@ -52,28 +52,28 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "weave-net.name" . }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Values.name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "weave-net.name" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 rules:
   # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [weave-net]
+    resourceNames: [{{ .Values.name }}]
     verbs: [get, list, watch, update]
   # An agent that stops looks whether another one follows.
   - apiGroups: [apps]
     resources: [daemonsets]
-    resourceNames: [weave-net]
+    resourceNames: [{{ .Values.name }}]
     verbs: [get]
   # RBAC cannot limit `create` to a name.
   - apiGroups: [""]
@@ -83,18 +83,18 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "weave-net.name" . }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Values.name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "weave-net.name" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}
 ---
 # Events about Nodes are in the namespace default.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "weave-net.name" . }}-events
+  name: {{ .Values.name }}-events
   namespace: default
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 rules:
@@ -105,18 +105,18 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "weave-net.name" . }}-events
+  name: {{ .Values.name }}-events
   namespace: default
   labels: {{- include "weave-net.labels" . | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "weave-net.name" . }}-events}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Values.name }}-events}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "weave-net.name" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}
 ---
 # Keeps the taint weave-net.io/not-ready, and removes kubernetes.startupTaint.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ include "weave-net.name" . }}-taints
+  name: {{ .Values.name }}-taints
   labels: {{- include "weave-net.labels" . | nindent 4 }}
   {{- include "weave-net.outlivesRollback" . }}
 rules:
@@ -131,10 +131,10 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ include "weave-net.name" . }}-taints
+  name: {{ .Values.name }}-taints
   labels: {{- include "weave-net.labels" . | nindent 4 }}
   {{- include "weave-net.outlivesRollback" . }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "weave-net.name" . }}-taints}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Values.name }}-taints}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "weave-net.name" . }}, namespace: {{ .Release.Namespace }}}
-  - {kind: ServiceAccount, name: weave-net-uninstall, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}-uninstall, namespace: {{ .Release.Namespace }}}

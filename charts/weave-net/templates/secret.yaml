@@ -1,11 +1,11 @@
 {{- include "weave-net.defaults" . -}}
 {{- if and .Values.mesh.secret.enabled (not .Values.mesh.secret.existingSecret) }}
 {{- if include "weave-net.seesCluster" . }}
-{{- $kept := lookup "v1" "Secret" .Release.Namespace "weave-net-mesh" }}
+{{- $kept := lookup "v1" "Secret" .Release.Namespace (print .Values.name "-mesh") }}
 apiVersion: v1
 kind: Secret
 metadata:
-  name: weave-net-mesh
+  name: {{ .Values.name }}-mesh
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 type: Opaque
@@ -20,7 +20,7 @@ data:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: weave-secret
+  name: {{ include "weave-net.secretJob" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 automountServiceAccountToken: false
@@ -28,29 +28,29 @@ automountServiceAccountToken: false
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: weave-secret
+  name: {{ include "weave-net.secretJob" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
-  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ .Values.name }}], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: weave-secret
+  name: {{ include "weave-net.secretJob" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-secret}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "weave-net.secretJob" . }}}
 subjects:
-  - {kind: ServiceAccount, name: weave-secret, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "weave-net.secretJob" . }}, namespace: {{ .Release.Namespace }}}
 ---
 {{- $pod := include "weave-net.secretPod" . }}
 apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-{{ sha256sum $pod | trunc 8 }}
+  name: {{ include "weave-net.secretJob" . }}-{{ sha256sum $pod | trunc 8 }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 spec:
@@ -62,12 +62,16 @@ spec:
 {{- end }}
 {{- end }}
 
+{{- define "weave-net.secretJob" -}}
+{{ eq .Values.name "weave-net" | ternary "weave" .Values.name }}-secret
+{{- end }}
+
 {{- define "weave-net.secretPod" -}}
 restartPolicy: OnFailure
 hostNetwork: true
 dnsPolicy: Default
 priorityClassName: {{ .Values.priorityClassName | quote }}
-serviceAccountName: weave-secret
+serviceAccountName: {{ include "weave-net.secretJob" . }}
 automountServiceAccountToken: false
 nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
 tolerations: {{- include "weave-net.tolerationsOfJob" . | trim | nindent 2 }}
@@ -80,7 +84,7 @@ containers:
     image: {{ include "weave-net.image" . | quote }}
     imagePullPolicy: {{ .Values.image.pullPolicy }}
     command: [python3, -m, weave_gossip.kubernetes.first_secret]
-    args: [{{ .Release.Namespace | quote }}, weave-net-mesh{{ if not .Values.mesh.secret.required }}, --introduce{{ end }}]
+    args: [{{ .Release.Namespace | quote }}, {{ .Values.name }}-mesh{{ if not .Values.mesh.secret.required }}, --introduce{{ end }}]
     {{- with include "weave-net.apiServerEnv" . }}
     env: {{- . | trim | nindent 6 }}
     {{- end }}

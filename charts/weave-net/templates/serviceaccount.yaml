@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "weave-net.name" . }}
+  name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 # Only gossip and npc get a token, through the volume api-access.

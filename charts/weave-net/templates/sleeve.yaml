@@ -4,7 +4,7 @@
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: weave-net-sleeve
+  name: {{ .Values.name }}-sleeve
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 spec:
@@ -19,10 +19,10 @@ spec:
     rollingUpdate: {maxSurge: 100%, maxUnavailable: 0}
     {{- end }}
   selector:
-    matchLabels: {app: weave-net-sleeve}
+    matchLabels: {app: {{ .Values.name }}-sleeve}
   template:
     metadata:
-      labels: {{- merge (dict "app" "weave-net-sleeve") .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (dict "app" (print .Values.name "-sleeve")) .Values.podLabels | toYaml | nindent 8 }}
     spec:
       # Without it the pod would need the network that it carries.
       hostNetwork: true
@@ -41,6 +41,9 @@ spec:
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/usr/libexec/weave/start-sleeve]
+          {{- with include "weave-net.portEnv" . }}
+          env: {{- . | nindent 12 }}
+          {{- end }}
           resources: {{- include "weave-net.resources" (list . "sleeve") | nindent 12 }}
           securityContext: {{- include "weave-net.securityContext" (list . "sleeve" 56793) | nindent 12 }}
           volumeMounts:

@@ -5,7 +5,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: weave-net-uninstall
+  name: {{ .Values.name }}-uninstall
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
@@ -14,14 +14,14 @@ automountServiceAccountToken: false
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: weave-net-uninstall
+  name: {{ .Values.name }}-uninstall
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
 rules:
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [weave-net]
+    resourceNames: [{{ .Values.name }}]
     verbs: [get, update, delete]
   - apiGroups: [""]
     resources: [configmaps]
@@ -33,24 +33,24 @@ rules:
   # Finds out whether Helm has started the Job.
   - apiGroups: [batch]
     resources: [jobs]
-    resourceNames: [weave-net-uninstall]
+    resourceNames: [{{ .Values.name }}-uninstall]
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: weave-net-uninstall
+  name: {{ .Values.name }}-uninstall
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-1") $hook) | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-uninstall}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Values.name }}-uninstall}
 subjects:
-  - {kind: ServiceAccount, name: weave-net-uninstall, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}-uninstall, namespace: {{ .Release.Namespace }}}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: weave-net-uninstall
+  name: {{ .Values.name }}-uninstall
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
   # The Job stays for an hour. Its log names the nodes that did not clean up.
@@ -66,7 +66,7 @@ spec:
       restartPolicy: Never
       # The pod network is removed while this Job runs.
       hostNetwork: true
-      serviceAccountName: weave-net-uninstall
+      serviceAccountName: {{ .Values.name }}-uninstall
       automountServiceAccountToken: false
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{- include "weave-net.tolerationsOfJob" . | trim | nindent 8 }}
@@ -84,9 +84,9 @@ spec:
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [python3, -m, weave_gossip.kubernetes.uninstall]
-          args: [{{ .Release.Namespace }}, weave-net, "name=weave-net"]
+          args: [{{ .Release.Namespace }}, {{ .Values.name }}, "name={{ .Values.name }}"]
           env:
-            - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
+            - {name: WEAVE_UNINSTALL_JOB, value: {{ .Values.name }}-uninstall}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}

@@ -3,7 +3,7 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: weave-net-web
+  name: {{ .Values.name }}-web
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 spec:
@@ -11,10 +11,10 @@ spec:
   # Two pods would share the limits of one remote client.
   strategy: {type: Recreate}
   selector:
-    matchLabels: {app: weave-net-web}
+    matchLabels: {app: {{ .Values.name }}-web}
   template:
     metadata:
-      labels: {app: weave-net-web}
+      labels: {app: {{ .Values.name }}-web}
     spec:
       # So the page shows faults of the pod network, and an uninstall can delete the pod.
       hostNetwork: true
@@ -40,6 +40,9 @@ spec:
           command: [weave, web, --forever, --port, "6792", --node, $(NODE), --certificates, /etc/weave/web]
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            {{- with include "weave-net.portEnv" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
           resources: {{- include "weave-net.resources" (list . "web") | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false

@@ -6,7 +6,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: weave-net-test
+  name: {{ .Values.name }}-test
   namespace: {{ .Release.Namespace }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
 automountServiceAccountToken: false
@@ -14,7 +14,7 @@ automountServiceAccountToken: false
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: weave-net-test
+  name: {{ .Values.name }}-test
   namespace: {{ .Release.Namespace }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
 rules:
@@ -23,25 +23,25 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: weave-net-test
+  name: {{ .Values.name }}-test
   namespace: {{ .Release.Namespace }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-1") $hook) | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-test}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Values.name }}-test}
 subjects:
-  - {kind: ServiceAccount, name: weave-net-test, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .Values.name }}-test, namespace: {{ .Release.Namespace }}}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: weave-net-test
+  name: {{ .Values.name }}-test
   namespace: {{ .Release.Namespace }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-1") $hook) | nindent 4 }}
 spec:
   selector:
-    matchLabels: {app: weave-net-test}
+    matchLabels: {app: {{ .Values.name }}-test}
   template:
     metadata:
-      labels: {app: weave-net-test}
+      labels: {app: {{ .Values.name }}-test}
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 1
@@ -61,13 +61,13 @@ spec:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: weave-net-test
+  name: {{ .Values.name }}-test
   namespace: {{ .Release.Namespace }}
   # The pod stays until the next run, because `helm test --logs` reads its log.
   annotations: {helm.sh/hook: test, helm.sh/hook-weight: "0", helm.sh/hook-delete-policy: before-hook-creation}
 spec:
   restartPolicy: Never
-  serviceAccountName: weave-net-test
+  serviceAccountName: {{ .Values.name }}-test
   automountServiceAccountToken: false
   nodeSelector: {{- toYaml .Values.nodeSelector | nindent 4 }}
   tolerations: {{- include "weave-net.tolerationsOfJob" . | trim | nindent 4 }}
@@ -85,7 +85,7 @@ spec:
       image: {{ include "weave-net.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       command: [python3, -m, weave_gossip.kubernetes.connectivity]
-      args: [{{ .Release.Namespace }}, app=weave-net-test, "8080"]
+      args: [{{ .Release.Namespace }}, app={{ .Values.name }}-test, "8080"]
       {{- /* A server at a loopback address is not there in the pod network. The Service address works then. */}}
       {{- if not (regexMatch "^(127[.]|localhost:|\\[::1\\])" .Values.kubernetes.apiServer) }}
       {{- with include "weave-net.apiServerEnv" . }}

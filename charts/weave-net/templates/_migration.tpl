@@ -1,0 +1,123 @@
+{{/* The move from Weave Net or flannel (docs/migration.md). Without a cluster, `lookup` finds nothing and the agents protect the pods. */}}
+
+{{/* Which old network the DaemonSet in the argument runs, if any. The patterns are those of weave_kubernetes.migration. */}}
+{{- define "weave-net.oldNetwork" -}}
+{{- $found := "" }}
+{{- range $container := dig "spec" "template" "spec" "containers" list . }}
+{{- range $image, $network := dict "weave-kube" "Weave Net" "flannel" "flannel" }}
+{{- if regexMatch (printf "(^|[/-])%s(-(amd64|arm64|arm))?([:@][^/]*)?$" $image) ($container.image | default "") }}{{ $found = $network }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $found }}
+{{- end }}
+
+{{/* The value of a variable, or `true` if it has another source. The argument is a list: a DaemonSet, and the name. */}}
+{{- define "weave-net.variableOf" -}}
+{{- $found := "" }}
+{{- range dig "spec" "template" "spec" "containers" list (first .) }}
+{{- range .env }}{{ if eq .name (last $) }}{{ $found = .value | default (empty .valueFrom | ternary "" "true") }}{{ end }}{{ end }}
+{{- end }}
+{{- $found }}
+{{- end }}
+
+{{/* The old ranges if this upgrade finishes a migration, or repeats a finish that some node has not completed. */}}
+{{- define "weave-net.finishes" -}}
+{{- if not .Values.migration.from }}
+{{- $ranges := include "weave-net.variableOf" (list (lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name) "WEAVE_MIGRATION_FROM") }}
+{{- $record := dig "data" "migrated-from" "" (lookup "v1" "ConfigMap" .Release.Namespace .Values.name) | splitList ":" | last | b64dec }}
+{{- if and $record (not $ranges) }}
+{{- range dig "items" list (lookup "v1" "Node" "" "") }}
+{{- if dig "metadata" "annotations" "weave-net.io/migration" "" . }}{{ $ranges = $record }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $ranges }}
+{{- end }}
+{{- end }}
+
+{{/* Stops the rendering if the port is unusable (weave_model.footprint), or if an upgrade changes name or port. */}}
+{{- define "weave-net.validateFootprint" -}}
+{{- $port := int .Values.port }}
+{{- if and (ne $port 6783) (gt $port 6774) (lt $port 6793) }}
+{{- fail (printf "port=%d: it and the next five must stay clear of 6780 to 6792; use 6783, or for example 6793." $port) }}
+{{- end }}
+{{- range dig "items" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "") }}
+{{- if and (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name) (include "weave-net.variableOf" (list . "WEAVE_COORDINATION")) }}
+{{- $present := include "weave-net.variableOf" (list . "WEAVE_BASE_PORT") | default 6783 | int }}
+{{- if or (ne .metadata.name $.Values.name) (ne $present $port) }}
+{{- fail (printf "name=%s, port=%d: an upgrade cannot change them; set name=%s and port=%d, or uninstall weave-net first." $.Values.name $port .metadata.name $present) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Stops the rendering if the agents could not run beside the old network. */}}
+{{- define "weave-net.validateMigration" -}}
+{{- $from := .Values.migration.from }}
+{{- if not .Values.ipam.ranges }}
+{{- fail (printf "migration.from=%s without ipam.ranges: new pods need a range of their own; `weave migration check` proposes one." $from) }}
+{{- end }}
+{{- include "weave-net.onePerFamily" (list "migration.from" (splitList "," $from)) }}
+{{- range $text := splitList "," $from }}
+{{- include "weave-net.usable" (list "migration.from" $text) }}
+{{- $old := include "weave-net.range" (list "migration.from" $text) | fromJson }}
+{{- range $.Values.ipam.ranges }}
+{{- $new := include "weave-net.range" (list "ipam.ranges" .) | fromJson }}
+{{- if include "weave-net.beginAlike" (list $old $new (min (int $old.length) (int $new.length))) }}
+{{- fail (printf "ipam.ranges: %s overlaps %s of migration.from; give a range outside of it." . $text) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if eq .Values.networkPolicy.podSource "mesh" }}
+{{- fail "networkPolicy.podSource=mesh with migration.from: policies would not know the old pods; use api until the migration is finished." }}
+{{- end }}
+{{- if .Values.cni.exclusive }}
+{{- fail "cni.exclusive=true with migration.from: the old network needs its CNI configuration; set cni.exclusive=false." }}
+{{- end }}
+{{- /* Without a cluster, only its default range shows Weave Net. */}}
+{{- $isWeaveNet := and (eq $from "10.32.0.0/12") (not (include "weave-net.seesCluster" .)) }}
+{{- range dig "items" list (lookup "apps/v1" "DaemonSet" "" "") }}
+{{- if eq (include "weave-net.oldNetwork" .) "Weave Net" }}
+{{- $isWeaveNet = true }}
+{{- if and (include "weave-net.variableOf" (list . "WEAVE_PASSWORD")) (ne (include "weave-net.encryption" $) "on") }}
+{{- fail "migration.from: Weave Net has a password, and packets of its pods would leave the nodes unencrypted; set encryption=on." }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and $isWeaveNet (eq .Values.name "weave-net") }}
+{{- fail "name=weave-net beside Weave Net: its objects have this name; set another, such as name=weave-next." }}
+{{- end }}
+{{- if and $isWeaveNet (eq (int .Values.port) 6783) }}
+{{- fail "port=6783 beside Weave Net: it uses this port; set another, such as port=6793." }}
+{{- end }}
+{{- end }}
+
+{{/* Stops the rendering if migration.from is empty although the old network is in use. */}}
+{{- define "weave-net.validateFinish" -}}
+{{- $from := include "weave-net.finishes" . }}
+{{- if $from }}
+{{- $names := list }}
+{{- $pods := dig "items" list (lookup "v1" "Pod" "" "") }}
+{{- range splitList "," $from }}
+{{- $old := include "weave-net.range" (list "migration.from" .) | fromJson }}
+{{- range $pod := $pods }}
+{{- if not (or (dig "spec" "hostNetwork" false $pod) (has (dig "status" "phase" "" $pod) (list "Succeeded" "Failed"))) }}
+{{- range dig "status" "podIPs" list $pod }}
+{{- $host := include "weave-net.range" (list "Pod" (printf "%s/%d" .ip (contains ":" .ip | ternary 128 32))) | fromJson }}
+{{- if include "weave-net.beginAlike" (list $host $old $old.length) }}{{ $names = append $names (printf "%s/%s" $pod.metadata.namespace $pod.metadata.name) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- with $names }}
+{{- fail (printf "migration.from is empty, but old pods still use %s, such as %s; keep migration.from=%s until `weave migration status` lists none." $from (first .) $from) }}
+{{- end }}
+{{- end }}
+{{- /* With its default name, Helm itself refuses to install the chart beside Weave Net. */}}
+{{- if or $from (and .Release.IsInstall (ne .Values.name "weave-net")) }}
+{{- range $agents := dig "items" list (lookup "apps/v1" "DaemonSet" "" "") }}
+{{- with include "weave-net.oldNetwork" $agents }}
+{{- fail (printf "migration.from is empty, but the DaemonSet %s/%s still runs %s; delete its manifest first, or set migration.from to its range." $agents.metadata.namespace $agents.metadata.name .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
