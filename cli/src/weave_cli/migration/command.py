@@ -1,0 +1,99 @@
+"""Reads the cluster for `weave migration`, and prints the answers."""
+
+from __future__ import annotations
+
+import argparse
+import textwrap
+
+import yaml
+
+from weave_cli.failure import Unusable
+from weave_cli.kubectl import Kubectl
+from weave_cli.migration import old
+from weave_cli.migration.objects import Cluster
+from weave_cli.migration.status import status
+from weave_cli.migration.traps import Level, find_traps
+from weave_cli.migration.values import chart_values, new_ranges
+from weave_cli.text import printable
+from weave_kubernetes.survey import Survey, prefixes
+from weave_model.prefix import Prefix
+from weave_model.usable import parse_range
+
+_PROGRAMS = {"kube-controller-manager", "kube-proxy"}
+
+
+def run(arguments: argparse.Namespace) -> tuple[str, int]:
+    """The text and the exit status. Raises Unusable."""
+    kubectl = Kubectl(arguments.kubeconfig, arguments.context)
+    if arguments.question == "status":
+        return status(_read_cluster(kubectl)), 0
+    return _check(kubectl, _ranges("--from", arguments.old), _ranges("--range", arguments.range))
+
+
+def _check(
+    kubectl: Kubectl, previous: tuple[Prefix, ...], wanted: tuple[Prefix, ...]
+) -> tuple[str, int]:
+    cluster = _read_cluster(kubectl)
+    daemonset = old.find(cluster)
+    namespace = daemonset["metadata"]["namespace"]
+    configmaps = [
+        each
+        for name in old.configmap_names(daemonset)
+        for each in kubectl.objects("configmaps", namespace, name)
+    ]
+    network = old.read(daemonset, configmaps, previous)
+    survey = _read_survey(kubectl, cluster)
+    policies = [
+        *kubectl.objects("networkpolicies.networking.k8s.io"),
+        *kubectl.objects("clusternetworkpolicies.policy.networking.k8s.io"),
+    ]
+    ranges = new_ranges(network.ranges, wanted or prefixes(cluster.own("IPALLOC_RANGE")), survey)
+    traps = find_traps(network, ranges, cluster, survey, policies)
+    parts = [
+        _comment(f"Chart values for the move from {network.kind} (DaemonSet {network.name})."),
+        yaml.safe_dump(chart_values(network, ranges), sort_keys=False),
+        "\n#\n".join(_comment(f"{level.name}: {text}") for level, text in traps),
+    ]
+    return "\n".join(parts), int(any(level is Level.STOP for level, _ in traps))
+
+
+def _read_cluster(kubectl: Kubectl) -> Cluster:
+    return Cluster(*map(kubectl.objects, ("nodes", "pods", "daemonsets")))
+
+
+def _read_survey(kubectl: Kubectl, cluster: Cluster) -> Survey:
+    survey = Survey()
+    for item in kubectl.objects("servicecidrs"):
+        survey.service_cidrs += prefixes(item["spec"].get("cidrs"))
+    for item in kubectl.objects("services"):
+        survey.service_addresses.update(prefixes(item["spec"].get("clusterIPs")))
+    for item in kubectl.objects("configmaps", "kube-system", "kube-proxy"):
+        survey.add_proxy(item)
+    for pod in cluster.pods:
+        labels = pod["metadata"].get("labels", {})
+        is_program = {labels.get("component"), labels.get("k8s-app")} & _PROGRAMS
+        if is_program and pod["metadata"]["namespace"] == "kube-system":
+            survey.add_program(pod)
+    for item in kubectl.objects("configmaps", "kube-system", "kubeadm-config"):
+        survey.add_kubeadm(item)
+    for node in cluster.nodes:
+        survey.add_node(node)
+    return survey
+
+
+def _ranges(option: str, text: str) -> tuple[Prefix, ...]:
+    try:
+        return tuple(sorted(parse_range(each.strip()) for each in text.split(",") if each))
+    except ValueError as error:
+        raise Unusable(f"{option}: {error}") from error
+
+
+def _comment(text: str) -> str:
+    return textwrap.fill(
+        printable(text),
+        100,
+        initial_indent="# ",
+        subsequent_indent="#   ",
+        break_long_words=False,
+        break_on_hyphens=False,
+    )

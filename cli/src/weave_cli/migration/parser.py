@@ -1,0 +1,39 @@
+"""The words of `weave migration`."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from weave_cli.verbs import add_verb
+from weave_client import Node
+
+
+def add_migration(verbs: Any) -> None:
+    """Adds `weave migration` with its questions."""
+    parser = verbs.add_parser("migration", help="move a running cluster from Weave Net or flannel")
+    questions = parser.add_subparsers(required=True, dest="question", metavar="QUESTION")
+    check = add_verb(
+        questions,
+        "check",
+        _run,
+        "print the chart values for this cluster, and its traps as comments; changes nothing. "
+        "Exit status 0: no STOP, 1: something must change first, 2: no answer",
+    )
+    check.add_argument("--range", default="", metavar="CIDR", help="the new pod CIDR")
+    check.add_argument(
+        "--from", dest="old", default="", metavar="CIDR", help="the old pod CIDR, if it is misread"
+    )
+    status = add_verb(
+        questions, "status", _run, "list the old pods of each node, and the next step"
+    )
+    for each in (check, status):
+        each.add_argument("--kubeconfig", default="", metavar="FILE", help="as for kubectl")
+        each.add_argument("--context", default="", metavar="NAME", help="as for kubectl")
+
+
+def _run(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:
+    # Its imports would slow down all other commands.
+    from weave_cli.migration.command import run
+
+    return run(arguments)

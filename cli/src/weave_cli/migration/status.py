@@ -1,0 +1,74 @@
+"""How far a migration is, and its next step. No I/O."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from weave_cli.migration.objects import Cluster, full_name, names
+from weave_cli.text import Columns, printable
+from weave_kubernetes.answers import Object
+from weave_kubernetes.migration import ANNOTATION, LABEL
+from weave_kubernetes.survey import prefixes
+
+_FROM = "WEAVE_MIGRATION_FROM"
+_SOME = 5
+
+
+def status(cluster: Cluster) -> str:
+    """A table of the nodes with their old pods, and the next step."""
+    agents = cluster.agents
+    if agents is None:
+        return "weave-net is not installed.\nNext: weave migration check"
+    if not cluster.own(_FROM) and not any(map(_state, cluster.nodes)):
+        return "No migration is in progress, and no node reports anything of an old network."
+    old = cluster.pods_in(prefixes(cluster.own(_FROM)))
+    by_node = defaultdict(list)
+    for pod in old:
+        by_node[pod["spec"]["nodeName"]].append(pod)
+    if cluster.own(_FROM):
+        rows = [["NODE", "STATE", "OLD PODS"]]
+        for node in cluster.nodes:
+            name = full_name(node)
+            first, *others = sorted(map(full_name, by_node[name])) or ["none"]
+            rows += [[name, _state(node) or "no report", first], *(["", "", n] for n in others)]
+        step = _next_step(cluster, agents, old)
+    else:
+        rows = [
+            ["NODE", "STATE"],
+            *([full_name(n), _state(n) or "finished"] for n in cluster.nodes),
+        ]
+        step = "wait for the agents to remove the old network. If a state stays, remove its cause"
+    return "\n".join([*Columns().lines(rows), "", f"Next: {printable(step)}"])
+
+
+def _next_step(cluster: Cluster, agents: Object, old: Sequence[Object]) -> str:
+    counts, metadata = agents.get("status", {}), agents["metadata"]
+    # A Node that the DaemonSet does not select, such as one with Windows, never reports.
+    nodes = list(filter(_state, cluster.nodes))
+    ready = min(len(nodes), counts.get("numberReady", 0))
+    if not ready or ready < counts.get("desiredNumberScheduled", 0):
+        return (
+            "wait for all agents: "
+            f"kubectl -n {metadata['namespace']} rollout status daemonset/{metadata['name']}"
+        )
+    if behind := [node for node in nodes if _is_labelled(node) != (_state(node) == "switched")]:
+        return f"wait until the state follows the label: {names(behind, _SOME)}"
+    switched = {full_name(node) for node in nodes if _is_labelled(node)}
+    if due := [pod for pod in old if pod["spec"]["nodeName"] in switched]:
+        return f"create the old pods of switched nodes again: {names(due, _SOME)}"
+    if rest := [node for node in nodes if not _is_labelled(node)]:
+        return f"kubectl label node {full_name(rest[0])} {LABEL}=true --overwrite"
+    if old:
+        return f"move the old pods off nodes without an agent: {names(old, _SOME)}"
+    if cluster.old_daemonsets:
+        return f"delete the old manifest, with the DaemonSet {names(cluster.old_daemonsets)}"
+    return "finish with a helm upgrade that has --reuse-values --set migration.from="
+
+
+def _state(node: Object) -> str:
+    return str(node["metadata"].get("annotations", {}).get(ANNOTATION, ""))
+
+
+def _is_labelled(node: Object) -> bool:
+    return bool(node["metadata"].get("labels", {}).get(LABEL) == "true")
