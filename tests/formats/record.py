@@ -154,6 +154,15 @@ def npc_and_sleeve():
     }
 
 
+def groups():
+    """The document of a node with members."""
+    from weave_router.core.planner.groups import Document
+    from weave_router.multicast import codec
+
+    address, *joined = map(Prefix.parse, ("10.32.0.9", "239.1.1.1", "ff15::1"))
+    return codec.write(Document(address, tuple(joined))).hex()
+
+
 def record():
     history = asyncio.run(ring_with_a_history())
     with tempfile.TemporaryDirectory() as folder:
@@ -164,6 +173,8 @@ def record():
     else:
         frozen = ROOT / "services/gossip/tests/shell/frozen/protocol-1.json"
         sample["unsigned hello"] = json.loads(frozen.read_text())["hello"]
+    if importlib.util.find_spec("weave_router.multicast"):
+        sample["groups"] = groups()
     if (ROOT / "services/sleeve/packets/held.h").exists():
         module = runpy.run_path(str(Path(__file__).with_name("definitions.py")))
         sample["definitions"] = module["definitions"]()

@@ -15,6 +15,7 @@ from weave_ipam.codec import documents as ipam
 from weave_ipam.core.documents import Unreadable
 from weave_model import wireguard
 from weave_router import codec as router
+from weave_router.multicast import codec as groups
 from weave_runtime.store import unreadable
 
 READERS = {
@@ -78,3 +79,12 @@ def test_lines_between_router_and_sleeve(sample):
     ]
 
     assert list(map(json.loads, written)) == list(map(json.loads, NEWEST["sleeve"]))
+
+
+@each_sample("groups")
+def test_document_of_multicast_groups(sample):
+    document = groups.read(bytes.fromhex(sample["groups"]))
+
+    assert str(document.address) == "10.32.0.9/32"
+    assert list(map(str, document.groups)) == ["239.1.1.1/32", "ff15::1/128"]
+    assert groups.write(document).hex() == NEWEST["groups"]

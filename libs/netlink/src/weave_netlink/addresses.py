@@ -23,6 +23,7 @@ _IFA_LOCAL = 2
 _IFA_FLAGS = 8
 _IFA_TARGET_NETNSID = 10
 _IFA_F_NODAD = 0x02
+_IFA_F_NOPREFIXROUTE = 0x200
 
 SCOPE_GLOBAL = 0
 SCOPE_LINK = 253
@@ -42,17 +43,23 @@ class FoundAddress:
 
 
 def add(
-    index: int, prefix: Prefix, *, link_scope: bool, subject: object, length: int = 0
+    index: int,
+    prefix: Prefix,
+    *,
+    link_scope: bool,
+    subject: object,
+    length: int = 0,
+    has_route: bool = True,
 ) -> Request:
     """Gives a device an address that is usable at once. Succeeds if the address exists.
 
-    `length` is that of the network on the link. 0: full length.
+    `length` is that of the network on the link. 0: full length. `has_route`: IPv6 adds one to it.
     """
     scope = SCOPE_LINK if link_scope else SCOPE_GLOBAL
     payload = _payload(index, prefix, length or prefix.length, scope)
     if prefix.family is Family.IPV6:
         # No duplicate detection: it takes a second, and fails if a device has no carrier.
-        payload += wire.u32(_IFA_FLAGS, _IFA_F_NODAD)
+        payload += wire.u32(_IFA_FLAGS, _IFA_F_NODAD | (0 if has_route else _IFA_F_NOPREFIXROUTE))
     flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
     return Request(RTM_NEWADDR, flags, payload, subject, tolerated=(errno.EEXIST,))
 

@@ -144,6 +144,9 @@ class Config(StoreOptions, RangeOptions):
         help="unix socket for the experimental process weave_sleeve, which encrypts packets if the "
         "kernel has no WireGuard; default: none",
     )
+    multicast: bool = option(
+        True, parse=parse_bool, help="carry multicast and broadcast between pods"
+    )
     fast_path: FastPath = option(
         FastPath.OFF,
         env="WEAVE_FAST_PATH",

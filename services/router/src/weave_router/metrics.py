@@ -84,6 +84,11 @@ class RouterCollector(Collector):
         for reason, packets in router.drops.latest().items():
             dropped.add_metric([reason], packets)
         yield dropped
+        yield _gauge(
+            "weave_router_refused_memberships",
+            "Memberships in multicast groups that are past a limit.",
+            router.multicast.refused,
+        )
         yield from self._fast_path()
         for name, text, value in (
             (

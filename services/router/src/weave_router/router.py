@@ -20,6 +20,7 @@ from weave_router.fast_path import FastPathKeeper
 from weave_router.host import Host
 from weave_router.kernel.api import Kernel
 from weave_router.kernel_events import KernelEvents
+from weave_router.multicast.keeper import Multicast
 from weave_router.node.facts import Settings
 from weave_router.node.node import Node
 from weave_router.reconciler import Reconciler
@@ -64,6 +65,7 @@ class Router:
         self.sandboxes = SandboxGuard(node, kernel, threads.attach, repairs)
         self.attacher.when_changed(self._on_attached, self.sandboxes.release)
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
+        self.multicast = Multicast(node, config)
         self.drops = Drops(kernel, threads.reconcile)
         self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
@@ -91,6 +93,7 @@ class Router:
         self._stop_watching()
         await self._adoption.stored()
         await self.attacher.sweeper.close()
+        self.multicast.close()
         self._threads.close()
 
     async def expose(self, *, exposed: bool) -> Sequence[Prefix]:
@@ -113,6 +116,7 @@ class Router:
         await self.fast_path.remove()
         self._adoption.store()
         left = await self.host.restore_settings(options) if options is not None else []
+        left += await self.multicast.reset()
         left += await self.reconciler.remove_all()
         self.attacher.forget_all()
         await self._adoption.stored()
@@ -128,11 +132,13 @@ class Router:
 
     async def _on_attached(self, record: Record) -> None:
         await asyncio.sleep(REST_AFTER_S)
+        self.multicast.attached(record.link)
         self.fast_path.refresh()
         await self.sandboxes.watch(record)
 
     def _replan(self) -> None:
         self.driver.refresh()
+        self.multicast.refresh()
         self.fast_path.refresh()
         self._adoption.store()
         self.reconciler.request()

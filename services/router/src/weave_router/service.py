@@ -7,6 +7,7 @@ from typing import Any
 
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterServicer
+from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
@@ -22,6 +23,7 @@ from weave_router.core.planner.peer_path import (
     PeerPath,
 )
 from weave_router.inputs import OVERLAY_KEY
+from weave_router.multicast.keeper import KEY as MULTICAST_KEY
 from weave_router.node.node import Node
 from weave_router.router import Router
 from weave_runtime.messages import read_address, read_key, write_address, write_key, write_route
@@ -129,7 +131,15 @@ class RouterService(RouterServicer):
         overlay = self._router.node.own.overlay
         if overlay and not path and request.network in ("", OVERLAY_KEY.network):
             items.insert(0, _own_item(overlay))
+            if extra := self._router.multicast.addresses:
+                items.insert(1, _own_item(extra, MULTICAST_KEY, MULTICAST_KEY.interface))
         return pb.ListAttachmentsResponse(items=items)
+
+    async def ListGroups(
+        self, request: pb.ListGroupsRequest, context: Any
+    ) -> pb.ListGroupsResponse:
+        """See the proto."""
+        return self._router.multicast.status()
 
     async def Expose(self, request: pb.ExposeRequest, context: Any) -> pb.ExposeResponse:
         """See the proto."""
@@ -230,16 +240,18 @@ def _fast_path(found: Found) -> pb.GetStatusResponse.FastPath:
     )
 
 
-def _own_item(overlay: tuple[Prefix, ...]) -> pb.ListAttachmentsResponse.Item:
+def _own_item(
+    overlay: tuple[Prefix, ...], key: AttachmentKey = OVERLAY_KEY, device: str = naming.BRIDGE
+) -> pb.ListAttachmentsResponse.Item:
     """The node's own address. It is in use like any other, so ipam must know about it."""
     return pb.ListAttachmentsResponse.Item(
         attachment=pb.Attachment(
-            key=write_key(OVERLAY_KEY),
+            key=write_key(key),
             addresses=map(str, overlay),
             mac=naming.GATEWAY_MAC.hex(":"),
         ),
         state=pb.ATTACHMENT_STATE_ACTIVE,
-        host_interface=naming.BRIDGE,
+        host_interface=device,
         sandbox_exists=True,
     )
 

@@ -76,6 +76,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         router = Router(config, kernel, records)
         stack.push_async_callback(router.close)
         await router.start()
+        router.multicast.start()
         crowding = Crowding(kernel)
         stack.callback(crowding.close)
         server = Server(
@@ -125,6 +126,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("peers", inputs.follow_peers(router.node, gossip))
         supervisor.start("ring", inputs.follow_ring(router.node, ipam))
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
+        supervisor.start("multicast", router.multicast.run(gossip, ipam))
+        supervisor.start("groups", router.multicast.follow(gossip))
         supervisor.start("questions", answer_questions(service, gossip))
         endpoint = Publisher(gossip, TOPIC_ENDPOINTS, lambda: documents.endpoint(router.node))
         supervisor.start("endpoint", endpoint.run())

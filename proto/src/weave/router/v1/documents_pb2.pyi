@@ -258,3 +258,37 @@ class Paths(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Paths: _TypeAlias = Paths  # noqa: Y015
+
+@_typing.final
+class Groups(_message.Message):
+    """Topic "groups", key "": the multicast groups with members on this node (docs/multicast.md)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """1. A document with another version is quarantined."""
+    address: _builtins.bytes
+    """4 or 16 bytes: the extra overlay address that takes copies. It counts only if the ring gives it
+    to the writer. Empty: multicast is off.
+    """
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """4 or 16 bytes each, at most 2,048. A reader that cannot serve all leaves out the last ones."""
+
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        address: _builtins.bytes = ...,
+        groups: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "groups", b"groups", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Groups: _TypeAlias = Groups  # noqa: Y015

@@ -965,6 +965,83 @@ class TracedPacket(_message.Message):
 Global___TracedPacket: _TypeAlias = TracedPacket  # noqa: Y015
 
 @_typing.final
+class ListGroupsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListGroupsRequest: _TypeAlias = ListGroupsRequest  # noqa: Y015
+
+@_typing.final
+class ListGroupsResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Group(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ADDRESS_FIELD_NUMBER: _builtins.int
+        MEMBERS_FIELD_NUMBER: _builtins.int
+        PEERS_FIELD_NUMBER: _builtins.int
+        address: _builtins.str
+        """"239.1.1.1"."""
+        @_builtins.property
+        def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """Addresses of pods of this node."""
+
+        @_builtins.property
+        def peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """Names of other peers with members."""
+
+        def __init__(
+            self,
+            *,
+            address: _builtins.str = ...,
+            members: _abc.Iterable[_builtins.str] | None = ...,
+            peers: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "members", b"members", "peers", b"peers"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    GROUPS_FIELD_NUMBER: _builtins.int
+    OFF_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    REFUSED_FIELD_NUMBER: _builtins.int
+    off: _builtins.str
+    """Why this node carries no multicast. Empty: it does."""
+    address: _builtins.str
+    """The node's extra overlay address. Empty: no pod has used multicast yet, or it is being set up."""
+    refused: _builtins.int
+    """Memberships that are past a limit."""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListGroupsResponse.Group]: ...
+    def __init__(
+        self,
+        *,
+        groups: _abc.Iterable[Global___ListGroupsResponse.Group] | None = ...,
+        off: _builtins.str = ...,
+        address: _builtins.str = ...,
+        refused: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "groups", b"groups", "off", b"off", "refused", b"refused"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListGroupsResponse: _TypeAlias = ListGroupsResponse  # noqa: Y015
+
+@_typing.final
 class ReadFirewallRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

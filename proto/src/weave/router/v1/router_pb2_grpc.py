@@ -84,6 +84,11 @@ class RouterStub:
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.ReadFirewallRequest.SerializeToString,
                 response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ReadFirewallResponse.FromString,
                 _registered_method=True)
+        self.ListGroups = channel.unary_unary(
+                '/weave.router.v1.Router/ListGroups',
+                request_serializer=weave_dot_router_dot_v1_dot_router__pb2.ListGroupsRequest.SerializeToString,
+                response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ListGroupsResponse.FromString,
+                _registered_method=True)
         self.Expose = channel.unary_unary(
                 '/weave.router.v1.Router/Expose',
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.ExposeRequest.SerializeToString,
@@ -225,6 +230,13 @@ class RouterServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListGroups(self, request, context):
+        """Lists the multicast groups with their members on this node, and the other nodes with members.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Expose(self, request, context):
         """Lets programs of the host reach pods. Returns the host's addresses in the overlay. Idempotent.
         """
@@ -346,6 +358,11 @@ def add_RouterServicer_to_server(servicer, server):
                     servicer.ReadFirewall,
                     request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ReadFirewallRequest.FromString,
                     response_serializer=weave_dot_router_dot_v1_dot_router__pb2.ReadFirewallResponse.SerializeToString,
+            ),
+            'ListGroups': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListGroups,
+                    request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ListGroupsRequest.FromString,
+                    response_serializer=weave_dot_router_dot_v1_dot_router__pb2.ListGroupsResponse.SerializeToString,
             ),
             'Expose': grpc.unary_unary_rpc_method_handler(
                     servicer.Expose,
@@ -658,6 +675,33 @@ class Router:
             '/weave.router.v1.Router/ReadFirewall',
             weave_dot_router_dot_v1_dot_router__pb2.ReadFirewallRequest.SerializeToString,
             weave_dot_router_dot_v1_dot_router__pb2.ReadFirewallResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListGroups(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weave.router.v1.Router/ListGroups',
+            weave_dot_router_dot_v1_dot_router__pb2.ListGroupsRequest.SerializeToString,
+            weave_dot_router_dot_v1_dot_router__pb2.ListGroupsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -89,6 +89,8 @@ class RouterStub:
     nothing. Errors: INVALID_ARGUMENT (another table, or more than 16 sets), RESOURCE_EXHAUSTED (it
     has more than 8 MiB), UNAVAILABLE (the kernel does not answer).
     """
+    ListGroups: _grpc.UnaryUnaryMultiCallable[_router_pb2.ListGroupsRequest, _router_pb2.ListGroupsResponse]
+    """Lists the multicast groups with their members on this node, and the other nodes with members."""
     Expose: _grpc.UnaryUnaryMultiCallable[_router_pb2.ExposeRequest, _router_pb2.ExposeResponse]
     """Lets programs of the host reach pods. Returns the host's addresses in the overlay. Idempotent."""
     Hide: _grpc.UnaryUnaryMultiCallable[_router_pb2.HideRequest, _router_pb2.HideResponse]
@@ -185,6 +187,8 @@ class RouterAsyncStub(RouterStub):
     nothing. Errors: INVALID_ARGUMENT (another table, or more than 16 sets), RESOURCE_EXHAUSTED (it
     has more than 8 MiB), UNAVAILABLE (the kernel does not answer).
     """
+    ListGroups: _aio.UnaryUnaryMultiCallable[_router_pb2.ListGroupsRequest, _router_pb2.ListGroupsResponse]  # type: ignore[assignment]
+    """Lists the multicast groups with their members on this node, and the other nodes with members."""
     Expose: _aio.UnaryUnaryMultiCallable[_router_pb2.ExposeRequest, _router_pb2.ExposeResponse]  # type: ignore[assignment]
     """Lets programs of the host reach pods. Returns the host's addresses in the overlay. Idempotent."""
     Hide: _aio.UnaryUnaryMultiCallable[_router_pb2.HideRequest, _router_pb2.HideResponse]  # type: ignore[assignment]
@@ -338,6 +342,14 @@ class RouterServicer(metaclass=_abc_1.ABCMeta):
         nothing. Errors: INVALID_ARGUMENT (another table, or more than 16 sets), RESOURCE_EXHAUSTED (it
         has more than 8 MiB), UNAVAILABLE (the kernel does not answer).
         """
+
+    @_abc_1.abstractmethod
+    def ListGroups(
+        self,
+        request: _router_pb2.ListGroupsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_router_pb2.ListGroupsResponse, _abc.Awaitable[_router_pb2.ListGroupsResponse]]:
+        """Lists the multicast groups with their members on this node, and the other nodes with members."""
 
     @_abc_1.abstractmethod
     def Expose(

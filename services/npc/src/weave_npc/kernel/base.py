@@ -65,6 +65,7 @@ def chains() -> Mapping[str, BaseChain]:
     lost = expressions.condition_expressions(MidStream()) + decide(Code.GOTO, LOST)
     known = expressions.is_established() + _ACCEPT
     sources, targets = tuple(_led(End.SOURCE, FROM)), tuple(_led(End.DESTINATION, TO))
+    targets += tuple(expressions.led_by_member(family, f"{TO}{family}") for family in Family)
     # A pod must find its gateway, whatever it may send to its node.
     to_node = expressions.is_neighbour_discovery() + _ACCEPT, *_led(End.SOURCE, TO_NODE)
     found = {

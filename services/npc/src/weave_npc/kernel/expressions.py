@@ -9,6 +9,7 @@ import functools
 import struct
 from collections.abc import Sequence
 
+from weave_model import groups
 from weave_model.prefix import Family
 from weave_netlink import wire
 from weave_netlink.nftables import Code, big, decide, expression, register
@@ -43,6 +44,7 @@ _ADDRESS = {
     (Family.IPV6, End.DESTINATION): 24,
 }
 _FAMILY = {Family.IPV4: 2, Family.IPV6: 10}
+_NEXT_HOP = {Family.IPV4: 1, Family.IPV6: 2}
 _NETWORK, _TRANSPORT = 1, 2
 _NFPROTO, _L4PROTO = 15, 16
 _EQUAL, _NOT_EQUAL, _AT_MOST, _AT_LEAST = 0, 1, 3, 5
@@ -134,6 +136,14 @@ def label_bits() -> bytes:
 def led_by(end: End, family: Family, name: str) -> bytes:
     """The chain that a map has for an address decides; without one the rule does nothing."""
     return _is_family(family) + _address(end, family, 0) + _lookup(name, verdicts=True)
+
+
+def led_by_member(family: Family, name: str) -> bytes:
+    """Like `led_by`, for a copy of a multicast or broadcast packet. Its next hop is the member."""
+    lowest = groups.RANGES[family].to_bytes()
+    to_group = _address(End.DESTINATION, family, 0) + _compare(_AT_LEAST, lowest)
+    hop = expression("rt", big(2, _NEXT_HOP[family]), big(1, register(0)))
+    return _is_family(family) + to_group + hop + _lookup(name, verdicts=True)
 
 
 def count(counter: str) -> bytes:

@@ -41,6 +41,8 @@ class Vxlan:
     learning: bool = False
     dont_fragment: bool = True
     ttl: int = 64
+    # None: the ephemeral ports. It is only planned, and never found.
+    source_ports: range | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,6 +40,8 @@ class Node:
     attachments: Attachments = field(default_factory=Attachments)
     # Current faults of the data path. `problems` explains how to report one.
     problems: Problems = field(default_factory=Problems)
+    # Multicast is on, and the kernel can do it.
+    has_multicast: bool = False
     # True after Reset: the router does nothing any more.
     idle: bool = False
     on_change: Callable[[], None] = lambda: None
@@ -229,6 +231,7 @@ class Node:
             direct=self.settings.direct,
             encryption=self.paths.own.mode,
             fast_path=self.fast_path.is_possible,
+            multicast=self.has_multicast,
             wireguards=self.paths.own.names,
             encrypts_by_process=self.paths.own.is_sleeve,
             trusted_subnets=self.paths.subnets,

@@ -75,6 +75,7 @@ class Options:
     encryption: Mode = Mode.OFF
     # Known connections have a fast path.
     fast_path: bool = False
+    multicast: bool = False
     # The WireGuard devices that the node has, or is to have. The second one has the next keys.
     wireguards: tuple[str, ...] = ()
     # A process does the work of the kernel's WireGuard (services/sleeve).

@@ -68,6 +68,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                     trusts=bool(options.trusted_subnets),
                 ),
                 fast_path=options.fast_path,
+                multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
             )
         ),

@@ -57,7 +57,7 @@ SETS: Mapping[str, str] = {
     ),
 }
 # Counters of dropped packets, by reason.
-COUNTERS = ("spoofed", "fragments", "neighbours", "connections")
+COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broadcasts")
 
 
 def chains() -> Chains:

@@ -48,7 +48,7 @@ from dataclasses import dataclass, field
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core import state as kernel_state
-from weave_router.core.rules import guards, limits, origins, unmasqueraded
+from weave_router.core.rules import guards, limits, multicast, origins, unmasqueraded
 from weave_router.core.rules.expressions import (
     HEADER,
     PODS,
@@ -117,6 +117,7 @@ class RulesetOptions:
     mark_forwarded: bool = False
     encryption: Encryption = field(default_factory=Encryption)
     fast_path: bool = False
+    multicast: bool = False
     unmasqueraded: tuple[Prefix, ...] = ()
     # The link of a pod, and a further network that it may send for.
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
@@ -124,7 +125,7 @@ class RulesetOptions:
 
 def text(options: RulesetOptions) -> str:
     """The table's body in the syntax of nft: sets, counters, then chains with their rules."""
-    declared = {**SETS, **limits.SETS}
+    declared = {**SETS, **limits.SETS, **(multicast.SETS if options.multicast else {})}
     lines = [f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()]
     lines += [f"counter {name} {{ }}" for name in limits.COUNTERS]
     if options.fast_path:
@@ -193,6 +194,8 @@ def _chains(options: RulesetOptions) -> Chains:
     if options.fast_path:
         chains["guard_fwd"][1].extend([*_accepted(), *_patient()])
     chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
+    if options.multicast:
+        chains = multicast.with_guards(chains, exposed=options.exposed)
     chains["last_nat"] = (hook("nat", "postrouting", _LAST_NAT), _nat(options))
     if options.mark_forwarded:
         chains |= _marking(options.encryption)

@@ -39,6 +39,7 @@ _RTA_METRICS = 8
 _RTA_MULTIPATH = 9
 _RTA_TABLE = 15
 _RTA_VIA = 18
+_RTAX_LOCK = 1
 _RTAX_MTU = 2
 _RTNH_F_ONLINK = 4
 _RTM_F_CLONED = 0x200
@@ -101,6 +102,14 @@ def on_link(index: int, destination: Prefix, subject: object, *, metric: int = 0
     payload = _header(destination, RouteKind.UNICAST, 0, _RT_SCOPE_LINK, _RTPROT_BOOT)
     payload += wire.u32(_RTA_OIF, index) + wire.u32(_RTA_PRIORITY, metric)
     return Request(RTM_NEWROUTE, wire.NLM_F_CREATE | wire.NLM_F_EXCL, payload, subject)
+
+
+def with_locked_mtu(index: int, destination: Prefix, mtu: int, table: int = MAIN_TABLE) -> Request:
+    """Like `on_link`, with an MTU that no tunnel lowers. Succeeds if the route exists."""
+    plain = on_link(index, destination, f"route {destination}", metric=1)
+    metrics = wire.u32(_RTAX_LOCK, 1 << _RTAX_MTU), wire.u32(_RTAX_MTU, mtu)
+    payload = plain.payload + wire.nested(_RTA_METRICS, *metrics) + wire.u32(_RTA_TABLE, table)
+    return Request(RTM_NEWROUTE, plain.flags, payload, plain.subject, (errno.EEXIST,))
 
 
 @dataclass(frozen=True, slots=True)

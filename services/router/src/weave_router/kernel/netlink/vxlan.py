@@ -10,6 +10,7 @@ _IFLA_VXLAN_ID = 1
 _IFLA_VXLAN_LOCAL = 4
 _IFLA_VXLAN_TTL = 5
 _IFLA_VXLAN_LEARNING = 7
+_IFLA_VXLAN_PORT_RANGE = 10
 _IFLA_VXLAN_PORT = 15
 _IFLA_VXLAN_LOCAL6 = 17
 _IFLA_VXLAN_DF = 29
@@ -28,6 +29,9 @@ def encode(vxlan: Vxlan) -> bytes:
     if vxlan.local is not None:
         kind = _IFLA_VXLAN_LOCAL if vxlan.family is Family.IPV4 else _IFLA_VXLAN_LOCAL6
         data.append(wire.attribute(kind, vxlan.local.to_bytes()))
+    if ports := vxlan.source_ports:
+        span = ports.start.to_bytes(2) + ports.stop.to_bytes(2)
+        data.append(wire.attribute(_IFLA_VXLAN_PORT_RANGE, span))
     return b"".join(data)
 
 

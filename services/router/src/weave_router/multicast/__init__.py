@@ -1,0 +1,1 @@
+"""Multicast and broadcast between pods (docs/multicast.md). `core.planner.groups` decides."""

@@ -1,0 +1,290 @@
+"""Keeps the kernel's copies and this node's document equal to the groups of the pods.
+
+A node takes its extra address, device and tables only when a pod of any node has used multicast.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
+
+from weave.ipam.v1 import ipam_pb2
+from weave.router.v1 import router_pb2 as pb
+from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
+from weave_model.errors import DomainError
+from weave_model.groups import BROADCASTS
+from weave_model.peer import PeerName
+from weave_model.prefix import Family, Prefix
+from weave_router.config import Config
+from weave_router.core.attach.attachments import Phase, Record
+from weave_router.core.planner import groups
+from weave_router.core.rules import multicast as rules
+from weave_router.documents import follow_documents
+from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.multicast import codec, copier, members
+from weave_router.node.node import Node
+from weave_router.problems import Problem
+from weave_router.threads import run_in
+from weave_runtime import replication
+from weave_runtime.messages import read_all, read_interface, write_address, write_key
+from weave_runtime.status import domain_errors
+
+if TYPE_CHECKING:
+    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
+    from weave.ipam.v1.ipam_pb2_grpc import IpamAsyncStub
+
+KEY = AttachmentKey("weave", NODE_CONTAINER_ID, rules.DEVICE)
+# Between two rounds: at least this, and so many times the CPU time of the last one.
+_PAUSE_S, _PAUSE_FACTOR = 0.1, 4
+_RETRY_S = 2.0
+_CALL_TIMEOUT_S = 5.0
+_WARN_AGAIN_S = 60.0
+_LIMITS = {
+    "groups": f"{groups.MAX_GROUPS_OF_POD} groups",
+    rules.JOINS: f"{rules.LIMITS[rules.JOINS][0]} reports of joins per second",
+    rules.BROADCASTS: f"{rules.LIMITS[rules.BROADCASTS][0]} broadcasts per second",
+}
+
+log = logging.getLogger(__name__)
+
+
+class Multicast:
+    """Does nothing before `start`. Belongs to one event loop."""
+
+    def __init__(self, node: Node, config: Config) -> None:
+        self._node = node
+        self._config = config
+        # Its own thread, so that no attach and no route waits for it.
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="multicast")
+        self._opened = contextlib.ExitStack()
+        self._woken = asyncio.Event()
+        self._is_started = False
+        self._is_used = False
+        self._off = "turned off by WEAVE_MULTICAST"
+        # The extra addresses of this node.
+        self.addresses: tuple[Prefix, ...] = ()
+        self._members: dict[str, groups.Member] = {}
+        # Links whose groups may have changed.
+        self._unread: set[str] = set()
+        self._documents: dict[PeerName, groups.Document] | None = None
+        self._applied: groups.Plan | None = None
+        self._warned: dict[tuple[str, str], float] = {}
+
+    @cached_property
+    def _nft(self) -> Nftables:
+        return self._opened.enter_context(contextlib.closing(Nftables()))
+
+    def start(self) -> None:
+        """Finds out whether the kernel can copy packets. Call it before the first plan."""
+        self._is_started = True
+        node, loop = self._node, asyncio.get_running_loop()
+        try:
+            self.addresses = copier.own_addresses()
+            if not self._config.multicast:
+                return
+            copier.try_out(self._nft, node.families if node.host.has_ipv6 else [Family.IPV4])
+            reports = self._opened.enter_context(members.Reports())
+            reports.listen()
+        except copier.REFUSALS as error:
+            self._off = f"it needs `dup` of nftables and NFLOG group {rules.LOG_GROUP}: {error}"
+            log.warning("multicast is off", extra={"reason": self._off})
+            return
+        loop.add_reader(reports.fileno(), self._on_reports, reports)
+        self._opened.callback(loop.remove_reader, reports.fileno())
+        self._off, self._is_used, node.has_multicast = "", bool(self.addresses), True
+        self._doubt_all()
+
+    def close(self) -> None:
+        """Ends the work in progress. Everything in the kernel stays."""
+        self._thread.shutdown()
+        self._opened.close()
+
+    def refresh(self) -> None:
+        """Pods, ring or peers have changed."""
+        if self._is_used or self._unread:
+            self._woken.set()
+
+    def attached(self, link: str) -> None:
+        """A pod is new. A former one may have had the same link."""
+        if link in self._members:
+            self._unread.add(link)
+        self.refresh()
+
+    async def reset(self) -> list[str]:
+        """Removes everything from the kernel of a node that is idle. Returns what stays."""
+        try:
+            if self._is_started:
+                await run_in(self._thread, partial(copier.remove, self._nft))
+        except copier.REFUSALS as error:
+            return [f"{rules.DEVICE}: {error}"]
+        self.addresses, self._applied = (), None
+        return []
+
+    @property
+    def refused(self) -> int:
+        """The memberships that are past a limit now."""
+        of_node = self._applied.refused if self._applied else 0
+        return of_node + sum(each.refused for each in self._members.values())
+
+    def status(self) -> pb.ListGroupsResponse:
+        """The groups as the kernel has them."""
+        answer, plan = pb.ListGroupsResponse(off=self._off, refused=self.refused), self._applied
+        if plan is not None:
+            answer.address = write_address(plan.own[0])
+            for group in plan.groups:
+                pods = (a for each in plan.local.get(group, ()) for a in each.addresses)
+                answer.groups.add(
+                    address=write_address(group),
+                    members=[write_address(a) for a in sorted(pods) if a.family is group.family],
+                    peers=sorted(str(end.peer) for end in plan.remote.get(group, ())),
+                )
+        return answer
+
+    async def follow(self, gossip: GossipAsyncStub) -> None:
+        """Follows the documents of all nodes forever."""
+
+        def learn(told: Mapping[PeerName, groups.Document]) -> None:
+            # gossip may have lost its state, while the members are still there.
+            known, had = {peer.name for peer in self._node.others}, self._documents or {}
+            self._documents = {**{p: d for p, d in had.items() if p in known}, **told}
+            self._is_used |= any(each.address for each in told.values())
+            self.refresh()
+
+        await follow_documents(gossip, codec.TOPIC, codec.read, learn)
+
+    async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
+        """Works forever."""
+        node, document = self._node, replication.OwnDocument(gossip, codec.TOPIC)
+        due, repairs = 0.0, 0
+        while not node.idle:
+            self._woken.clear()
+            began, faults, is_done = time.process_time(), [], False
+            # Whatever has damaged the other objects of the router may have damaged these.
+            is_due = time.monotonic() >= due or repairs != node.data_path.drift.repairs
+            if is_due:
+                due = time.monotonic() + node.settings.resync_interval_s
+                repairs = node.data_path.drift.repairs
+            try:
+                if self._off:
+                    is_done = await self._leave(document, ipam)
+                else:
+                    is_done = await self._round(document, ipam, is_due=is_due)
+            except (*copier.REFUSALS, DomainError) as error:
+                faults, due = [f"multicast cannot be updated: {error}"], 0.0
+            if self._applied and self._applied.refused:
+                faults.append("multicast has more members than a node serves: use fewer groups")
+            node.problems.tell("multicast", [Problem("multicast", text) for text in faults])
+            await asyncio.sleep(max(_PAUSE_S, _PAUSE_FACTOR * (time.process_time() - began)))
+            with contextlib.suppress(TimeoutError):
+                # Nothing reports a removed pod or a repair.
+                is_quiet = is_done and not self._is_used
+                async with asyncio.timeout(None if is_quiet else _RETRY_S):
+                    await self._woken.wait()
+        await asyncio.Future()
+
+    async def _round(
+        self, document: replication.OwnDocument, ipam: IpamAsyncStub, *, is_due: bool
+    ) -> bool:
+        """False: something is missing. Until ring and documents are known, all stays as found."""
+        node = self._node
+        if not node.data_path.stands:
+            # Joins before the first rules are not reported, so the sandboxes are read after them.
+            return False
+        if is_due and self._is_used:
+            self._doubt_all()
+        await self._read_members()
+        if not self._is_used:
+            return True
+        name, rings = node.own.name, node.mesh.rings
+        if name is None or not rings or self._documents is None:
+            return False
+        owned = {
+            a.family for a in self.addresses if (r := rings.get(a.family)) and r.owner_of(a) == name
+        }
+        if not owned >= rings.keys():
+            with domain_errors():
+                request = ipam_pb2.AllocateRequest(key=write_key(KEY))
+                answer = await ipam.Allocate(request, timeout=_CALL_TIMEOUT_S)
+            found = read_all(read_interface, answer.addresses, "addresses")
+            self.addresses = tuple(sorted(host for host, _ in found))
+        ring = rings.get(self.addresses[0].family)
+        if ring is None or node.idle:
+            return False
+        pods = (each for _, each in sorted(self._members.items()))
+        plan = groups.plan(name, self.addresses, pods, self._documents, ring)
+        if plan != self._applied or (is_due and node.settings.repairs_drift):
+            work = partial(copier.arrange, self._nft, plan, self._config.proc_sys)
+            await run_in(self._thread, work)
+            self._applied = plan
+        return await document.publish(codec.write(groups.Document(plan.own[0], (*plan.local,))))
+
+    async def _leave(self, document: replication.OwnDocument, ipam: IpamAsyncStub) -> bool:
+        """Undoes what a former process did. The document goes last, and so says what is left."""
+        name = self._node.own.name
+        told = (self._documents or {}).get(name) if name else None
+        if not self.addresses and not (told and told.address):
+            return True
+        await run_in(self._thread, partial(copier.remove, self._nft))
+        with domain_errors():
+            await ipam.Release(ipam_pb2.ReleaseRequest(key=write_key(KEY)), timeout=_CALL_TIMEOUT_S)
+        self.addresses = ()
+        return await document.publish(codec.write(groups.Document()))
+
+    async def _read_members(self) -> None:
+        records = {record.link: record for record in self._node.attachments}
+        self._members = {link: each for link, each in self._members.items() if link in records}
+        self._unread &= records.keys()
+        if self._is_used:
+            self._unread |= records.keys() - self._members.keys()
+        has_ipv4 = Family.IPV4 in self._node.families
+        for link in [link for link in self._unread if records[link].phase is Phase.ACTIVE]:
+            self._unread.discard(link)
+            work = partial(members.read, records[link], self._members.get(link), has_ipv4=has_ipv4)
+            try:
+                found = self._members[link] = await run_in(self._thread, work)
+            except (OSError, DomainError) as error:
+                log.debug("could not read groups", extra={"link": link, "reason": str(error)})
+                continue
+            self._is_used |= any(group not in BROADCASTS for group in found.groups)
+            if found.refused:
+                self._warn(records[link], "groups")
+
+    def _doubt_all(self) -> None:
+        self._unread.update(record.link for record in self._node.attachments)
+
+    def _doubt(self, link: str) -> None:
+        self._unread.add(link)
+        self.refresh()
+
+    def _on_reports(self, reports: members.Reports) -> None:
+        try:
+            found = set(reports.read())
+        except OSError:
+            found = {(record.link, rules.REPORT) for record in self._node.attachments}
+        for link, kind in found:
+            if (record := self._node.attachments.of_link(link)) is None:
+                continue
+            if kind in _LIMITS:
+                self._warn(record, kind)
+            if kind == rules.REPORT:
+                self._doubt(link)
+            elif kind == rules.JOINS:
+                # The reports of the next second may be dropped without notice.
+                asyncio.get_running_loop().call_later(_RETRY_S, self._doubt, link)
+            elif not self._is_used:
+                self._is_used = True
+                self.refresh()
+
+    def _warn(self, record: Record, limit: str) -> None:
+        now, workload = time.monotonic(), record.attachment.workload
+        self._warned = {key: at for key, at in self._warned.items() if now - at < _WARN_AGAIN_S}
+        if (record.link, limit) not in self._warned:
+            self._warned[record.link, limit] = now
+            pod = f"{workload.namespace}/{workload.name}" if workload.name else str(record.key)
+            log.warning("a pod exceeded its limit of %s", _LIMITS[limit], extra={"pod": pod})

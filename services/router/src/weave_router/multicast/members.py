@@ -1,0 +1,93 @@
+"""Finds the groups of pods. A report of IGMP or MLD only says which sandbox to read."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import struct
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from weave_model.groups import RANGES
+from weave_model.prefix import Family, Prefix
+from weave_netlink import wire
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_router.core.attach.attachments import Record
+from weave_router.core.mtu import MIN_IPV6_MTU
+from weave_router.core.planner import groups
+from weave_router.core.rules.multicast import LOG_GROUP
+from weave_router.kernel.netlink import links, routes
+from weave_router.kernel.pods import entry, namespace
+
+# linux/netfilter/nfnetlink_log.h
+_CONFIG = 4 << 8 | 1
+_BIND = wire.u8(1, 1)
+_NO_PAYLOAD = wire.attribute(2, struct.pack(">IBx", 0, 1))
+_GATHER_50_MS = wire.attribute(4, struct.pack(">I", 5))
+_IN_DEVICE, _PREFIX = 4, 10
+# A pod decides how long its lists are. This holds more than 1,000 groups.
+_READ_BYTES = 1 << 17
+
+
+class Reports(NetlinkSocket):
+    """The log group of `core.rules.multicast`."""
+
+    def __init__(self) -> None:
+        super().__init__(NETLINK_NETFILTER)
+
+    def listen(self) -> None:
+        """Raises OSError if the kernel has no such log, or another program has the group."""
+        payload = struct.pack(">BBH", 0, 0, LOG_GROUP) + _BIND + _NO_PAYLOAD + _GATHER_50_MS
+        self.execute_all([wire.Request(_CONFIG, 0, payload, f"NFLOG group {LOG_GROUP}")])
+        self._socket.setblocking(False)
+
+    def read(self) -> Iterator[tuple[str, str]]:
+        """The link and the prefix of some packets. Raises OSError if others were lost."""
+        for message in self._receive():
+            found = wire.parse_attributes(message.payload, 4)
+            with contextlib.suppress(KeyError, OSError):
+                link = socket.if_indextoname(int.from_bytes(found[_IN_DEVICE]))
+                yield link, wire.read_text(found[_PREFIX])
+
+
+def read(record: Record, before: groups.Member | None, *, has_ipv4: bool) -> groups.Member:
+    """A pod with its groups. `has_ipv4`: of the overlay. Not for the main thread.
+
+    Raises OSError or DomainError.
+    """
+    with NetlinkSocket() as netlink:
+        link = links.decode(netlink.get(links.get(record.link)))
+    with entry.open_sandbox(record.attachment.netns_path, record.identity) as sandbox:
+        # With several interfaces, the route would change the one that the pod sends from.
+        if not has_ipv4 and not record.is_separate:
+            namespace.visit(sandbox, lambda: _leave_room(link.peer_index))
+        joined = namespace.visit(sandbox, lambda: list(_joined(str(link.peer_index).encode())))
+    return groups.member(record.link, link.index, record.attachment.addresses, joined, before)
+
+
+def _leave_room(index: int) -> None:
+    """The kernel does not fragment VXLAN over IPv6, so the pod must send smaller fragments."""
+    route = routes.with_locked_mtu(index, RANGES[Family.IPV6], MIN_IPV6_MTU, routes.LOCAL_TABLE)
+    with NetlinkSocket() as netlink:
+        netlink.execute_all([route])
+
+
+def _joined(index: bytes) -> Iterator[Prefix]:
+    device = b""
+    for line in _lines("igmp"):
+        if not line.startswith(b"\t"):
+            device = line.split()[0]
+        elif device == index:
+            yield Prefix.from_bytes(int(line.split()[0], 16).to_bytes(4, sys.byteorder), 32)
+    for device, _, group, *_ in map(bytes.split, _lines("igmp6")):
+        if device == index:
+            yield Prefix.from_bytes(bytes.fromhex(group.decode()), 128)
+
+
+def _lines(name: str) -> list[bytes]:
+    try:
+        with Path("/proc/thread-self/net", name).open("rb") as file:
+            return file.readlines(_READ_BYTES)
+    except FileNotFoundError:
+        return []

@@ -1,0 +1,65 @@
+"""Multicast takes each kind of path. In the virtual machine, the kernel's WireGuard encrypts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.lab import encrypted_lab
+from tests.lab.multicast import DUAL_STACK, GROUPS, assert_groups_work, shell
+from tests.lab.test_paths import paths
+from weave.router.v1 import router_pb2
+from weave_lab import Lab, LabSpec
+
+pytestmark = pytest.mark.lab
+
+_PROGRAMS = Path(__file__).parents[2] / "services/router/bpf/build/flow_cache.o"
+# Counts what enters a node and is neither WireGuard nor the mesh, and is larger than a trial.
+_WATCH = """nft 'table netdev watch { chain c { type filter hook ingress device eth0 priority 0
+    meta l4proto != tcp th dport != 6785-6786 meta length > 300 counter; }; }'"""
+
+
+@pytest.mark.parametrize("relays", [False, pytest.param(True, marks=pytest.mark.nightly)])
+def test_copies_are_encrypted(relays: bool) -> None:
+    secret = "a-long-secret-for-the-groups"
+    with encrypted_lab.encrypted_lab("t-castwg", secret, 2 + relays, variables=DUAL_STACK) as lab:
+        source, *pods = [node.pod("a") for node in lab.nodes()]
+        encrypted_lab.wait(lab, encrypted_lab.is_encrypted)
+        if relays:
+            lab.cut("n1", "n3")
+            encrypted_lab.until(lambda: paths(source.node)["n3"]["Kind"] != "relay")
+        shell(pods[-1].node, _WATCH)
+
+        assert_groups_work(source, pods)
+
+        assert "packets 0 " in shell(pods[-1].node, "nft list table netdev watch")
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("variables", "kind", "groups"),
+    [
+        ({**DUAL_STACK, "WEAVE_DIRECT": "1"}, "direct", GROUPS),
+        (
+            {**DUAL_STACK, "WEAVE_FAST_PATH": "auto", "WEAVE_PROGRAMS": str(_PROGRAMS)},
+            "vxlan",
+            GROUPS,
+        ),
+        ({**DUAL_STACK, "WEAVE_BASE_PORT": "6793", "NO_MASQ_LOCAL": "0"}, "vxlan", GROUPS),
+        ({"IPALLOC_RANGE": "fd00:32::/64"}, "vxlan", GROUPS[-1:]),
+    ],
+    ids=["direct", "fast-path", "other-port", "only-ipv6"],
+)
+def test_members_get_each_datagram_once(
+    variables: dict[str, str], kind: str, groups: tuple[str, ...]
+) -> None:
+    with Lab.up(LabSpec(name="t-castpath", nodes=2, environment=variables)) as lab:
+        n1, n2 = lab.nodes()
+        source, *pods = n1.add_pod("a"), n1.add_pod("b"), n2.add_pod("c")
+        encrypted_lab.until(lambda: paths(n1)["n2"]["Kind"] != kind)
+        with encrypted_lab.router_of(n1) as router:
+            status = router.GetStatus(router_pb2.GetStatusRequest())
+        assert bool(status.fast_path.reason) != ("WEAVE_FAST_PATH" in variables)
+
+        assert_groups_work(source, pods, groups)
