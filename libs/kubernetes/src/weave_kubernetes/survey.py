@@ -134,10 +134,10 @@ async def read_pods(api: ApiClient, node: str) -> dict[str, tuple[Prefix, ...]]:
     }
 
 
-async def read_agent_ranges(api: ApiClient, namespace: str) -> tuple[Prefix, ...]:
+async def read_agent_ranges(api: ApiClient, namespace: str, name: str) -> tuple[Prefix, ...]:
     """IPALLOC_RANGE of a pod of weave-net that a rollout has not replaced yet."""
     path = f"/api/v1/namespaces/{namespace}/pods"
-    for pod in await _page(api, path, labelSelector="name=weave-net", limit="50"):
+    for pod in await _page(api, path, labelSelector=f"name={name}", limit="50"):
         # A pod that ends may be left from an uninstall.
         if not _at(pod, "metadata", "deletionTimestamp"):
             for container in _at(pod, "spec", "containers") or ():

@@ -161,6 +161,9 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         parse=parse_range,
         help="with --range-from-cluster: replaces the pod CIDR at a first install",
     )
+    migration_from: tuple[Prefix, ...] = option(
+        (), parse=parse_range, help="pod CIDRs of an old network, which cause no warnings"
+    )
     conn_limit: int = option(
         DEFAULT_CONN_LIMIT,
         env="CONN_LIMIT",

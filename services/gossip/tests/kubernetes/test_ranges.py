@@ -15,6 +15,7 @@ from weave_gossip.kubernetes.ranges.choice import joined
 from weave_kubernetes.survey import NODES, SERVICE_CIDRS, SYSTEM, WORKS, prefixes
 from weave_kubernetes.testing.api_server import node
 from weave_runtime import cluster_ranges, removal
+from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 OLD, USUAL = "10.32.0.0/12", "10.244.0.0/16"
@@ -244,3 +245,27 @@ async def test_unreachable_api_server_inside_the_range_counts_as_a_service(serve
     await agent(server, tmp_path, OLD, "10.43.0.1").start((), ())
 
     assert joined(cluster_ranges.read(tmp_path).services) == "10.43.0.1/32"
+
+
+@pytest.mark.parametrize("settings", [{}, proxy("clusterCIDR: 10.32.0.0/11")])
+async def test_old_range_causes_no_warning_during_and_after_a_migration(server, tmp_path, settings):
+    old_pod = pod("10.32.0.5")
+    await fill(server, settings | sliced("10.32.0.0/24") | kubeadm(f"podSubnet: {OLD}") | old_pod)
+    during = agent(server, tmp_path, "10.48.0.0/12", migration_from=prefixes(OLD))
+    await during.start((), ())
+    assert cluster_ranges.read(tmp_path).warnings == ()
+
+    keeping = asyncio.create_task(during.keep_record())
+    await eventually(lambda: keeper.FORMER_KEY in server.objects.get(RECORD, {}).get("data", ()))
+    await cancel_until_done(keeping)
+    await server.delete(*old_pod)
+    await agent(server, tmp_path, "10.48.0.0/12").start((), ())
+    assert cluster_ranges.read(tmp_path).warnings == ()
+
+
+async def test_kube_proxy_must_cover_both_ranges_of_a_migration(server, tmp_path):
+    await fill(server, proxy(f"clusterCIDR: {OLD}"))
+
+    await agent(server, tmp_path, "10.48.0.0/12", migration_from=prefixes(OLD)).start((), ())
+
+    assert "to 10.32.0.0/11" in dict(cluster_ranges.read(tmp_path).warnings)["cluster-range"]

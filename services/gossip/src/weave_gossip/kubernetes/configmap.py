@@ -186,7 +186,7 @@ class ConfigMapCoordination:
                 made = {
                     "apiVersion": "v1",
                     "kind": "ConfigMap",
-                    "metadata": {"name": self._name, "labels": {"name": "weave-net"}},
+                    "metadata": {"name": self._name, "labels": {"name": self._name}},
                     "data": {data_key: text},
                 }
                 return await self._api.request("POST", self._folder, made)

@@ -4,6 +4,7 @@
 
 A secret in the manifests would be public, or another one with each rendering. This Job never reads
 or changes a Secret. `--introduce`: the agents accept peers without a secret, so one may be added.
+SECRET is the name of the DaemonSet with `-mesh`.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ log = logging.getLogger(__name__)
 
 async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool = False) -> str:
     """Returns a line for the log. Raises ApiAway and ApiRefused."""
-    agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/weave-net")
+    owner = name.removesuffix("-mesh")
+    agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{owner}")
     if (agents.get("status") or {}).get("numberReady") and not introduces:
         return (
             f"agents are running, and a new secret would split their mesh; if the Secret {name} "
@@ -35,7 +37,7 @@ async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool 
     secret = {
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": {"name": name, "labels": {"name": "weave-net"}},
+        "metadata": {"name": name, "labels": {"name": owner}},
         "stringData": {"password": secrets.token_hex(24)},
     }
     try:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import set_taint
+from weave_model.footprint import FOOTPRINT
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.logs import once_per
 
@@ -19,7 +20,7 @@ log.addFilter(once_per(60))
 # cni-shim of this node answers 200 here when an ADD would succeed.
 READY_HOST, READY_PORT, READY_PATH = "127.0.0.1", 6788, "/readyz"
 # The router names its problems at the same path.
-ROUTER_PORT = 6784
+ROUTER_PORT = FOOTPRINT.router_http_port
 _WARNING = "warning: "
 # Short, because operators wait for a new node to become ready.
 ASK_S = 1.0

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
@@ -139,5 +140,5 @@ def _unreached_text(names: frozenset[str], reasons: Mapping[str, str]) -> str:
     shown = ", ".join(sorted(names)[:_NAMES])
     more = f" and {len(names) - _NAMES} more" if len(names) > _NAMES else ""
     reason = next((reasons[name] for name in sorted(names) if reasons[name]), "")
-    advice = reason or "is TCP port 6783 open between the nodes?"
+    advice = reason or f"is TCP port {FOOTPRINT.port} open between the nodes?"
     return f"No mesh link leads to {shown}{more}: {advice}"

@@ -22,6 +22,7 @@ from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
 from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_kubernetes.api import ApiClient, ApiRefused, Object
+from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.survey import NODES, WORKS
 from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_model.errors import DomainError
@@ -75,17 +76,24 @@ async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
 
 
 async def _clean_node_objects(api: ApiClient) -> None:
-    """Removes our taint, also where the agent is down, and the word that weave-net is up."""
+    """Removes our taint, the marks of a migration, and the word that weave-net is up."""
 
-    def marks(node: Object) -> tuple[str, bool, bool]:
+    def marks(node: Object) -> tuple[str, bool, bool, bool]:
         keys = [each.get("key") for each in (node.get("spec") or {}).get("taints") or ()]
         said = [each.get("reason") for each in (node.get("status") or {}).get("conditions") or ()]
-        return node["metadata"]["name"], NOT_READY in keys, WORKS in said
+        metadata = node["metadata"]
+        named = {*(metadata.get("labels") or ()), *(metadata.get("annotations") or ())}
+        return metadata["name"], NOT_READY in keys, WORKS in said, bool(named & {LABEL, ANNOTATION})
 
     patch = {"status": {"conditions": [{"type": "NetworkUnavailable", "reason": "WeaveIsRemoved"}]}}
     try:
         nodes, _ = await api.list_as(NODES, marks)
-        for name, is_tainted, is_up in nodes:
+        for name, is_tainted, is_up, has_migrated in nodes:
+            if has_migrated:
+                # With the label, the next install would switch the node at once.
+                unmark = {"metadata": {"labels": {LABEL: None}, "annotations": {ANNOTATION: None}}}
+                kind = "application/merge-patch+json"
+                await api.request("PATCH", f"{NODES}/{name}", unmark, kind=kind)
             if is_tainted:
                 await set_taint(api, name, NOT_READY, is_wanted=False)
             if is_up:

@@ -36,14 +36,21 @@ def first_ranges(survey: Survey) -> tuple[Prefix, ...]:
 
 
 def compare(
-    ranges: tuple[Prefix, ...], survey: Survey, pods: Mapping[str, tuple[Prefix, ...]]
+    ranges: tuple[Prefix, ...],
+    survey: Survey,
+    pods: Mapping[str, tuple[Prefix, ...]],
+    old: tuple[Prefix, ...] = (),
 ) -> ClusterRanges:
-    """Finds the addresses of Services in `ranges`, and all mismatches. `pods` are this node's."""
+    """Finds the addresses of Services in `ranges`, and all mismatches. `pods` are this node's.
+
+    `old`: the ranges of the other network during a migration.
+    """
+    used = (*ranges, *old)
     cidrs = survey.service_cidrs or _around(survey.service_addresses, _SERVICE_LENGTH)
     # A CIDR that contains a whole range would leave no address for pods.
     inner = [cidr for cidr in cidrs if not any(map(cidr.contains, ranges))]
     services = tuple(intersect(ranges, (*inner, *survey.service_addresses)))
-    warnings: list[Mismatch] = [("cluster-range", text) for text in _masquerades(ranges, survey)]
+    warnings: list[Mismatch] = [("cluster-range", text) for text in _masquerades(used, survey)]
     if shared := [cidr for cidr in survey.service_cidrs or services if overlap([cidr], ranges)]:
         text = f"Services use {_some(shared)}, which overlaps the pod range {joined(ranges)}. "
         text += (
@@ -55,7 +62,7 @@ def compare(
             text += f"Create these pods again: {_some(names)}. "
         text += "To end the overlap, install weave-net again with other ipam.ranges"
         warnings.append(("service-overlap", text))
-    if names := [f"{n} ({joined(held)})" for n, held in pods.items() if subtract(held, ranges)]:
+    if names := [f"{n} ({joined(held)})" for n, held in pods.items() if subtract(held, used)]:
         text = (
             f"Pods have addresses outside the range {joined(ranges)}: {_some(names)}. "
             "They are on another network: create them again"
@@ -72,7 +79,8 @@ def joined(ranges: Iterable[Prefix]) -> str:
 def _masquerades(ranges: tuple[Prefix, ...], survey: Survey) -> Iterator[str]:
     harm = "pods that call a Service, and policies then see a node as the client"
     ours = joined(ranges)
-    remedy = f"Set kube-proxy's clusterCIDR to {ours}, and restart it"
+    cover = joined(_around(ranges, dict.fromkeys(Family, 128)))
+    remedy = f"Set kube-proxy's clusterCIDR to {cover}, and restart it"
     if survey.masquerades_all:
         yield f"kube-proxy has masqueradeAll, so it masquerades {harm}. Set it to false"
     if (mode := survey.detect_local_mode) in ("NodeCIDR", "BridgeInterface"):

@@ -35,6 +35,8 @@ log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
 
 KEY = "ranges"
+# The ranges of a former network. Nodes and kubeadm still name them after a migration.
+FORMER_KEY = "migrated-from"
 RETRY_S = 1.0
 # Running nodes write a lost record again after this time. A new node asks three times as long.
 REPAIR_S = 5.0
@@ -100,6 +102,10 @@ class RangeKeeper:
             if UNINSTALL_KEY not in entries and (self._may_replace or KEY not in entries):
                 with suppress(DomainError):
                     await self._record()
+            former = joined(self._config.migration_from).encode()
+            if former and UNINSTALL_KEY not in entries and FORMER_KEY not in entries:
+                with suppress(DomainError):
+                    await self._coordination.compare_and_swap(FORMER_KEY, 0, former)
             await pulse(REPAIR_S)
 
     def close(self) -> None:
@@ -133,8 +139,9 @@ class RangeKeeper:
 
     async def _propose(self, last: Ranges, *, is_patient: bool) -> Ranges:
         """Empty: other nodes may have ranges, and get time to write them."""
-        namespace = self._config.coordination.partition(":")[2].partition("/")[0]
-        if ranges := await read_agent_ranges(self._api, namespace or "kube-system") or last:
+        namespace, _, name = self._config.coordination.partition(":")[2].partition("/")
+        agents = namespace or "kube-system", name or "weave-net"
+        if ranges := await read_agent_ranges(self._api, *agents) or last:
             return ranges
         survey = await read_survey(self._api, self._config.kube_node)
         has_ring = await self._coordination.get("ipam/genesis/4") is not None
@@ -154,8 +161,24 @@ class RangeKeeper:
             return
         if not survey.service_addresses:
             survey.service_addresses.update(intersect(self._api_addresses, self._ranges))
+        old = self._config.migration_from
+        found = compare(self._ranges, survey, pods, old)
+        if survey.proxy_cidrs is None and "cluster-range" in dict(found.warnings):
+            former = old or await self._former()
+            survey.pod_cidrs = tuple(each for each in survey.pod_cidrs if subtract([each], former))
+            survey.slices = {each for each in survey.slices if not intersect([each], former)}
+            found = compare(self._ranges, survey, pods, old)
         self._is_surveyed = True
-        self._tell(compare(self._ranges, survey, pods))
+        self._tell(found)
+
+    async def _former(self) -> Ranges:
+        entries = self._coordination.entries.items
+        entry = entries.get(FORMER_KEY)
+        # At the start, the watch has not brought the entries yet.
+        if not entries:
+            with suppress(DomainError):
+                entry = await self._coordination.get(FORMER_KEY)
+        return prefixes(entry.value.decode(errors="replace")) if entry else ()
 
     def _tell(self, ranges: cluster_ranges.ClusterRanges) -> None:
         try:
