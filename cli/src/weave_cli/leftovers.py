@@ -45,9 +45,8 @@ def remove(places: Places, *, force: bool) -> str:
             f"the device {_BRIDGE} still exists: start the services and run `weave reset` first,"
             " or add --force"
         )
-    conflist = places.conf_dir / host_files.CONFLIST
     paths = [
-        *([conflist] if host_files.is_our_conflist(conflist) else []),
+        *host_files.our_conflists(places.conf_dir),
         *host_files.our_executables(places.bin_dir),
         *(places.state_dir / name for name in host_files.STATE_FOLDERS),
         *_children(places.run_dir),

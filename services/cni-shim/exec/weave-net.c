@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <sys/un.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -36,6 +37,9 @@
 #define PLANNED_S 60
 /* While this file exists, STATUS succeeds: a failure would make Kubernetes evict running pods (kubelet.py). */
 #define KUBERNETES "/run/weave/cni/kubernetes"
+/* During a migration: a line with the name of the old network's plugin, then its configuration (migration.py). */
+#define OLD_PLUGIN "/var/lib/weave/cni/old-plugin-1"
+#define OLD_TIMEOUT_S 10
 
 enum { ERR_ENV = 4, ERR_IO = 5, ERR_NETNS = 8, ERR_TRY_AGAIN = 11, ERR_NOT_AVAILABLE = 50 };
 enum { HEADER = 16 };
@@ -206,6 +210,30 @@ static int mount_sandbox(const char *netns, const char *path) {
     return fd < 0 || close(fd) || mount(netns, path, NULL, MS_BIND, NULL);
 }
 
+/* The pod may be one of the old network. Its plugin needs the host's files and tools, so the daemon cannot run it.
+ * Only eth0 counts, because Weave Net frees the address of a container whatever the interface is.
+ * A failure is only reported: the old agent may be gone for good, and the pod must still end. */
+static void pass_del_on(void) {
+    char name[64] = "", path[4096], *end, *folders = getenv("CNI_PATH"), *interface = getenv("CNI_IFNAME");
+    if (!folders || !interface || strcmp(interface, "eth0") || getenv("WEAVE_PASSED_ON")) return;
+    int status = -1, fd = open(OLD_PLUGIN, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 || read(fd, name, sizeof name - 1) < 0 || !(end = strchr(name, '\n'))) return;
+    *end = 0;
+    pid_t child = fork();
+    if (!child) {
+        int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+        if (lseek(fd, end + 1 - name, SEEK_SET) < 0 || dup2(fd, 0) < 0 || dup2(null, 1) < 0 || dup2(null, 2) < 0) _exit(1);
+        setenv("WEAVE_PASSED_ON", "1", 1);
+        for (char *rest = strdup(folders), *folder; (folder = strsep(&rest, ":"));)
+            if (snprintf(path, sizeof path, "%s/%s", folder, name) < (int)sizeof path) execl(path, path, (char *)NULL);
+        _exit(1);
+    }
+    limit_time(OLD_TIMEOUT_S);
+    if (child > 0 && waitpid(child, &status, 0) < 0) kill(child, SIGKILL);
+    limit_time(0);
+    if (status) fprintf(stderr, "the DEL of the old network's plugin %s failed\n", name);
+}
+
 int main(int argc, char **argv) {
     signal(SIGPIPE, SIG_IGN); /* write() reports a daemon that dies during the call */
     sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_alarm}, NULL);
@@ -252,6 +280,7 @@ int main(int argc, char **argv) {
     int code = ask_daemon(length, is_status && !is_planned() ? RESTART_MS : 0);
     limit_time(0);
     if (is_shown && !umount2(path, MNT_DETACH)) unlink(path);
+    if (is_del && strcmp(name, "weave-ipam")) pass_del_on();
     if (code >= 0) return code;
     if (is_del)
         return spool(length) ? fail(ERR_TRY_AGAIN, "weave-net does not answer and the DEL cannot be stored", strerror(errno)) : 0;

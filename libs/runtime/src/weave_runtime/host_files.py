@@ -1,7 +1,7 @@
 """Recognises our own files in the CNI directories of a host, and renames those of others.
 
-Weave Net's plugin and conflist have the same names as ours. We never delete files of other
-programs. If one is in the way, it gets another name. An uninstall gives it its old name back.
+Weave Net's plugin and conflist have the same names as ours. Only the finish of a migration deletes
+files of other programs. One that is in the way gets another name, until an uninstall.
 """
 
 from __future__ import annotations
@@ -10,8 +10,12 @@ import json
 import os
 from pathlib import Path
 
-CONFLIST = "10-weave.conflist"
-EXECUTABLES = ("weave-net", "weave-ipam")
+from weave_model.footprint import FOOTPRINT
+
+# The first sorts before the conflists of Weave Net and flannel.
+EARLY_CONFLIST, _USUAL_CONFLIST = "05-weave.conflist", "10-weave.conflist"
+CONFLIST = _USUAL_CONFLIST if FOOTPRINT.is_default else EARLY_CONFLIST
+EXECUTABLES = ("weave-net", "weave-ipam") if FOOTPRINT.is_default else (FOOTPRINT.executable,)
 # Our copies of reference plugins, for hosts without a usable one.
 PLUGIN_COPIES = {"portmap": "weave-portmap", "bandwidth": "weave-bandwidth"}
 # Runtimes read only *.conf, *.conflist and *.json.
@@ -45,6 +49,11 @@ def is_our_conflist(path: Path) -> bool:
         return bool(first["type"] == EXECUTABLES[0]) and {"ips", "mac"} <= capabilities
     except (OSError, ValueError, LookupError, TypeError, AttributeError):
         return False
+
+
+def our_conflists(conf_dir: Path) -> list[Path]:
+    """Our conflists under any of their names, in the order of a runtime."""
+    return list(filter(is_our_conflist, (conf_dir / EARLY_CONFLIST, conf_dir / _USUAL_CONFLIST)))
 
 
 def set_aside(path: Path) -> Path:

@@ -9,6 +9,8 @@ from pathlib import Path
 from weave_cni_shim.chain import AUTO, NONE
 from weave_cni_shim.core.add_options import MTU_RANGE
 from weave_cni_shim.core.conflist import CHAINABLE
+from weave_model.prefix import Prefix
+from weave_model.usable import parse_range
 from weave_runtime.addresses import hide_password, parse_listener, parse_socket
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder, parse_int, parse_interval
@@ -90,6 +92,11 @@ class Config(CommonOptions):
     exclusive: bool = option(
         False,
         help="rename other configurations that a runtime would use instead of weave-net",
+    )
+    migration_from: tuple[Prefix, ...] = option(
+        (),
+        parse=parse_range,
+        help="pod CIDRs of an old network; new pods get that one until the node is switched",
     )
     chain: tuple[str, ...] = option(
         (AUTO,),

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from weave_model.attachment import NETWORK
 from weave_runtime import host_files
 
 # The file names that libcni reads.
-_SUFFIXES = (".conf", ".conflist", ".json")
+SUFFIXES = (".conf", ".conflist", ".json")
 
 log = logging.getLogger(__name__)
 
@@ -24,13 +24,16 @@ log = logging.getLogger(__name__)
 class Precedence:
     """Finds files that sort before our conflist. With `exclusive` it renames them."""
 
-    def __init__(self, conflist: Path, *, exclusive: bool = False) -> None:
+    def __init__(
+        self, conflist: Path, *, exclusive: bool = False, applies: Callable[[], bool] = lambda: True
+    ) -> None:
+        self._applies = applies
         self._conflist = conflist
         self._exclusive = exclusive
 
     def why_not_first(self) -> str:
         """The file that new pods use instead of ours. Empty: there is none."""
-        for path in self._before_ours():
+        for path in self._before_ours() if self._applies() else ():
             if not self._exclusive:
                 return (
                     f"{path} sorts before {self._conflist.name}, so new pods get another network: "
@@ -53,7 +56,7 @@ class Precedence:
                 return
             path = self._conflist.with_name(name)
             is_folder = path.is_dir() and not path.is_symlink()
-            if name.endswith(_SUFFIXES) and not is_folder and not _leads_to_us(path):
+            if name.endswith(SUFFIXES) and not is_folder and not _leads_to_us(path):
                 yield path
 
 
@@ -64,7 +67,7 @@ def _leads_to_us(path: Path) -> bool:
         words = set(_words(json.loads(path.read_bytes())))
     except (OSError, ValueError, RecursionError):
         return False
-    ours = {NETWORK, host_files.EXECUTABLES[0], host_files.CONFLIST}
+    ours = {NETWORK, host_files.EXECUTABLES[0], host_files.CONFLIST, host_files.EARLY_CONFLIST}
     return any(word.rpartition("/")[2] in ours for word in words)
 
 

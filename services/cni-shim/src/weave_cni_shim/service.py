@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -15,10 +16,11 @@ from weave_cni_shim.core.versions import SUPPORTED
 from weave_cni_shim.counters import Counters
 from weave_cni_shim.errors import AlreadyAttached
 from weave_cni_shim.install import HostFiles
+from weave_cni_shim.migration import SwitchedConflist
 from weave_cni_shim.readiness import Readiness
 from weave_cni_shim.spool import Spool
 from weave_model.attachment import why_never_an_interface
-from weave_model.errors import Invalid
+from weave_model.errors import DomainError, Invalid
 from weave_runtime.messages import read_all, read_host, read_key, read_workload
 from weave_runtime.store import unreadable
 
@@ -35,7 +37,9 @@ class CniService(cni_pb2_grpc.CniServicer):
         counters: Counters,
         spool: Spool,
         state_dir: Path | None = None,
+        migration: SwitchedConflist | None = None,
     ) -> None:
+        self._migration = migration
         self._state_dir = state_dir
         self._attacher = attacher
         self._ipam = ipam
@@ -90,6 +94,38 @@ class CniService(cni_pb2_grpc.CniServicer):
         addresses = [a.host for a in (await self._ipam.lookup(key)).addresses]
         await self._attacher.detach(key, request.netns_path, OwnAddresses(self._ipam))
         return cni_pb2.DetachResponse(addresses=map(str, addresses))
+
+    async def Migrate(
+        self, request: cni_pb2.MigrateRequest, context: Any
+    ) -> cni_pb2.MigrateResponse:
+        migration = self._migration
+        if migration is None or not migration.is_migrating:
+            return cni_pb2.MigrateResponse()
+        bin_dir = self._files.executable.parent
+        steps: dict[int, Callable[[], None]] = {
+            cni_pb2.MIGRATION_STEP_UNSPECIFIED: lambda: None,
+            cni_pb2.MIGRATION_STEP_SWITCH: migration.switch,
+            cni_pb2.MIGRATION_STEP_SWITCH_BACK: migration.switch_back,
+            cni_pb2.MIGRATION_STEP_REMOVE_OLD_FILES: lambda: migration.remove_old_files(bin_dir),
+            cni_pb2.MIGRATION_STEP_END: migration.end_migration,
+        }
+        if request.step not in steps:
+            raise Invalid(f"step {request.step} is not known")
+        refusal = ""
+        if request.step == cni_pb2.MIGRATION_STEP_SWITCH and not migration.is_wanted:
+            refusal = "; ".join(await self._readiness.reasons())
+        if not refusal:
+            try:
+                await asyncio.to_thread(steps[request.step])
+            except (DomainError, OSError) as error:
+                refusal = str(error)
+        return cni_pb2.MigrateResponse(
+            migrating=migration.is_migrating,
+            switched=migration.is_wanted,
+            has_old_network=migration.has_old_network,
+            ready=not self._readiness.last,
+            refusal=refusal,
+        )
 
     async def Withdraw(
         self, request: cni_pb2.WithdrawRequest, context: Any

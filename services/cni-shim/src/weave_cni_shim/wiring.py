@@ -20,8 +20,9 @@ from weave_cni_shim.core.conflist import render
 from weave_cni_shim.counters import Counters
 from weave_cni_shim.delegations import Delegations
 from weave_cni_shim.exec_server import ExecServer
-from weave_cni_shim.install import Conflist, HostFiles, install_executable
+from weave_cni_shim.install import HostFiles, install_executable
 from weave_cni_shim.lifecycle import Lifecycle
+from weave_cni_shim.migration import SwitchedConflist
 from weave_cni_shim.needs import Needs
 from weave_cni_shim.precedence import Precedence
 from weave_cni_shim.readiness import Readiness
@@ -53,9 +54,15 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         install(replaces_others=False)
     except NotReady as error:
         log.warning("%s", error)
-    conflist_path = config.conf_dir / host_files.CONFLIST
-    conflist = Conflist(conflist_path, render(mtu=config.mtu, chain=()), install)
-    chain = Chain(
+    conflist = SwitchedConflist(
+        config.conf_dir,
+        config.state_dir,
+        render(mtu=config.mtu, chain=()),
+        install,
+        chain=lambda: chain.names,
+        begins=bool(config.migration_from),
+    )
+    chain: Chain = Chain(
         config.chain,
         config.bin_dir,
         lambda versions: conflist.rewrite(
@@ -94,15 +101,19 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             ),
             conflist,
             on_ready=spool.try_again,
-            precedence=Precedence(conflist_path, exclusive=config.exclusive),
+            precedence=Precedence(
+                conflist.path,
+                exclusive=config.exclusive and not conflist.is_migrating,
+                applies=lambda: conflist.is_wanted,
+            ),
         )
         readiness.await_services(planned_restart.left_s(config.run_dir))
         address_adds = AddressAdds(ipam, attacher.turns, postpone=spool.keep)
         lifecycle = Lifecycle(attacher, address_adds, sources, spool, mtu=config.mtu)
         verbs = Verbs(lifecycle, sources, collector, ipam, router, readiness)
-        files = HostFiles(conflist, config.bin_dir / "weave-net")
+        files = HostFiles(conflist, config.bin_dir / host_files.EXECUTABLES[0])
         service = CniService(
-            attacher, ipam, readiness, files, verbs.counters, spool, config.state_dir
+            attacher, ipam, readiness, files, verbs.counters, spool, config.state_dir, conflist
         )
         server = Server(
             config.socket_path, group=config.socket_group, ready=lambda: "; ".join(readiness.last)

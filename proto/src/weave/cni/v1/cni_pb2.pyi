@@ -9,6 +9,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from weave.types.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -20,6 +21,37 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _MigrationStep:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _MigrationStepEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_MigrationStep.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    MIGRATION_STEP_UNSPECIFIED: _MigrationStep.ValueType  # 0
+    """Changes nothing."""
+    MIGRATION_STEP_SWITCH: _MigrationStep.ValueType  # 1
+    """Writes the conflist, so new pods get this network. It stays across restarts."""
+    MIGRATION_STEP_SWITCH_BACK: _MigrationStep.ValueType  # 2
+    """Removes the conflist, if the host has that of the old network."""
+    MIGRATION_STEP_REMOVE_OLD_FILES: _MigrationStep.ValueType  # 3
+    """Removes conflist, executables and database of the old network from a switched node."""
+    MIGRATION_STEP_END: _MigrationStep.ValueType  # 4
+    """Ends the migration of a switched node."""
+
+class MigrationStep(_MigrationStep, metaclass=_MigrationStepEnumTypeWrapper): ...
+
+MIGRATION_STEP_UNSPECIFIED: MigrationStep.ValueType  # 0
+"""Changes nothing."""
+MIGRATION_STEP_SWITCH: MigrationStep.ValueType  # 1
+"""Writes the conflist, so new pods get this network. It stays across restarts."""
+MIGRATION_STEP_SWITCH_BACK: MigrationStep.ValueType  # 2
+"""Removes the conflist, if the host has that of the old network."""
+MIGRATION_STEP_REMOVE_OLD_FILES: MigrationStep.ValueType  # 3
+"""Removes conflist, executables and database of the old network from a switched node."""
+MIGRATION_STEP_END: MigrationStep.ValueType  # 4
+"""Ends the migration of a switched node."""
+Global___MigrationStep: _TypeAlias = MigrationStep  # noqa: Y015
 
 @_typing.final
 class GetStatusRequest(_message.Message):
@@ -201,6 +233,62 @@ class DetachResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DetachResponse: _TypeAlias = DetachResponse  # noqa: Y015
+
+@_typing.final
+class MigrateRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STEP_FIELD_NUMBER: _builtins.int
+    step: Global___MigrationStep.ValueType
+    def __init__(
+        self,
+        *,
+        step: Global___MigrationStep.ValueType = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["step", b"step"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MigrateRequest: _TypeAlias = MigrateRequest  # noqa: Y015
+
+@_typing.final
+class MigrateResponse(_message.Message):
+    """The state after the step."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MIGRATING_FIELD_NUMBER: _builtins.int
+    SWITCHED_FIELD_NUMBER: _builtins.int
+    HAS_OLD_NETWORK_FIELD_NUMBER: _builtins.int
+    READY_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
+    migrating: _builtins.bool
+    """From a start with --migration-from until MIGRATION_STEP_END."""
+    switched: _builtins.bool
+    has_old_network: _builtins.bool
+    """The host has a CNI configuration of Weave Net or flannel."""
+    ready: _builtins.bool
+    """An ADD would succeed."""
+    refusal: _builtins.str
+    """Why the step was not taken. Empty: it was."""
+    def __init__(
+        self,
+        *,
+        migrating: _builtins.bool = ...,
+        switched: _builtins.bool = ...,
+        has_old_network: _builtins.bool = ...,
+        ready: _builtins.bool = ...,
+        refusal: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_old_network", b"has_old_network", "migrating", b"migrating", "ready", b"ready", "refusal", b"refusal", "switched", b"switched"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MigrateResponse: _TypeAlias = MigrateResponse  # noqa: Y015
 
 @_typing.final
 class WithdrawRequest(_message.Message):

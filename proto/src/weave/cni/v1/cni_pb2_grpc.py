@@ -49,6 +49,11 @@ class CniStub:
                 request_serializer=weave_dot_cni_dot_v1_dot_cni__pb2.DetachRequest.SerializeToString,
                 response_deserializer=weave_dot_cni_dot_v1_dot_cni__pb2.DetachResponse.FromString,
                 _registered_method=True)
+        self.Migrate = channel.unary_unary(
+                '/weave.cni.v1.Cni/Migrate',
+                request_serializer=weave_dot_cni_dot_v1_dot_cni__pb2.MigrateRequest.SerializeToString,
+                response_deserializer=weave_dot_cni_dot_v1_dot_cni__pb2.MigrateResponse.FromString,
+                _registered_method=True)
         self.Withdraw = channel.unary_unary(
                 '/weave.cni.v1.Cni/Withdraw',
                 request_serializer=weave_dot_cni_dot_v1_dot_cni__pb2.WithdrawRequest.SerializeToString,
@@ -82,6 +87,15 @@ class CniServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Migrate(self, request, context):
+        """Takes one step of a migration from another network (docs/migration.md). Idempotent. Does
+        nothing on a node that does not migrate. Caller: the container `weave`, which decides when a
+        step is safe for the cluster. Errors: INVALID_ARGUMENT (unknown step).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Withdraw(self, request, context):
         """Removes conflist and executables from the host until this process is restarted. Idempotent.
         Caller: weave reset.
@@ -107,6 +121,11 @@ def add_CniServicer_to_server(servicer, server):
                     servicer.Detach,
                     request_deserializer=weave_dot_cni_dot_v1_dot_cni__pb2.DetachRequest.FromString,
                     response_serializer=weave_dot_cni_dot_v1_dot_cni__pb2.DetachResponse.SerializeToString,
+            ),
+            'Migrate': grpc.unary_unary_rpc_method_handler(
+                    servicer.Migrate,
+                    request_deserializer=weave_dot_cni_dot_v1_dot_cni__pb2.MigrateRequest.FromString,
+                    response_serializer=weave_dot_cni_dot_v1_dot_cni__pb2.MigrateResponse.SerializeToString,
             ),
             'Withdraw': grpc.unary_unary_rpc_method_handler(
                     servicer.Withdraw,
@@ -195,6 +214,33 @@ class Cni:
             '/weave.cni.v1.Cni/Detach',
             weave_dot_cni_dot_v1_dot_cni__pb2.DetachRequest.SerializeToString,
             weave_dot_cni_dot_v1_dot_cni__pb2.DetachResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Migrate(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weave.cni.v1.Cni/Migrate',
+            weave_dot_cni_dot_v1_dot_cni__pb2.MigrateRequest.SerializeToString,
+            weave_dot_cni_dot_v1_dot_cni__pb2.MigrateResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,11 @@ class CniStub:
     """
     Detach: _grpc.UnaryUnaryMultiCallable[_cni_pb2.DetachRequest, _cni_pb2.DetachResponse]
     """Undoes Attach. Idempotent: an unknown key is success."""
+    Migrate: _grpc.UnaryUnaryMultiCallable[_cni_pb2.MigrateRequest, _cni_pb2.MigrateResponse]
+    """Takes one step of a migration from another network (docs/migration.md). Idempotent. Does
+    nothing on a node that does not migrate. Caller: the container `weave`, which decides when a
+    step is safe for the cluster. Errors: INVALID_ARGUMENT (unknown step).
+    """
     Withdraw: _grpc.UnaryUnaryMultiCallable[_cni_pb2.WithdrawRequest, _cni_pb2.WithdrawResponse]
     """Removes conflist and executables from the host until this process is restarted. Idempotent.
     Caller: weave reset.
@@ -61,6 +66,11 @@ class CniAsyncStub(CniStub):
     """
     Detach: _aio.UnaryUnaryMultiCallable[_cni_pb2.DetachRequest, _cni_pb2.DetachResponse]  # type: ignore[assignment]
     """Undoes Attach. Idempotent: an unknown key is success."""
+    Migrate: _aio.UnaryUnaryMultiCallable[_cni_pb2.MigrateRequest, _cni_pb2.MigrateResponse]  # type: ignore[assignment]
+    """Takes one step of a migration from another network (docs/migration.md). Idempotent. Does
+    nothing on a node that does not migrate. Caller: the container `weave`, which decides when a
+    step is safe for the cluster. Errors: INVALID_ARGUMENT (unknown step).
+    """
     Withdraw: _aio.UnaryUnaryMultiCallable[_cni_pb2.WithdrawRequest, _cni_pb2.WithdrawResponse]  # type: ignore[assignment]
     """Removes conflist and executables from the host until this process is restarted. Idempotent.
     Caller: weave reset.
@@ -94,6 +104,17 @@ class CniServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cni_pb2.DetachResponse, _abc.Awaitable[_cni_pb2.DetachResponse]]:
         """Undoes Attach. Idempotent: an unknown key is success."""
+
+    @_abc_1.abstractmethod
+    def Migrate(
+        self,
+        request: _cni_pb2.MigrateRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cni_pb2.MigrateResponse, _abc.Awaitable[_cni_pb2.MigrateResponse]]:
+        """Takes one step of a migration from another network (docs/migration.md). Idempotent. Does
+        nothing on a node that does not migrate. Caller: the container `weave`, which decides when a
+        step is safe for the cluster. Errors: INVALID_ARGUMENT (unknown step).
+        """
 
     @_abc_1.abstractmethod
     def Withdraw(

@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 
 from weave_model.attachment import NETWORK
+from weave_model.footprint import FOOTPRINT
 
 # Runtimes with a libcni before 1.3 refuse an unknown cniVersion. Newer ones choose the highest
 # version from cniVersions that they support (S17).
@@ -37,7 +38,7 @@ def render(
         # Runtimes pass only what a plugin declares. With this, a request for a host port
         # causes at least a warning.
         capabilities["portMappings"] = True
-    own: dict[str, object] = {"type": "weave-net", "capabilities": capabilities}
+    own: dict[str, object] = {"type": FOOTPRINT.executable, "capabilities": capabilities}
     if mtu:
         own["mtu"] = mtu
     chained = [_CHAINED[name] | {"type": (types or {}).get(name, name)} for name in chain]

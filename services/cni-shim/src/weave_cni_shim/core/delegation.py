@@ -18,7 +18,7 @@ from weave_model.prefix import Prefix, parse_address
 
 # A plain file name. It is only searched in the runtime's plugin directories.
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.\-]*")
-_OWN_NAMES = ("weave-net", "weave-ipam")
+_OWN_NAMES = ("weave-net", "weave-ipam", "weave-cni")
 # The longest text that is passed on from its stderr, or from an error that is not JSON.
 _TEXT_LIMIT = 4096
 
