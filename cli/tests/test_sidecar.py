@@ -8,6 +8,7 @@ from weave_cli.answers import Answers
 from weave_cli.sidecar.scheduling import Scheduling
 from weave_cli.sidecar.story import Line, Story
 from weave_client.testing.answers import UNIVERSE, gossip_status, ipam_status, router_status
+from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.taints import NOT_READY
 from weave_kubernetes.testing.fixtures import server
 from weave_runtime.cancelling import cancel_until_done
@@ -76,5 +77,28 @@ async def test_taint_stays_only_for_an_agent_that_removes_it(
         await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {"spec": spec})
 
     await Scheduling(server.client(), "n1", "ns").hand_over(is_uninstalled=is_uninstalled)
+
+    assert server.objects[NODE]["spec"]["taints"] == left
+
+
+@pytest.mark.parametrize(
+    ("is_migrating", "label", "annotation", "left"),
+    [
+        (True, "", "", []),
+        (True, "true", "waiting: why", []),
+        (True, "true", "switched", [OURS]),
+        (False, "", "beside", []),
+        (False, "", "finishing: why", []),
+        (False, "true", "finishing: why", [OURS]),
+    ],
+)
+async def test_node_on_the_old_network_gets_no_taint(server, is_migrating, label, annotation, left):
+    metadata = {"labels": {LABEL: label}, "annotations": {ANNOTATION: annotation}}
+    await server.put(NODE, {"metadata": metadata, "spec": {"taints": []}})
+    spec = {"template": {"spec": {"containers": [{"name": "weave"}]}}}
+    await server.put("/apis/apps/v1/namespaces/ns/daemonsets/next", {"spec": spec})
+    scheduling = Scheduling(server.client(), "n1", "ns", "next", is_migrating=is_migrating)
+
+    await scheduling.hand_over(is_uninstalled=False)
 
     assert server.objects[NODE]["spec"]["taints"] == left

@@ -10,11 +10,14 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_cli.sidecar.migration import Migration
 from weave_cli.sidecar.observer import Observer
 from weave_cli.sidecar.scheduling import Scheduling
 from weave_client import Node
 from weave_kubernetes.api import ApiClient
 from weave_model.errors import DomainError
+from weave_model.prefix import Prefix
+from weave_model.usable import parse_range
 from weave_model.version import VERSION
 from weave_runtime import logs
 from weave_runtime.addresses import parse_listener
@@ -32,6 +35,10 @@ class Config:
 
     kube_node: str = option(help="name of this Kubernetes Node")
     kube_namespace: str = option("kube-system", help="namespace of the DaemonSet")
+    kube_daemon_set: str = option("weave-net", help="name of the DaemonSet")
+    migration_from: tuple[Prefix, ...] = option(
+        (), parse=parse_range, help="pod CIDRs of an old network; empty: a migration may finish"
+    )
     run_dir: Path = option(Path("/run/weave"), help="directory of all services' sockets")
     http_addr: str = option(
         "127.0.0.1:6780",
@@ -47,13 +54,28 @@ async def run(config: Config) -> int:
     supervisor = Supervisor()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, supervisor.stop)
     api = ApiClient.in_cluster(os.environ)
-    scheduling = Scheduling(api, config.kube_node, config.kube_namespace)
+    scheduling = Scheduling(
+        api,
+        config.kube_node,
+        config.kube_namespace,
+        config.kube_daemon_set,
+        is_migrating=bool(config.migration_from),
+    )
     with Node(config.run_dir) as node:
         observer = Observer(node, config.run_dir, scheduling.keep_pods_away)
+        migration = Migration(
+            api,
+            node,
+            config.kube_node,
+            scheduling.daemon_set,
+            may_finish=not config.migration_from,
+            is_uninstalled=lambda: observer.is_uninstalled,
+        )
         async with HttpServer(config.http_addr, ready=lambda: observer.why_not_ready):
             supervisor.start("readiness", observer.follow_readiness())
             supervisor.start("story", observer.tell_story())
             supervisor.start("taint", scheduling.run())
+            supervisor.start("migration", migration.run())
             await supervisor.stopped()
             await supervisor.close()
     if not supervisor.has_failed:

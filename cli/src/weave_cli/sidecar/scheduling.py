@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_cli.sidecar.migration import uses_old_network
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_runtime.logs import once_per
 from weave_runtime.waits import is_set_within
@@ -22,12 +23,21 @@ _failures.addFilter(once_per(60))
 
 
 class Scheduling:
-    """Owns the taint `NOT_READY` of one Node."""
+    """Owns the taint `NOT_READY` of one Node. One on the old network never has it."""
 
-    def __init__(self, api: ApiClient, node: str, namespace: str) -> None:
+    def __init__(
+        self,
+        api: ApiClient,
+        node: str,
+        namespace: str,
+        name: str = "weave-net",
+        *,
+        is_migrating: bool = False,
+    ) -> None:
+        self._is_migrating = is_migrating
         self._api = api
         self._node = node
-        self._daemon_set = f"/apis/apps/v1/namespaces/{namespace}/daemonsets/weave-net"
+        self.daemon_set = f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"
         self._is_wanted: bool | None = None
         self._changed = asyncio.Event()
 
@@ -62,7 +72,7 @@ class Scheduling:
 
     async def _has_successor(self) -> bool:
         try:
-            agents = await self._api.request("GET", self._daemon_set)
+            agents = await self._api.request("GET", self.daemon_set)
         except ApiRefused:
             # It is deleted, or the Role is that of a release without this container.
             return False
@@ -70,5 +80,10 @@ class Scheduling:
         return "weave" in names and "deletionTimestamp" not in agents["metadata"]
 
     async def _set(self, *, is_wanted: bool) -> None:
-        if await set_taint(self._api, self._node, NOT_READY, is_wanted=is_wanted):
+        def is_exempt(node: Object) -> bool:
+            nonlocal is_wanted
+            is_wanted = not uses_old_network(node, is_migrating=self._is_migrating)
+            return not is_wanted
+
+        if await set_taint(self._api, self._node, NOT_READY, is_wanted=is_wanted, unless=is_exempt):
             log.info("%s the taint %s:NoSchedule", "added" if is_wanted else "removed", NOT_READY)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from http import HTTPStatus
 
-from weave_kubernetes.api import ApiClient, ApiRefused
+from weave_kubernetes.api import ApiClient, ApiRefused, Object
 
 # On a Node that cannot add pods. The condition NetworkUnavailable would also keep pods away, but
 # load balancers and autoscalers would take it for a fault of the running ones.
@@ -12,23 +13,33 @@ NOT_READY = "weave-net.io/not-ready"
 _ATTEMPTS = 5
 
 
-async def set_taint(api: ApiClient, node: str, key: str, *, is_wanted: bool) -> bool:
+async def set_taint(
+    api: ApiClient,
+    node: str,
+    key: str,
+    *,
+    is_wanted: bool,
+    unless: Callable[[Object], bool] = lambda _: False,
+) -> bool:
     """Returns whether the Node has changed. A new taint has the effect NoSchedule.
 
-    Raises ApiAway and ApiRefused.
+    `unless` tells from the Node that it must not have the taint. Raises ApiAway and ApiRefused.
     """
     for _ in range(_ATTEMPTS - 1):
         try:
-            return await _set_once(api, node, key, is_wanted=is_wanted)
+            return await _set_once(api, node, key, unless, is_wanted=is_wanted)
         except ApiRefused as error:
             if error.status != HTTPStatus.CONFLICT:
                 raise
-    return await _set_once(api, node, key, is_wanted=is_wanted)
+    return await _set_once(api, node, key, unless, is_wanted=is_wanted)
 
 
-async def _set_once(api: ApiClient, node: str, key: str, *, is_wanted: bool) -> bool:
+async def _set_once(
+    api: ApiClient, node: str, key: str, unless: Callable[[Object], bool], *, is_wanted: bool
+) -> bool:
     path = f"/api/v1/nodes/{node}"
     found = await api.request("GET", path)
+    is_wanted = is_wanted and not unless(found)
     present = (found.get("spec") or {}).get("taints") or []
     others = [taint for taint in present if taint.get("key") != key]
     if (others != present) is is_wanted:

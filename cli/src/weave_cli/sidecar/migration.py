@@ -1,0 +1,189 @@
+"""Takes this node through a migration: follows its label, finishes, and writes its annotation."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Callable, Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from typing import Any, NamedTuple
+
+from weave.cni.v1 import cni_pb2
+from weave.router.v1 import router_pb2
+from weave_client import Node
+from weave_client.errors import ServiceError, errors_of
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
+from weave_kubernetes.migration import ANNOTATION, LABEL, old_network, old_pods
+from weave_kubernetes.mirror import Mirror
+from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.logs import once_per
+from weave_runtime.waits import is_set_within
+
+PERIOD_S = 3.0
+# The pause after a list of all pods grows with the cluster, because each node reads it.
+PAUSE_PER_POD_S = 0.05
+_CALL_S = 60.0
+_NODES = "/api/v1/nodes"
+
+log = logging.getLogger(__name__)
+_failures = log.getChild("failures")
+_failures.addFilter(once_per(60))
+
+
+class _Marks(NamedTuple):
+    name: str
+    is_labelled: bool
+    annotation: str
+
+
+def _marks(node: Object) -> _Marks:
+    metadata = node["metadata"]
+    labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
+    return _Marks(metadata["name"], labels.get(LABEL) == "true", annotations.get(ANNOTATION) or "")
+
+
+def uses_old_network(node: Object, *, is_migrating: bool) -> bool:
+    """Whether new pods of a Node do without us. It needs no service, because they may be down."""
+    _, is_labelled, annotation = _marks(node)
+    if annotation.startswith("finishing"):
+        return not is_labelled
+    return annotation != "switched" if annotation else is_migrating
+
+
+class Migration:
+    """`agents`: the path of our DaemonSet. `may_finish`: the operator has unset migration.from."""
+
+    def __init__(
+        self,
+        api: ApiClient,
+        services: Node,
+        node: str,
+        agents: str,
+        *,
+        may_finish: bool,
+        is_uninstalled: Callable[[], bool],
+    ) -> None:
+        self._api = api
+        self._services = services
+        self._node = node
+        self._agents = agents
+        self._may_finish = may_finish
+        self._is_uninstalled = is_uninstalled
+        self._own: _Marks | None = None
+        self._changed = asyncio.Event()
+        self._pause_s = PERIOD_S
+
+    async def run(self) -> None:
+        """Runs until cancelled. Without a migration it never asks the API server."""
+        path = f"{_NODES}?fieldSelector=metadata.name%3D{self._node}"
+        mirror = Mirror(self._api, path, _marks, self._take, random.Random())
+        following: asyncio.Task[None] | None = None
+        try:
+            while not self._is_uninstalled():
+                self._changed.clear()
+                self._pause_s = PERIOD_S
+                try:
+                    state = await self._step(cni_pb2.MIGRATION_STEP_UNSPECIFIED)
+                    if not state.migrating:
+                        break
+                    following = following or asyncio.create_task(mirror.run())
+                    if self._own:
+                        await self._advance(self._own, state)
+                except (ApiAway, ApiRefused, ServiceError) as error:
+                    if following:
+                        _failures.warning("the migration waits: %s", error)
+                await is_set_within(self._changed, self._pause_s)
+        finally:
+            if following:
+                await cancel_until_done(following)
+        await asyncio.Event().wait()
+
+    def _take(self, nodes: dict[str, _Marks]) -> None:
+        self._own = nodes.get(self._node)
+        self._changed.set()
+
+    async def _advance(self, own: _Marks, state: cni_pb2.MigrateResponse) -> None:
+        # A node that joins after the old network has gone needs no label.
+        is_alone = not state.switched and not state.has_old_network
+        in_use = await self._why_in_use() if self._may_finish or is_alone else None
+        is_gone = in_use == ""
+        reason = ""
+        if not own.is_labelled and not is_gone:
+            state = await self._step(cni_pb2.MIGRATION_STEP_SWITCH_BACK)
+        elif not state.switched:
+            reason = "" if is_gone else await self._why_agents_lack()
+            if not reason:
+                state = await self._step(cni_pb2.MIGRATION_STEP_SWITCH)
+                reason = state.refusal
+        if reason:
+            await self._annotate(own, f"waiting: {reason}")
+        elif not self._may_finish:
+            if state.switched or state.ready or own.annotation:
+                await self._annotate(own, "switched" if state.switched else "beside")
+        elif reason := in_use or await self._finish():
+            await self._annotate(own, f"finishing: {reason}")
+        else:
+            # In this order a restart between the two repeats both.
+            await self._annotate(own, "")
+            await self._step(cni_pb2.MIGRATION_STEP_END)
+
+    async def _why_agents_lack(self) -> str:
+        """Old pods on a node without an agent cannot reach new ones."""
+        status = (await self._api.request("GET", self._agents)).get("status") or {}
+        ready, wanted = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
+        return "" if 0 < wanted <= ready else f"only {ready} of {wanted} nodes have a ready agent"
+
+    async def _why_in_use(self) -> str:
+        """Names a pod that runs the old network, or one that uses it."""
+        status = await self._call("router", "GetStatus", router_pb2.GetStatusRequest())
+        ranges = [ip_network(each) for each in status.migration_from]
+        found, _ = await self._api.list_as("/api/v1/pods", lambda pod: _use(pod, ranges))
+        self._pause_s += PAUSE_PER_POD_S * len(found)
+        return min(filter(None, found), default="")
+
+    async def _finish(self) -> str:
+        """Removes the old network. Returns what is left, or why it must stay."""
+        nodes, _ = await self._api.list_as(_NODES, _marks)
+        for name, _, annotation in nodes:
+            if name != self._node and annotation.startswith(("beside", "waiting")):
+                return f"node {name} is not switched"
+        try:
+            done = await self._call(
+                "router", "FinishMigration", router_pb2.FinishMigrationRequest()
+            )
+        except ServiceError as error:
+            return str(error)
+        for what in done.removed:
+            log.info("migration: removed %s", what)
+        state = await self._step(cni_pb2.MIGRATION_STEP_REMOVE_OLD_FILES)
+        return "; ".join(filter(None, [*done.left, state.refusal]))
+
+    async def _annotate(self, own: _Marks, text: str) -> None:
+        if text != own.annotation and not self._is_uninstalled():
+            patch = {"metadata": {"annotations": {ANNOTATION: text or None}}}
+            kind = "application/merge-patch+json"
+            await self._api.request("PATCH", f"{_NODES}/{self._node}", patch, kind=kind)
+            log.info("migration: %s", text or "finished")
+
+    async def _step(self, step: cni_pb2.MigrationStep.ValueType) -> cni_pb2.MigrateResponse:
+        state: cni_pb2.MigrateResponse
+        state = await self._call("cni", "Migrate", cni_pb2.MigrateRequest(step=step))
+        return state
+
+    async def _call(self, service: str, method: str, request: object) -> Any:
+        with errors_of(service):
+            call = getattr(getattr(self._services, service), method).future(request, _CALL_S)
+            try:
+                return await asyncio.to_thread(call.result)
+            finally:
+                # Otherwise the thread would delay the end of the process.
+                call.cancel()
+
+
+def _use(pod: Object, ranges: Sequence[IPv4Network | IPv6Network]) -> str:
+    """The pods of the old DaemonSet stand for it: they outlive it, and we may list them."""
+    name = f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"
+    if network := old_network({"spec": {"template": pod}}):
+        return f"the DaemonSet of {network} still has the pod {name}"
+    return f"old pods are left, such as {name}" if old_pods([pod], ranges) else ""
