@@ -22,14 +22,15 @@ RUN python3 -m venv --without-pip /own \
 FROM ${BASE}
 # setpriv is in Debian's base. The router loads libnftables, and libbpf for its fast path. Python brings libcrypto,
 # which the packet loops of sleeve need.
-# The CA certificates are for Redis and OTLP over TLS.
+# The CA certificates are for Redis and OTLP over TLS. iptables removes the legacy rules of an old network after a migration.
 RUN apt-get update -q \
- && apt-get install -q -y --no-install-recommends python3 ca-certificates libnftables1 libbpf1 \
+ && apt-get install -q -y --no-install-recommends python3 ca-certificates libnftables1 libbpf1 iptables \
  && apt-get clean \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
       /usr/lib/python3.11/lib2to3 /usr/lib/python3.11/pydoc_data /usr/lib/python3.11/distutils /usr/share/perl* \
       /var/lib/dpkg/*-old
-COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve /usr/libexec/weave/
+COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve images/finish-migration \
+     /usr/libexec/weave/
 # Router and npc start as users of their own, and Kubernetes grants no ambient capabilities. A setpriv that only the
 # service's group may run hands them on, and forbids any further gain.
 RUN /usr/libexec/weave/make-users \

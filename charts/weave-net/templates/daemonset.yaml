@@ -1,6 +1,7 @@
 {{- include "weave-net.defaults" . -}}
 {{- include "weave-net.validate" . }}
 {{- $encrypts := ne "" (include "weave-net.encrypts" .) }}
+{{- $finishes := include "weave-net.finishes" . }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -121,6 +122,22 @@ spec:
           volumeMounts:
             {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
+        {{- end }}
+        {{- if $finishes }}
+        # Only in the upgrade that finishes a migration: removes flannel's folders, and old rules in iptables-legacy.
+        - name: finish
+          image: {{ include "weave-net.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/usr/libexec/weave/finish-migration]
+          env:
+            {{- include "weave-net.commonEnv" . | nindent 12 }}
+          resources: {requests: {cpu: 10m, memory: 32Mi}}
+          # NET_ADMIN and NET_RAW: iptables-legacy. DAC_OVERRIDE: reads the old ranges in the router's folder.
+          securityContext: {{- include "weave-net.securityContext" (list . "init" 0 "NET_ADMIN" "NET_RAW" "DAC_OVERRIDE") | nindent 12 }}
+          volumeMounts:
+            - {name: state, mountPath: /var/lib/weave, readOnly: true}
+            - {name: host-run, mountPath: /host/run}
+            - {name: cni-state, mountPath: /var/lib/cni}
         {{- end }}
       containers:
         - name: gossip
@@ -356,6 +373,10 @@ spec:
         {{- if $encrypts }}
         # Holds the device file /dev/net/tun.
         - {name: tun, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
+        {{- end }}
+        {{- if $finishes }}
+        - {name: host-run, hostPath: {path: /run, type: Directory}}
+        - {name: cni-state, hostPath: {path: /var/lib/cni, type: DirectoryOrCreate}}
         {{- end }}
         # Holds the CNI configuration.
         - {name: cni-conf, hostPath: {path: {{ .Values.cni.confDir | quote }}, type: DirectoryOrCreate}}

@@ -174,3 +174,87 @@ async def test_only_agents_with_unsigned_links_restart_together(
     assert first["spec"]["updateStrategy"]["rollingUpdate"] == {"maxUnavailable": at_once}
     assert second["spec"]["updateStrategy"]["rollingUpdate"] == {"maxUnavailable": 1}
     assert first["spec"]["template"] == second["spec"]["template"]
+
+
+FINISHED = {"name": "next", "port": 6793, "ipam": {"ranges": ["10.48.0.0/12"]}}
+MIGRATING = FINISHED | {"migration": {"from": "10.40.0.0/16"}}
+OUR_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
+
+
+def listed(server, path, *items):
+    server.objects[path] = {
+        "apiVersion": "v1",
+        "kind": "List",
+        "items": [{"kind": "Item"} | each for each in items],
+    }
+
+
+def run_release(server, values):
+    agents = server.objects[f"{OUR_SETS}/next"] = one(render(values), "DaemonSet", "next")
+    agents["metadata"]["annotations"] = SECRET["metadata"]["annotations"]
+    listed(server, OUR_SETS, agents)
+
+
+def run_old_network(server, image, *env):
+    spec = {"template": {"spec": {"containers": [{"image": image, "env": env}]}}}
+    listed(
+        server,
+        "/apis/apps/v1/daemonsets",
+        {"metadata": {"namespace": "ns", "name": "old"}, "spec": spec},
+    )
+
+
+@pytest.mark.parametrize("change", [{"name": "other"}, {"port": 6783}])
+async def test_upgrade_cannot_change_name_or_port(server, present, tmp_path, change):
+    run_release(server, FINISHED)
+
+    with pytest.raises(Refused, match="set name=next and port=6793"):
+        await upgraded(server, tmp_path, FINISHED | change)
+
+
+async def test_weave_net_needs_another_port_and_its_password_encryption(server, present, tmp_path):
+    password = {"name": "WEAVE_PASSWORD", "valueFrom": {"secretKeyRef": {"name": "a"}}}
+    run_old_network(server, "weaveworks/weave-kube:2.8.1", password)
+
+    with pytest.raises(Refused, match="set encryption=on"):
+        await upgraded(server, tmp_path, MIGRATING)
+    with pytest.raises(Refused, match="port=6783 beside Weave Net"):
+        await upgraded(server, tmp_path, MIGRATING | {"encryption": "on", "port": 6783})
+    assert await upgraded(server, tmp_path, MIGRATING | {"encryption": "on"})
+
+
+async def test_finish_is_refused_too_early_and_can_be_repeated(server, present, tmp_path):
+    async def init_containers():
+        agents = one(await upgraded(server, tmp_path, FINISHED), "DaemonSet", "next")
+        return [each["name"] for each in agents["spec"]["template"]["spec"]["initContainers"]]
+
+    server.objects["/api/v1"]["resources"] += kinds("v1", "pods", "Pod")["resources"]
+    run_release(server, MIGRATING)
+    run_old_network(server, "ghcr.io/flannel-io/flannel:v0.26.0")
+    status = {"podIPs": [{"ip": "fd00::5"}, {"ip": "10.40.0.5"}]}
+    listed(
+        server, "/api/v1/pods", {"metadata": {"namespace": "ns", "name": "web"}, "status": status}
+    )
+
+    with pytest.raises(Refused, match="such as ns/web"):
+        await init_containers()
+    status["phase"] = "Succeeded"
+    with pytest.raises(Refused, match="ns/old still runs flannel"):
+        await init_containers()
+    run_old_network(server, "flannel/exporter:1")
+    assert await init_containers() == ["init", "finish"]
+
+    run_release(server, FINISHED)
+    record = {"migrated-from": "1:" + base64.b64encode(b"10.40.0.0/16").decode()}
+    server.objects["/api/v1/namespaces/kube-system/configmaps/next"] = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "data": record,
+    }
+    assert await init_containers() == ["init"]
+    listed(
+        server,
+        "/api/v1/nodes",
+        {"metadata": {"annotations": {"weave-net.io/migration": "finishing: a rule"}}},
+    )
+    assert await init_containers() == ["init", "finish"]

@@ -1,0 +1,90 @@
+"""The values `name`, `port` and `migration.from`. test_upgrade.py has what needs a cluster."""
+
+import json
+import os
+import re
+import subprocess
+
+import pytest
+
+from tests.k8s.rendering import CHART, Refused, environment, notes, one, render
+from weave_model.footprint import Footprint
+
+BESIDE = {
+    "name": "weave-next",
+    "port": 6793,
+    "migration": {"from": "10.32.0.0/12"},
+    "ipam": {"ranges": ["10.48.0.0/12"]},
+}
+
+
+def test_nothing_has_a_name_or_a_port_of_weave_net():
+    files = [f"-f{CHART}/ci/{name}-values.yaml" for name in ("encrypted", "observed", "web")]
+    files.append("--set=web.existingSecret=a,api.remote.existingSecret=b")
+
+    items = [item for item in render(BESIDE, *files) if item["kind"] != "ConfigMap"]
+
+    assert all(item["metadata"]["name"].startswith("weave-next") for item in items)
+    text = json.dumps([item for item in items if item["kind"] != "PrometheusRule"])
+    # The image and the version of the chart keep the name, and so do keys of taints.
+    assert re.findall(r"weave-net(?![:.]|-\d).{20}|\b678[1-5]\b", text) == []
+    assert "?weave-next" in json.dumps(one(items, "PrometheusRule", "weave-next"))
+
+
+def test_containers_get_the_ports_of_the_footprint():
+    items = render(BESIDE | {"metrics": {"enabled": True}})
+    pod = one(items, "DaemonSet", "weave-next")["spec"]["template"]["spec"]
+    found, ports = {each["name"]: each for each in pod["containers"]}, Footprint(6793)
+
+    for container in found.values():
+        assert environment(container)["WEAVE_BASE_PORT"] == "6793"
+        assert environment(container)["WEAVE_MIGRATION_FROM"] == "10.32.0.0/12"
+    assert found["router"]["readinessProbe"]["httpGet"]["port"] == ports.router_http_port
+    assert found["npc"]["readinessProbe"]["httpGet"]["port"] == ports.npc_http_port
+    assert [each["hostPort"] for each in found["gossip"]["ports"]] == [6793, ports.metrics_port]
+
+
+@pytest.mark.parametrize(
+    ("values", "words"),
+    [
+        ({"ipam": {"ranges": []}}, "without ipam.ranges"),
+        ({"ipam": {"ranges": ["10.32.0.0/11"]}}, "overlaps 10.32.0.0/12"),
+        ({"migration": {"from": "10.32.0.1/12"}}, "host bits"),
+        ({"migration": {"from": "10.1.0.0/16,10.2.0.0/16"}}, "one address family"),
+        ({"networkPolicy": {"podSource": "mesh"}}, "podSource=mesh"),
+        ({"cni": {"exclusive": True}}, "cni.exclusive"),
+        ({"name": "weave-net"}, "name=weave-next"),
+        ({"port": 6783}, "port=6793"),
+        ({"port": 6775}, "stay clear"),
+        ({"port": 6792}, "stay clear"),
+    ],
+)
+def test_harmful_values_are_refused(values, words):
+    with pytest.raises(Refused, match=words):
+        render(BESIDE | values)
+
+
+def test_notes_give_the_next_step():
+    text = notes(BESIDE)
+
+    assert "daemonset/weave-next" in text
+    assert "weave-net.io/switched=true" in text
+    assert "older pods have no network" not in text
+
+
+@pytest.mark.parametrize("is_migrating", [True, False])
+def test_init_container_removes_folders_only_during_a_migration(tmp_path, is_migrating):
+    old = ["host/run/flannel", "var/lib/cni/flannel", "var/lib/cni/networks/cbr0"]
+    others = ["var/lib/cni/networks/podman", "var/lib/weave/cni"]
+    for name in old + others:
+        (tmp_path / name).mkdir(parents=True)
+    if is_migrating:
+        (tmp_path / "var/lib/weave/cni/old-plugin-1").touch()
+    # In place of the removal of rules. Its failure must not stop the agent.
+    (tmp_path / "python3").symlink_to("/bin/false")
+
+    script = CHART.parents[1] / "images/finish-migration"
+    subprocess.run([script, tmp_path], env={"PATH": f"{tmp_path}:{os.defpath}"}, check=True)
+
+    left = [name for name in old + others if (tmp_path / name).exists()]
+    assert left == (others if is_migrating else old + others)
