@@ -1,0 +1,253 @@
+"""Stands in for the agent of Weave Net 2.8 or of flannel on one node. Run it inside that node.
+
+It builds their devices, routes, rules and files, holds their sockets, prints `ready`, and stays.
+Everything except the sockets outlives it, and a second start changes nothing. It needs only the
+standard library, `ip`, `bridge`, iptables, and the CNI plugins bridge, host-local and portmap.
+
+Unlike Weave Net it enforces no policies and does not encrypt. Its `vxlan-6784` is a port of the
+bridge, and `datapath` is an idle device, because many kernels lack Open vSwitch.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ipaddress
+import json
+import shlex
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+from pathlib import Path
+
+RANGES = {"weave": "10.32.0.0/12", "flannel": "10.244.0.0/16"}
+_NETLINK_NETFILTER = 12
+_NESTED, _BIG_ENDIAN = 0x8000, 0x4000
+_KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
+_NEW = "-m conntrack --ctstate NEW"
+_ALLOWED_SET = "weave-;rGqyMIl1HN^cfDki~Z$3]6!N"
+_WEAVE_RULES = {
+    "filter": f"""
+        -N WEAVE-CANARY
+        -N WEAVE-IPSEC-IN
+        -N WEAVE-NPC
+        -N WEAVE-NPC-DEFAULT
+        -N WEAVE-NPC-INGRESS
+        -N WEAVE-NPC-EGRESS
+        -N WEAVE-NPC-EGRESS-ACCEPT
+        -N WEAVE-NPC-EGRESS-CUSTOM
+        -N WEAVE-NPC-EGRESS-DEFAULT
+        -A WEAVE-NPC {_KNOWN} -j ACCEPT
+        -A WEAVE-NPC -d 224.0.0.0/4 -j ACCEPT
+        -A WEAVE-NPC -m physdev --physdev-out vxlan-6784 --physdev-is-bridged -j ACCEPT
+        -A WEAVE-NPC {_NEW} -j WEAVE-NPC-DEFAULT
+        -A WEAVE-NPC {_NEW} -j WEAVE-NPC-INGRESS
+        -A WEAVE-NPC-DEFAULT -m set --match-set {_ALLOWED_SET} dst -j ACCEPT
+        -A WEAVE-NPC-EGRESS {_KNOWN} -j ACCEPT
+        -A WEAVE-NPC-EGRESS -m physdev --physdev-in vxlan-6784 --physdev-is-bridged -j RETURN
+        -A WEAVE-NPC-EGRESS -m addrtype --dst-type LOCAL -j RETURN
+        -A WEAVE-NPC-EGRESS -d 224.0.0.0/4 -j RETURN
+        -A WEAVE-NPC-EGRESS {_NEW} -j WEAVE-NPC-EGRESS-DEFAULT
+        -A WEAVE-NPC-EGRESS {_NEW} -m mark ! --mark 0x40000/0x40000 -j WEAVE-NPC-EGRESS-CUSTOM
+        -A WEAVE-NPC-EGRESS-ACCEPT -j MARK --set-xmark 0x40000/0x40000
+        -A WEAVE-NPC-EGRESS-DEFAULT -m set --match-set {_ALLOWED_SET} src -j WEAVE-NPC-EGRESS-ACCEPT
+        -A INPUT -d 127.0.0.1 -p tcp --dport 6784 -m addrtype ! --src-type LOCAL \
+            -m conntrack ! --ctstate RELATED,ESTABLISHED \
+            -m comment --comment "Block non-local access to Weave Net control port" -j DROP
+        -A INPUT -i weave -j WEAVE-NPC-EGRESS
+        -A INPUT -j WEAVE-IPSEC-IN
+        -A OUTPUT ! -p 50 -m policy --dir out --pol none -m mark --mark 0x20000/0x20000 -j DROP
+        -I FORWARD 1 -i weave -j WEAVE-NPC-EGRESS
+        -I FORWARD 2 -o weave -j WEAVE-NPC
+        -I FORWARD 3 -o weave {_NEW} -j NFLOG --nflog-group 86
+        -I FORWARD 4 -o weave -j DROP
+        -I FORWARD 5 -i weave ! -o weave -j ACCEPT
+        -I FORWARD 6 -o weave {_KNOWN} -j ACCEPT""",
+    "mangle": """
+        -N WEAVE-CANARY
+        -N WEAVE-IPSEC-IN
+        -N WEAVE-IPSEC-OUT
+        -A INPUT -j WEAVE-IPSEC-IN
+        -A OUTPUT -j WEAVE-IPSEC-OUT""",
+    "nat": """
+        -N WEAVE-CANARY
+        -N WEAVE
+        -A WEAVE -m set --match-set weaver-no-masq-local dst -j RETURN
+        -A WEAVE -s {all} -d 224.0.0.0/4 -j RETURN
+        -A WEAVE ! -s {all} -d {all} -j MASQUERADE
+        -A WEAVE -s {all} ! -d {all} -j MASQUERADE
+        -A POSTROUTING -j WEAVE""",
+}
+_FLANNEL_RULES = {
+    "filter": """
+        -N FLANNEL-FWD
+        -A FLANNEL-FWD -s {all} -j ACCEPT
+        -A FLANNEL-FWD -d {all} -j ACCEPT
+        -A FORWARD -m comment --comment "flanneld forward" -j FLANNEL-FWD""",
+    "nat": """
+        -N FLANNEL-POSTRTG
+        -A FLANNEL-POSTRTG -m mark --mark 0x4000/0x4000 -j RETURN
+        -A FLANNEL-POSTRTG -s {own} -d {all} -j RETURN
+        -A FLANNEL-POSTRTG -s {all} -d {own} -j RETURN
+        -A FLANNEL-POSTRTG ! -s {all} -d {own} -j RETURN
+        -A FLANNEL-POSTRTG -s {all} ! -d 224.0.0.0/4 -j MASQUERADE --random-fully
+        -A FLANNEL-POSTRTG ! -s {all} -d {all} -j MASQUERADE --random-fully
+        -A POSTROUTING -m comment --comment "flanneld masq" -j FLANNEL-POSTRTG""",
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("kind", choices=RANGES)
+    parser.add_argument("--index", type=int, required=True, help="place in --peers, from 1")
+    parser.add_argument("--peers", type=lambda text: text.split(","), required=True)
+    parser.add_argument("--iptables", default="iptables")
+    parser.add_argument("--conf-dir", type=Path, default="/etc/cni/net.d")
+    parser.add_argument("--bin-dir", type=Path, default="/opt/cni/bin")
+    parser.add_argument("--state-dir", type=Path, default="/var/lib")
+    parser.add_argument("--run-dir", type=Path, default="/run")
+    parser.add_argument("--plugins", type=Path, default="/usr/lib/cni", help="has the CNI plugins")
+    node = parser.parse_args()
+    if not 1 <= node.index <= len(node.peers):
+        parser.error(f"--index {node.index}: expected 1 to {len(node.peers)}")
+    node.others = {i: peer for i, peer in enumerate(node.peers, 1) if i != node.index}
+    # The first process of a container has no default action.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    for setting in ("ipv4/ip_forward", "bridge/bridge-nf-call-iptables"):
+        if (path := Path("/proc/sys/net", setting)).read_text() != "1\n":
+            path.write_text("1")
+    node.sockets = _weave_sockets() if node.kind == "weave" else []
+    (_weave if node.kind == "weave" else _flannel)(node)
+    print("ready", flush=True)
+    signal.pause()
+
+
+def _weave(node: argparse.Namespace) -> None:
+    net = f"10.32.{node.index}"
+    _device("weave", f"address {_mac(node.index)} mtu 1376 type bridge")
+    _device("datapath", "mtu 1376 type bridge")
+    _device("vethwe-bridge", "mtu 1376 master weave type veth peer name vethwe-datapath")
+    _device("vxlan-6784", "mtu 1376 master weave type vxlan id 1 dstport 6784")
+    _run(f"ip address replace {net}.1/12 dev weave")
+    for peer in node.others.values():
+        _run(f"bridge fdb append 00:00:00:00:00:00 dev vxlan-6784 dst {peer}")
+    ipset("weaver-no-masq-local", f"{net}.0/24")
+    ipset(_ALLOWED_SET, RANGES["weave"])
+    _rules(node, _WEAVE_RULES, f"{net}.0/24")
+    _write(node.state_dir / "weave/weave-netdata.db", "stand-in\n")
+    _plugins(node, "weave-plugin-2.8.1")
+    for name in ("weave-net", "weave-ipam"):
+        if not (link := node.bin_dir / name).is_symlink():
+            link.unlink(missing_ok=True)
+            link.symlink_to("weave-plugin-2.8.1")
+    block = {"rangeStart": f"{net}.2", "rangeEnd": f"{net}.254", "gateway": f"{net}.1"}
+    ipam = {
+        "type": "host-local",
+        "dataDir": "/run/stand-in",
+        "ranges": [[{"subnet": RANGES["weave"], **block}]],
+        "routes": [{"dst": "0.0.0.0/0", "gw": f"{net}.1"}],
+    }
+    plugin = {"name": "weave", "type": "weave-net", "bridge": "weave", "mtu": 1376, "ipam": ipam}
+    _conflist(node, "weave", "0.3.0", plugin)
+
+
+def _weave_sockets() -> list[socket.socket]:
+    """Fails, as Weave Net does, if another program has a port or the log group."""
+    places = [("", 6781), ("", 6782), ("", 6783), ("127.0.0.1", 6784)]
+    sleeve = socket.socket(type=socket.SOCK_DGRAM)
+    sleeve.bind(("", 6783))
+    log = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
+    # NFULNL_MSG_CONFIG with NFULNL_CFG_CMD_BIND.
+    _ask(log, 0x401, _attribute(1, b"\1"), resource=86)
+    return [sleeve, log, *map(socket.create_server, places)]
+
+
+def _flannel(node: argparse.Namespace) -> None:
+    net = f"10.244.{node.index}"
+    tunnel = "type vxlan id 1 dstport 8472 nolearning"
+    _device("flannel.1", f"address {_mac(node.index)} mtu 1450 {tunnel}")
+    _run(f"ip address replace {net}.0/32 dev flannel.1")
+    for i, peer in node.others.items():
+        _run(f"bridge fdb replace {_mac(i)} dev flannel.1 dst {peer}")
+        _run(f"ip neighbour replace 10.244.{i}.0 lladdr {_mac(i)} dev flannel.1")
+        _run(f"ip route replace 10.244.{i}.0/24 via 10.244.{i}.0 dev flannel.1 onlink")
+    _rules(node, _FLANNEL_RULES, f"{net}.0/24")
+    lease = f"FLANNEL_NETWORK={RANGES['flannel']}\nFLANNEL_SUBNET={net}.1/24\nFLANNEL_MTU=1450\n"
+    _write(node.run_dir / "flannel/subnet.env", lease)
+    _plugins(node, "flannel")
+    ipam = {"type": "host-local", "dataDir": "/run/stand-in", "subnet": f"{net}.0/24"}
+    # The plugin creates cni0 for the first pod.
+    plugin = {"type": "flannel", "isDefaultGateway": True, "mtu": 1450, "ipam": ipam}
+    _conflist(node, "cbr0", "0.3.1", plugin)
+
+
+def _plugins(node: argparse.Namespace, own: str) -> None:
+    node.bin_dir.mkdir(parents=True, exist_ok=True)
+    for source, name in (("bridge", own), ("host-local", "host-local"), ("portmap", "portmap")):
+        if not (node.bin_dir / name).exists():
+            Path(shutil.copy(node.plugins / source, node.bin_dir / ".new")).rename(
+                node.bin_dir / name
+            )
+
+
+def _conflist(node: argparse.Namespace, name: str, version: str, plugin: dict[str, object]) -> None:
+    portmap = {"type": "portmap", "capabilities": {"portMappings": True}, "snat": True}
+    plugins = [{**plugin, "hairpinMode": True}, portmap]
+    text = json.dumps({"cniVersion": version, "name": name, "plugins": plugins})
+    _write(node.conf_dir / f"10-{node.kind}.conflist", text)
+
+
+def _rules(node: argparse.Namespace, tables: dict[str, str], own: str) -> None:
+    for table, text in tables.items():
+        lines = [line.strip() for line in text.strip().splitlines()]
+        if lines[0] not in _run(f"{node.iptables} -w -t {table} -S"):
+            rules = "\n".join(lines).format(all=RANGES[node.kind], own=own)
+            _run(f"{node.iptables}-restore -w --noflush", f"*{table}\n{rules}\nCOMMIT\n")
+
+
+def ipset(name: str, member: str) -> None:
+    """Creates a set with one network (linux/netfilter/ipset/ip_set.h)."""
+    network = ipaddress.IPv4Network(member)
+    named = _attribute(1, b"\6") + _attribute(2, name.encode() + b"\0")
+    kind = _attribute(3, b"hash:net\0") + _attribute(4, b"\0") + _attribute(5, b"\2")
+    address = _attribute(1 | _NESTED, _attribute(1 | _BIG_ENDIAN, network.network_address.packed))
+    element = _attribute(7 | _NESTED, address + _attribute(3, bytes([network.prefixlen])))
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
+        _ask(kernel, 0x602, named + kind)
+        _ask(kernel, 0x609, named + element)
+
+
+def _attribute(kind: int, value: bytes) -> bytes:
+    return struct.pack("HH", len(value) + 4, kind) + value + bytes(-len(value) % 4)
+
+
+def _ask(kernel: socket.socket, kind: int, attributes: bytes, resource: int = 0) -> None:
+    body = struct.pack("!BBH", socket.AF_INET, 0, resource) + attributes
+    kernel.send(struct.pack("IHHII", 16 + len(body), kind, 5, 1, 0) + body)
+    if code := -struct.unpack_from("i", kernel.recv(65536), 16)[0]:
+        raise OSError(code, f"netfilter refuses the request {kind:#x}")
+
+
+def _device(name: str, properties: str) -> None:
+    if name not in dict(socket.if_nameindex()).values():
+        _run(f"ip link add {name} up {properties}")
+
+
+def _mac(index: int) -> str:
+    return f"02:00:00:00:00:{index:02x}"
+
+
+def _write(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.with_name(".new").write_text(text)
+    path.with_name(".new").rename(path)
+
+
+def _run(command: str, stdin: str = "") -> str:
+    return subprocess.check_output(shlex.split(command), input=stdin, text=True)
+
+
+if __name__ == "__main__":
+    main()
