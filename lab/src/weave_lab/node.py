@@ -22,6 +22,7 @@ from weave_lab.machine import Machine
 from weave_lab.pods import Pod
 from weave_lab.processes import ProcessRecord
 from weave_lab.services import ALL, Service
+from weave_model import footprint
 
 # A service starts in less than 1 s, but several nodes start at once on two cores.
 START_TIMEOUT_S = 30.0
@@ -39,6 +40,11 @@ class Node(Machine):
     # The environment of its services, in addition to that of all processes of a lab.
     service_environment: Mapping[str, str]
     service_arguments: Mapping[str, Sequence[str]]
+
+    def environment(self) -> dict[str, str]:
+        """See Machine. The command `weave` needs the base port of the services."""
+        port = self.service_environment.get(footprint.VARIABLE)
+        return Machine.environment(self) | ({footprint.VARIABLE: port} if port else {})
 
     # Services
 

@@ -8,6 +8,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from weave_model.footprint import FOOTPRINT
+from weave_model.prefix import Prefix
+from weave_model.usable import parse_range
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.config import option
@@ -65,6 +67,9 @@ class Config(StoreOptions):
         help="where the pods of other nodes come from: the API server, or the mesh, "
         "where each node publishes its own",
     )
+    migration_from: tuple[Prefix, ...] = option(
+        (), parse=parse_range, help="pod CIDRs of an old network; needs --pod-source api"
+    )
     staging: Staging = option(
         Staging.NONE,
         help=f"which policies the annotation {ANNOTATION} turns into reports: none (false), "
@@ -85,3 +90,8 @@ class Config(StoreOptions):
     def __post_init__(self) -> None:
         if not self.kube_node:
             raise ValueError("option kube-node is missing: policies belong to a Kubernetes cluster")
+        if self.migration_from and self.pod_source is PodSource.MESH:
+            raise ValueError(
+                "option pod-source: the mesh does not know the pods of the old network; "
+                "use api during a migration"
+            )

@@ -87,6 +87,11 @@ class Config(StoreOptions, RangeOptions):
         parse=parse_range,
         help="address ranges for pods, one per family, the same on all nodes",
     )
+    migration_from: tuple[Prefix, ...] = option(
+        (),
+        parse=parse_range,
+        help="pod CIDRs of an old network that runs on the same nodes during a migration",
+    )
     nickname: str = option(
         "", help="name of this node if nodes share a store; default: the host's name"
     )

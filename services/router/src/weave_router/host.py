@@ -8,14 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import Executor
 
+from weave_model.errors import Conflict
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core.changes.diff import Add
+from weave_router.core.naming import TUNNEL_GROUP
 from weave_router.core.planner import precedence, switches
 from weave_router.core.planner.inputs import Options
 from weave_router.core.planner.overlap import HostRoute, overlaps
+from weave_router.core.state import KernelState
 from weave_router.core.underlay import Underlay
 from weave_router.errors import KernelRefused, RangeOverlap, WeaveNetRuns
 from weave_router.kernel.api import Kernel, OldWeave
@@ -57,12 +62,18 @@ class Host:
         self._node.host.learn_ipv6(is_there=self._kernel.has_ipv6())
         old = await self._check_old_weave()
         await self._check_overlaps()
+        if self._node.host.old_ranges and (old.pods or old.devices):
+            raise WeaveNetRuns(
+                f"Weave Net has the devices and ports that belong to port {FOOTPRINT.port}: "
+                "a migration from it needs another one, such as WEAVE_BASE_PORT=6793"
+            )
         if is_first:
             if old.pods:
                 raise WeaveNetRuns(_describe_pods(old.pods))
             if self._overlaps:
                 raise RangeOverlap(self._overlaps[0].text)
-            await self._remove_old_weave(old.devices)
+            if FOOTPRINT.is_default and not self._node.host.old_ranges:
+                await self._remove_old_weave(old.devices)
         await self.find_uplinks()
 
     def look_again(self, concern: Concern) -> None:
@@ -112,6 +123,8 @@ class Host:
         held = {uplink.address for uplink in found.uplinks}
         missing = [address for address in node.own.underlay if address not in held]
         node.problems.tell("underlay", map(_describe_missing, missing))
+        bare = () if node.may_be_direct else node.host.old_devices.intersection(found.devices)
+        node.problems.tell("old network", map(_describe_bare, sorted(bare)))
         return has_changed
 
     async def restore_settings(self, options: Options) -> list[str]:
@@ -132,6 +145,7 @@ class Host:
         node, loop = self._node, asyncio.get_running_loop()
         found = await loop.run_in_executor(self._executor, self._kernel.foreign_routes)
         node.host.learn_routes(precedence.relevant(node.universes, found))
+        node.host.learn_old_routes(found)
         own = node.destinations if node.host.routes else frozenset()
         by_destination = {route.destination: route for route in node.host.routes}
         pairs = overlaps(node.universes, by_destination)
@@ -156,6 +170,9 @@ class Host:
             log.info("IPv%s routes to pods are in the main table again", family)
 
     async def _check_old_weave(self) -> OldWeave:
+        if not FOOTPRINT.is_default:
+            # No name clashes, so it may run beside us.
+            return OldWeave()
         found = await asyncio.get_running_loop().run_in_executor(
             self._executor, self._kernel.old_weave
         )
@@ -184,6 +201,26 @@ def _describe_pods(links: tuple[str, ...]) -> str:
         f"Weave Net still has pods on this host ({', '.join(links[:_MAX_NAMED])}): "
         "remove its DaemonSet, run its `weave reset`, and start these pods again"
     )
+
+
+def refuse_changed_port(found: KernelState) -> None:
+    """Raises Conflict if the data plane has another base port. Its pods would lose the network."""
+    if any(link.name in FOOTPRINT.vxlan_devices for link in found.links):
+        return
+    for device in found.intruders:
+        if device.group == TUNNEL_GROUP and (name := re.fullmatch(r"vxlan6?-(\d+)", device.link)):
+            raise Conflict(
+                f"this node uses the base port {int(name[1]) - 1}, not {FOOTPRINT.port}: "
+                "set WEAVE_BASE_PORT back. A change needs an uninstall or a reboot of all nodes"
+            )
+
+
+def _describe_bare(uplink: str) -> Problem:
+    text = (
+        f"the old network has routes without a tunnel on {uplink}, where packets of new pods are "
+        "refused as forged; turn the option `direct` on"
+    )
+    return Problem("migration", text, stops_pods=True)
 
 
 def _describe_missing(address: Prefix) -> Problem:

@@ -55,7 +55,9 @@ class KernelEvents:
                 # Any change may forbid a connection. Without this it would continue for 100 ms.
                 on_any=self._kernel.renew_flow_cache,
             )
-            for source in self._kernel.events(self._expected_link, lambda: self._node.universes)
+            for source in self._kernel.events(
+                self._expected_link, lambda: (*self._node.universes, *self._node.host.old_ranges)
+            )
         ]
         if self._node.settings.fast_path is not FastPath.OFF:
             rules = Settled(

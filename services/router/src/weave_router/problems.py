@@ -21,6 +21,7 @@ Kind = Literal[
     "forward-blocked",
     "kernel-refused",
     "mesh-blocked",
+    "migration",
     "multicast",
     "not-encrypted",
     "not-probed",

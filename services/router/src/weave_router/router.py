@@ -17,9 +17,10 @@ from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.driver import Driver
 from weave_router.drops import Drops
 from weave_router.fast_path import FastPathKeeper
-from weave_router.host import Host
+from weave_router.host import Host, refuse_changed_port
 from weave_router.kernel.api import Kernel
 from weave_router.kernel_events import KernelEvents
+from weave_router.migration.progress import Migration
 from weave_router.multicast.keeper import Multicast
 from weave_router.node.facts import Settings
 from weave_router.node.node import Node
@@ -67,6 +68,7 @@ class Router:
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
         self.multicast = Multicast(node, config)
         self.drops = Drops(kernel, threads.reconcile)
+        self.migration = Migration(config, node, threads.reconcile)
         self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
     async def start(self) -> None:
@@ -76,6 +78,8 @@ class Router:
         Raises RangeOverlap and WeaveNetRuns if the router never ran here before.
         """
         found, stored = await self._adoption.start()
+        refuse_changed_port(found)
+        self.migration.start()
         await self.driver.adopt(found, stored)
         await self.fast_path.adopt()
         await self.host.check(is_first=self.node.own.name is None and not found.routes)

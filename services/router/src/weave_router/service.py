@@ -183,7 +183,9 @@ class RouterService(RouterServicer):
         self, request: pb.FinishMigrationRequest, context: Any
     ) -> pb.FinishMigrationResponse:
         """See the proto."""
-        return pb.FinishMigrationResponse()
+        removed, left = await self._router.migration.finish()
+        await self._router.reconciler.settled()
+        return pb.FinishMigrationResponse(removed=removed, left=left)
 
     async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
         """See the proto."""
@@ -219,6 +221,7 @@ class RouterService(RouterServicer):
                 pb.GetStatusResponse.Problem(kind=p.kind, text=p.text, stops_pods=p.stops_pods)
                 for p in node.problems
             ],
+            migration_from=map(str, node.host.old_ranges),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

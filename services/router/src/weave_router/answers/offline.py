@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import sys
 from collections.abc import Iterable, Iterator
 from functools import cached_property
@@ -66,7 +67,8 @@ class OfflineRouter(RouterServicer):
         self._paths = found_pods.sandbox_paths(netlink)
         self._attachments = Attachments()
         self._items: list[pb.ListAttachmentsResponse.Item] = []
-        self._status = pb.GetStatusResponse(exposed=True)
+        old = os.environ.get("WEAVE_MIGRATION_FROM", "").replace(",", " ").split()
+        self._status = pb.GetStatusResponse(exposed=True, migration_from=old)
         self._start(allocations)
 
     async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:

@@ -13,6 +13,7 @@ from weave_router.core.paths.tunnel_health import NO_ANSWER
 from weave_router.core.planner.flow_cache import FastPath, Found
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.peer_path import PathState, PeerPath
+from weave_router.core.rules.old_network import BRIDGES, OldNetwork
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
 from weave_router.node.drift import DriftNotes
@@ -79,6 +80,29 @@ class HostFacts:
     has_ipv6: bool = True
     # The parts of the ranges that belong to Services.
     services: tuple[Prefix, ...] = ()
+    # During a migration: the ranges of the old network, and the devices of its routes.
+    old_ranges: tuple[Prefix, ...] = ()
+    old_devices: frozenset[str] = frozenset()
+
+    def learn_old_ranges(self, ranges: tuple[Prefix, ...]) -> None:
+        """Begins or ends a migration."""
+        self.old_ranges, self.old_devices = ranges, frozenset()
+
+    def learn_old_routes(self, found: Iterable[HostRoute]) -> None:
+        """Takes all routes of the host, and keeps the devices of those to old pods."""
+        self.old_devices = frozenset(
+            route.link
+            for route in found
+            if route.link and any(each.contains(route.destination) for each in self.old_ranges)
+        )
+
+    def old_network(self, *, is_direct: bool) -> OldNetwork:
+        """What the rules need to know of the old network."""
+        if not self.old_ranges:
+            return OldNetwork()
+        uplinks = self.underlay.devices
+        tunnels = self.old_devices.difference(BRIDGES, uplinks)
+        return OldNetwork(self.old_ranges, tunnels, uplinks if is_direct else ())
 
     def learn_services(self, found: tuple[Prefix, ...]) -> None:
         """Takes the parts of the ranges that belong to Services."""

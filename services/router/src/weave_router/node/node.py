@@ -225,6 +225,7 @@ class Node:
             exposed=self.own.exposed,
             no_masq_local=self.settings.no_masq_local,
             unmasqueraded=self.settings.unmasqueraded,
+            old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
             routes_choose_source=self.host.underlay.routes_choose_source,
             has_ipv6=self.host.has_ipv6,

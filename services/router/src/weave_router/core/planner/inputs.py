@@ -13,6 +13,7 @@ from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.peer_path import PeerPath
+from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.state import Accept
 
 
@@ -64,6 +65,7 @@ class Options:
     no_masq_local: bool = True
     # Networks that see the addresses of pods, and whose addresses the pods see.
     unmasqueraded: tuple[Prefix, ...] = ()
+    old: OldNetwork = field(default_factory=OldNetwork)
     # Devices that connect the node to other hosts.
     uplinks: tuple[str, ...] = ()
     # Each uplink has its own underlay address, which IPv4 tunnel packets get as their source.

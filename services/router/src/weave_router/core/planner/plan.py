@@ -59,6 +59,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                 exposed=options.exposed,
                 no_masq_local=options.no_masq_local,
                 unmasqueraded=options.unmasqueraded,
+                old=options.old,
                 # Needed even if the router cannot add the rule, because an administrator can.
                 mark_forwarded=bool(found.blockers or inputs.refusing),
                 encryption=Encryption(

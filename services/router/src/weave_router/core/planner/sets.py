@@ -79,7 +79,7 @@ def masquerade(inputs: Inputs) -> Masquerade:
         tuple(contents["local"] or ()),
         tuple(tunnelled),
         hides_clients=not inputs.options.no_masq_local,
-        unmasqueraded=inputs.options.unmasqueraded,
+        unmasqueraded=(*inputs.options.unmasqueraded, *inputs.options.old.ranges),
     )
 
 

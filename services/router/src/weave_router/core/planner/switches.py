@@ -46,6 +46,7 @@ def wanted(options: Options, found: KernelState) -> list[Sysctl]:
         *_reassembly(found),
         *_of_host(options),
         *_of_devices(options, found),
+        *_of_old_tunnels(options, found),
         *(Sysctl(path, "1") for path in _tracking(options)),
     ]
 
@@ -56,6 +57,7 @@ def paths(options: Options) -> list[str]:
         *_advertisements(options),
         *(switch.path for switch in (*_of_host(options), *_of_devices(options, KernelState()))),
         _FILTER_OF_ALL,
+        *_old_filters(options),
         *_REASSEMBLY_MEMORY,
         *_REASSEMBLY_TIME,
         *_tracking(options),
@@ -115,6 +117,18 @@ def given_back(found: KernelState) -> list[Sysctl]:
         for switch in found.sysctls
         if switch.path in _REASSEMBLY_DEFAULTS and switch.value in ours
     ]
+
+
+def _old_filters(options: Options) -> list[str]:
+    return [f"{_CONF}{name}/rp_filter" for name in sorted(options.old.tunnels)]
+
+
+def _of_old_tunnels(options: Options, found: KernelState) -> Iterable[Sysctl]:
+    """A strict filter drops packets of new pods there, because the way back is our tunnel."""
+    values = {switch.path: switch.value for switch in found.sysctls}
+    for path in _old_filters(options):
+        if path in values and max(values[path], values.get(_FILTER_OF_ALL, _OFF)) == "1":
+            yield Sysctl(path, _LOOSE)
 
 
 def _tracking(options: Options) -> tuple[str, ...]:

@@ -48,7 +48,7 @@ from dataclasses import dataclass, field
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core import state as kernel_state
-from weave_router.core.rules import guards, limits, multicast, origins, unmasqueraded
+from weave_router.core.rules import guards, limits, multicast, old_network, origins, unmasqueraded
 from weave_router.core.rules.expressions import (
     HEADER,
     PODS,
@@ -58,6 +58,7 @@ from weave_router.core.rules.expressions import (
     Chains,
     hook,
 )
+from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import Binding, Element
 
@@ -119,6 +120,7 @@ class RulesetOptions:
     fast_path: bool = False
     multicast: bool = False
     unmasqueraded: tuple[Prefix, ...] = ()
+    old: OldNetwork = field(default_factory=OldNetwork)
     # The link of a pod, and a further network that it may send for.
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
 
@@ -196,6 +198,7 @@ def _chains(options: RulesetOptions) -> Chains:
     chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
     if options.multicast:
         chains = multicast.with_guards(chains, exposed=options.exposed)
+    chains = old_network.with_rules(chains, options.old, options.encryption)
     chains["last_nat"] = (hook("nat", "postrouting", _LAST_NAT), _nat(options))
     if options.mark_forwarded:
         chains |= _marking(options.encryption)

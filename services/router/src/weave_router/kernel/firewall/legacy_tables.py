@@ -37,24 +37,29 @@ def drop_forwarded() -> bool:
             return False
     except OSError:
         return False
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        return _read(any_socket.fileno())
-
-
-def _read(fd: int) -> bool:
-    info = _get(fd, _SO_GET_INFO, _FILTER.encode().ljust(_INFO.size, b"\0"))
-    if info is None:
+    entries, policy = read(_FILTER)
+    if not entries:
         return False
-    fields = _INFO.unpack(info)
-    policy, size = fields[7 + _FORWARD_HOOK], fields[-1]
-    head = _ENTRIES_HEAD.pack(_FILTER.encode(), size)
-    table = _get(fd, _SO_GET_ENTRIES, head.ljust(_ENTRIES_HEAD.size + size, b"\0"))
-    if table is None:
-        return False
-    entries = table[_ENTRIES_HEAD.size :]
     (target,) = _TARGET_OFFSET.unpack_from(entries, policy + _TARGET_OFFSET_AT)
     (verdict,) = _VERDICT.unpack_from(entries, policy + target + _VERDICT_AT)
     return bool(verdict == _DROP)
+
+
+def read(name: str) -> tuple[bytes, int]:
+    """The entries of a table, and the place of FORWARD's policy in them. Empty: the kernel refuses.
+
+    The kernel creates a table that was not in use.
+    """
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+        fd = any_socket.fileno()
+        info = _get(fd, _SO_GET_INFO, name.encode().ljust(_INFO.size, b"\0"))
+        if info is None:
+            return b"", 0
+        fields = _INFO.unpack(info)
+        policy, size = fields[7 + _FORWARD_HOOK], fields[-1]
+        head = _ENTRIES_HEAD.pack(name.encode(), size)
+        table = _get(fd, _SO_GET_ENTRIES, head.ljust(_ENTRIES_HEAD.size + size, b"\0"))
+    return (table or b"")[_ENTRIES_HEAD.size :], policy
 
 
 def _get(fd: int, option: int, request: bytes) -> bytes | None:

@@ -1,36 +1,77 @@
-"""Rules of iptables that Weave Net left in nftables.
+"""Rules of iptables that Weave Net or flannel left in nftables.
 
 They contain the range of pods, so they would still translate packets from outside.
 """
 
 from __future__ import annotations
 
+import struct
+
 from weave_netlink import wire
 from weave_netlink.nftables import Kind
 from weave_netlink.transactions import TransactionSocket
 from weave_router.kernel.firewall import objects
+from weave_router.kernel.firewall.objects import Chain, Rule
 
-# The prefix of all chains of Weave Net and its policy controller.
-_PREFIX = "WEAVE"
+# The prefixes of all their chains, and the comments of their rules in other chains.
+WEAVE, FLANNEL = ALL = ("WEAVE", "FLANNEL-")
+COMMENTS = ("Block non-local access to Weave Net", "flanneld ")
+# Weave Net marks the packets that IPsec must encrypt.
+IPSEC_MARK = struct.pack("=I", 0x20000)
 _FAMILIES = {"ip", "ip6"}
+# flannel has these in its nftables mode.
+_FLANNEL_TABLES = ("flannel-ipv4", "flannel-ipv6")
 
 
-def remove(kernel: TransactionSocket) -> list[str]:
-    """Removes the chains and all rules that lead to them, and returns the names of the chains.
+def chains(kernel: TransactionSocket, prefixes: tuple[str, ...]) -> list[Chain]:
+    """The chains of these networks. Raises OSError."""
+    return [
+        c
+        for c in objects.chains(kernel)
+        if c.family in _FAMILIES
+        if c.name.startswith(prefixes) or (FLANNEL in prefixes and c.table in _FLANNEL_TABLES)
+    ]
+
+
+def remove(kernel: TransactionSocket, prefixes: tuple[str, ...] = (WEAVE,)) -> list[str]:
+    """Removes the chains and rules of these networks at once, and returns the names of the chains.
 
     Raises OSError.
     """
-    chains = [
-        c for c in objects.chains(kernel) if c.family in _FAMILIES and c.name.startswith(_PREFIX)
-    ]
+    found = chains(kernel, prefixes)
+    whole = {(c.family, c.table) for c in found if c.table in _FLANNEL_TABLES}
+    of_weave = {(c.family, c.table) for c in found if c.name.startswith(WEAVE)}
+    tables = {(c.family, c.table) for c in found} - whole
+    if FLANNEL in prefixes:
+        # Its older releases have no chains.
+        tables |= {(family, table) for family in _FAMILIES for table in ("filter", "nat")}
+    comments = [COMMENTS[ALL.index(prefix)].encode() for prefix in prefixes]
     requests = [
-        objects.rule_removal(family, table, rule)
-        for family, table in {(chain.family, chain.table) for chain in chains}
-        for rule in objects.rules(kernel, family, table)
-        if rule.chain.startswith(_PREFIX) or rule.verdict[1].startswith(_PREFIX)
+        objects.rule_removal(*table, rule)
+        for table in tables
+        for rule in objects.rules(kernel, *table)
+        if rule.chain.startswith(prefixes)
+        or rule.verdict[1].startswith(prefixes)
+        or any(comment in rule.notes + rule.body for comment in comments)
+        or (table in of_weave and _is_of_weave(rule))
     ]
     requests += [
-        objects.request(Kind.DELETE_CHAIN, c.family, c.table, wire.text(3, c.name)) for c in chains
+        objects.request(Kind.DELETE_CHAIN, c.family, c.table, wire.text(3, c.name))
+        for c in found
+        if c.table not in _FLANNEL_TABLES
     ]
+    requests += [objects.request(Kind.DELETE_TABLE, *table) for table in whole]
     kernel.commit(requests)
-    return sorted(map(str, chains))
+    return sorted(map(str, found))
+
+
+def _is_of_weave(rule: Rule) -> bool:
+    """Whether a rule is only for packets of its bridge, or for those with its IPsec mark."""
+    if rule.chain == "OUTPUT":
+        # iptables writes the mark as a match or as a comparison, depending on its version.
+        has_mark = IPSEC_MARK * 2 in rule.body or wire.attribute(1, IPSEC_MARK) in rule.body
+        return has_mark and wire.text(1, "policy") in rule.body
+    return rule.chain == "FORWARD" and any(
+        name == "cmp" and not objects.number(parts[2]) and parts[3] == wire.text(1, "weave")
+        for name, parts in rule.expressions
+    )

@@ -73,6 +73,8 @@ class FoundLink:
     # The other end of a veth pair: its index there, and the kernel's number of that namespace here.
     peer_index: int = 0
     peer_nsid: int | None = None
+    # The index of its bridge.
+    master: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +241,7 @@ def decode(message: Message) -> FoundLink:
         is_tun=is_tun,
         peer_index=wire.read_u32(peer) if peer else 0,
         peer_nsid=wire.read_u32(nsid) if nsid else None,
+        master=wire.read_u32(attributes[_IFLA_MASTER]) if _IFLA_MASTER in attributes else 0,
     )
 
 
