@@ -115,6 +115,8 @@ def _data_path(answers: Answers) -> list[str]:
         text.field("Paths", _with_detail(len(words), by_word)),
         text.field("Attachments", router.attachments),
     ]
+    if router.migration_from:
+        lines.append(text.field("Migration", f"from {' '.join(router.migration_from)}"))
     if spare := sum(map(takes_spare_port, router.paths)):
         used = f"UDP {SPARE_PORT} on {spare} of {len(router.paths)} paths: open the usual ports"
         lines.append(text.field("SparePort", used))

@@ -57,6 +57,9 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[st
     if not case.is_here:
         there = next((nickname(case.answers, end.peer) for end in case.ends if end.peer), "")
         advice = f": run the command on {there}" if there else ""
+        if old := next((end for end in case.ends if end.place is Place.OLD_POD), None):
+            advice = advice or ": `weave policy explain` shows what policies decide"
+            raise Unusable(f"{old} is in the old network, which weave-net cannot examine{advice}")
         raise Unusable(f"neither end is on this node{advice}")
     found = list(steps(case, question))
     is_explained = any(step.is_blocking and step.part != connection.PART for step in found)

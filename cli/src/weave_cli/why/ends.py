@@ -48,6 +48,9 @@ class Ends:
             if address in addresses:
                 place = Place.NODE if peer == me else Place.REMOTE_NODE
                 return End(place, address, f"node {nickname(self._answers, peer)}", peer)
+        old = self._answers.router.migration_from if self._answers.router else ()
+        if any(Prefix.parse(each).contains(address) for each in old):
+            return End(Place.OLD_POD, address)
         if "ipam" in self._answers.problems:
             raise Unusable(self._answers.problems["ipam"])
         owner = owner_of(self._answers, address)

@@ -30,6 +30,8 @@ class Place(enum.Enum):
     REMOTE_POD = enum.auto()
     REMOTE_NODE = enum.auto()
     OUTSIDE = enum.auto()
+    # In the range of the old network during a migration, on any node.
+    OLD_POD = enum.auto()
     # In a block of this node, but no pod has it.
     UNUSED = enum.auto()
     # In the range of pods, but no node owns it.

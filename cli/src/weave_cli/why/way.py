@@ -218,6 +218,9 @@ def elsewhere(case: Case, question: str) -> Iterator[Step]:
             if case.is_far_router_down:
                 told += ": its router does not answer"
             yield Step(part, Result.ELSEWHERE, told, f"Run on {name}: `{question}`")
+        elif end.place is Place.OLD_POD:
+            told = f"{end} is in the old network, which weave-net cannot examine"
+            yield Step(part, Result.NOTE if case.is_proven else Result.ELSEWHERE, told)
         elif end.place is Place.OUTSIDE and not end.is_example and not is_tried:
             told = f"no pod and no node has the address {end}, so this node cannot examine it"
             if end is case.destination and case.translation and not case.translation.problem:
