@@ -81,7 +81,9 @@ def sleeve(node: Node) -> Iterator[None]:
         str(_PACKET_LOOPS),
     ]
     with sleeve_log(node).open("a") as log:
-        process = subprocess.Popen([*node.enter(), *user, *program], stdout=log, stderr=log)
+        process = subprocess.Popen(
+            [*node.enter(), *user, *program], stdout=log, stderr=log, env=node.environment()
+        )
     try:
         yield
     finally:

@@ -1,0 +1,117 @@
+"""The end of a migration removes all of the old network, and nothing else."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.kernel.namespaces import Netns, netns
+from tests.migration import stand_in
+from tests.migration.old_host import OldHost
+
+pytestmark = pytest.mark.kernel
+
+OF_OTHERS = """
+    ip link add eth0 up type bridge
+    ip address add 192.0.2.1/24 dev eth0
+    ip xfrm policy add src 192.0.2.1 dst 192.0.2.9 proto udp dir out mark 7
+    for program in iptables iptables-legacy; do
+        $program -N KUBE-FORWARD
+        $program -A FORWARD -j KUBE-FORWARD
+        $program -A FORWARD -i weave-host -j ACCEPT
+        $program -A FORWARD ! -i weave -p tcp --dport 25 -j DROP
+        $program -A OUTPUT -m policy --dir out --pol none -m mark --mark 7 -j DROP
+    done
+"""
+BOTH = pytest.mark.parametrize("kind", ["weave", "flannel"])
+
+
+@pytest.fixture
+def host() -> Iterator[Netns]:
+    with netns("old") as made:
+        made.run("sh", "-ec", OF_OTHERS)
+        yield made
+
+
+def test_removal_leaves_only_what_is_not_of_weave_net(host: Netns, tmp_path: Path) -> None:
+    old = OldHost(host, "weave", tmp_path)
+    old.sh("ip link add cni0 type bridge; ip address add 10.88.0.1/16 dev cni0")
+    host.call(lambda: stand_in.ipset("other", "192.0.2.0/24"))
+    before = old.state()
+    old.install()
+    old.sh(
+        "ip xfrm policy add src 192.0.2.1 dst 192.0.2.2 proto udp dir out mark 0x20000 mask 0x20000"
+    )
+    use = "INPUT -m set --match-set weaver-no-masq-local src"
+    old.sh(f"iptables -A {use}")
+
+    assert "ipset weaver-no-masq-local: a rule" in old.remove()
+    old.sh(f"iptables -D {use}")
+
+    assert old.remove() == ""
+    assert old.state() == before
+    assert not host.succeeds("iptables", "-A", *use.split())
+    old.sh("iptables -A INPUT -m set --match-set other src")
+
+
+def test_removal_leaves_only_what_is_not_of_flannel(host: Netns, tmp_path: Path) -> None:
+    old = OldHost(host, "flannel", tmp_path)
+    # With the default port this bridge is ours.
+    old.sh("ip link add weave type bridge; iptables -A FORWARD -i weave -j ACCEPT")
+    before = old.state()
+    old.install()
+    old.sh("""
+        ip link add cni0 up type bridge; ip address add 10.244.1.1/24 dev cni0
+        ip route add 10.244.3.0/24 via 192.0.2.3
+        iptables -A FORWARD -s 10.244.0.0/16 -m comment --comment "flanneld forward" -j ACCEPT
+        nft 'add table ip flannel-ipv4; add chain ip flannel-ipv4 postrtg'
+    """)
+
+    assert (old.remove(), old.remove()) == ("", "")
+    assert old.state() == before
+    assert "flannel" not in old.sh("nft list tables")
+
+
+@BOTH
+def test_removal_refuses_a_network_with_another_range(
+    host: Netns, tmp_path: Path, kind: str
+) -> None:
+    old = OldHost(host, kind, tmp_path)
+    old.install()
+    before = old.state()
+
+    assert "outside the ranges of the migration" in old.remove("10.200.0.0/16")
+    assert old.state() == before
+
+
+@BOTH
+def test_legacy_rules_are_reported_until_their_program_has_run(
+    host: Netns, tmp_path: Path, kind: str
+) -> None:
+    old = OldHost(host, kind, tmp_path)
+    before = old.state()
+    old.install("iptables-legacy")
+    old.store_ranges()
+
+    assert "rules of iptables-legacy" in old.remove()
+    old.remove_legacy_rules()
+
+    assert old.remove() == ""
+    assert old.state() == before
+
+
+def test_legacy_rules_stay_unless_a_migration_ends(host: Netns, tmp_path: Path) -> None:
+    old = OldHost(host, "weave", tmp_path)
+    old.install("iptables-legacy")
+    before = old.state()
+
+    old.remove_legacy_rules()
+    old.store_ranges()
+    old.remove_legacy_rules("WEAVE_MIGRATION_FROM=10.32.0.0/12")
+    old.sh("ip link add vethwepl1234567 master weave type veth")
+    old.remove_legacy_rules()
+    old.sh("ip link delete vethwepl1234567")
+
+    assert old.state() == before
