@@ -31,7 +31,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -226,11 +226,18 @@ release: setup ## Build all files of a release in build/release; needs root and 
 publish: setup ## Push the image for amd64 and arm64, and the chart, to REGISTRY=example.com/network; needs root and Go
 	$(BIN)/python -m scripts.release.publish '$(REGISTRY)' $(ARGS)
 
+IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$($(BIN)/python -m scripts.release.build_version).tgz" ] || scripts/build-images
+
 e2e: setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR
 	scripts/install-debian-packages cluster
-	[ -f "build/images/weave-net-$$($(BIN)/python -m scripts.release.build_version).tgz" ] || scripts/build-images
+	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.former_release
 	$(PYTEST) -p no:xdist -s -v --timeout 600 $(E2E) $(ARGS)
+
+e2e-migration: setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'
+	scripts/install-debian-packages cluster
+	$(IMAGES_IF_MISSING)
+	$(PYTEST) -p no:xdist -s -v --timeout 1500 tests/k8s/migration/move.py $(ARGS)
 
 conformance-policy: images ## Conformance suites for network policies on the cluster of `make e2e`; ARGS='netpol --proxy iptables'
 	$(BIN)/python -m tests.k8s.conformance $(ARGS)

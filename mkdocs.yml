@@ -11,6 +11,7 @@ nav:
       - install.md
       - The chart: chart.md
       - plain-host.md
+      - migration.md
       - from-weave-net.md
       - upgrade.md
   - Operate:

@@ -9,6 +9,7 @@ control plane runs on the host.
 from __future__ import annotations
 
 import contextlib
+import ipaddress
 import json
 import os
 import shutil
@@ -37,7 +38,6 @@ HOST = f"{UNDERLAY}.254"
 # The pod CIDR of many guides, and the Services of k3s. These are inside of Weave Net's range.
 PODS = "10.244.0.0/16"
 SERVICES = "10.43.0.0/16"
-API_SERVICE = "10.43.0.1"
 # A test starts it on the first node. It has no TLS.
 REGISTRY = f"{UNDERLAY}.1:5000"
 TOKEN = "admin-of-a-test-cluster"
@@ -105,11 +105,13 @@ class KubeNode:
 class Cluster:
     """A cluster. All its facts are on the disk, so any number of these objects may exist."""
 
-    def __init__(self, count: int = 3) -> None:
+    def __init__(self, count: int = 3, pods: str = PODS, services: str = SERVICES) -> None:
         self.nodes = [KubeNode(number) for number in range(1, count + 1)]
         self.kubeconfig = FOLDER / "kubeconfig"
         self.images = FOLDER / "images"
-        self._control_plane = ControlPlane(FOLDER, HOST, SERVICES)
+        self._control_plane = ControlPlane(FOLDER, HOST, services)
+        self._pods = pods
+        self._api_service = str(ipaddress.ip_network(services)[1])
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str = "") -> str:
         """Runs kubectl."""
@@ -145,7 +147,7 @@ class Cluster:
         find_all(list(PACKAGES))
         self.down()
         FOLDER.mkdir(mode=0o755)
-        certificates.write(FOLDER, [API_SERVICE, HOST, "127.0.0.1"])
+        certificates.write(FOLDER, [self._api_service, HOST, "127.0.0.1"])
         (FOLDER / "tokens.csv").write_text(f"{TOKEN},admin,admin,system:masters\n")
         self.kubeconfig.write_text(boot.kubeconfig(HOST, FOLDER, TOKEN))
         pause.write_archive(self.images / "pause.tar")
@@ -215,7 +217,7 @@ class Cluster:
         run("ip", "-n", netns, "link", "set", "eth0", "up")
         run("ip", "-n", netns, "route", "add", "default", "via", HOST)
         enter = ["nsenter", f"--net=/run/netns/{netns}"]
-        run(*enter, "nft", "-f", "-", stdin=boot.api_service_rules(API_SERVICE, HOST))
+        run(*enter, "nft", "-f", "-", stdin=boot.api_service_rules(self._api_service, HOST))
         script = node.folder / "boot.sh"
         run(*enter, "sh", "-ec", ordinary_hosts.FIREWALL)
         archives = sorted(self.images.glob(images))
@@ -267,7 +269,7 @@ class Cluster:
         """Starts the API server and, once it answers, the controllers and the scheduler."""
         self._control_plane.start_api_server()
         wait("the API server is ready", self.answers, 120)
-        self._control_plane.start_controllers(PODS)
+        self._control_plane.start_controllers(self._pods)
 
     def answers(self) -> bool:
         """Whether the API server is ready."""

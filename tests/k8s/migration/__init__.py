@@ -1,0 +1,1 @@
+"""`make e2e-migration`: the commands of docs/migration.md on a real cluster."""

@@ -1,0 +1,182 @@
+"""A cluster moves to weave-net under steady traffic. With KEEP=1 the last cluster stays."""
+
+import os
+import re
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
+
+import pytest
+import yaml
+
+from tests.k8s import figures
+from tests.k8s.agents import CHART
+from tests.k8s.cluster import ROOT, Cluster
+from tests.k8s.conftest import ARCHIVE
+from tests.k8s.migration import before, shop
+from tests.k8s.migration.page import Page
+from tests.waiting import wait_until
+
+SYSTEM = ("-n", "kube-system")
+LOOK = """
+ip -br link; ip route show table all; iptables-save; iptables-legacy-save; nft list ruleset
+ipset list -n
+find /etc/cni/net.d /opt/cni/bin /var/lib/weave /var/lib/cni /run/flannel /run/stand-in ! -type d
+"""
+OLD_PARTS = {
+    "weave": r"^weave |^weaver?-(?!host|wg)\S+$|vethwe|datapath|vxlan-6784|WEAVE|-[io] weave "
+    r"|10\.32\.0\.0/12|port 6784|10-weave|bin/weave-(net|ipam|plugin)|netdata",
+    "flannel": r"flannel|FLANNEL|cni0|(?<!stand-in/)cbr0|10\.244\.0\.0/16",
+}
+
+
+@dataclass(frozen=True)
+class Case:
+    kind: str
+    proxy_mode: str
+    wide_range: str
+    iptables: str = "iptables"
+    is_encrypted: bool = False
+
+
+CASES = {
+    "weave-encrypted": Case("weave", "iptables", "10.32.0.0/11", is_encrypted=True),
+    "weave-nftables": Case("weave", "nftables", "10.32.0.0/11", iptables="iptables-legacy"),
+    "flannel": Case("flannel", "iptables", "10.244.0.0/15"),
+}
+
+
+class Move:
+    """The steps of an operator. Each one ends with a check of the traffic so far."""
+
+    def __init__(self, case, cluster, folder, traffic):
+        self.case, self.cluster, self.folder, self.traffic = case, cluster, folder, traffic
+        self.page = Page(cluster, folder, CHART=str(ROOT / CHART), CIDR=case.wide_range)
+        self.old_range = before.RANGES[case.kind]
+        self.old_daemonset = f"daemonset/{before.NAMES[case.kind]}"
+
+    def start_old_network(self):
+        case, cluster = self.case, self.cluster
+        before.furnish(cluster, case.iptables)
+        old = before.old_manifest(cluster, case.kind, case.iptables, has_password=case.is_encrypted)
+        (self.folder / "old-network.yaml").write_text(old)
+        for manifest in (before.proxy_manifest(cluster, case.proxy_mode, self.old_range), old):
+            cluster.kubectl("apply", "-f", "-", stdin=manifest)
+        self.wait_for_old_agents()
+        shop.create(cluster)
+        for node in cluster.nodes:
+            self.take_pods(node, self.old_range)
+            assert self.old_parts(node)
+
+    def wait_for_old_agents(self):
+        self.cluster.kubectl("rollout", "status", *SYSTEM, self.old_daemonset)
+        command = ("logs", *SYSTEM, "-l", f"name={before.NAMES[self.case.kind]}")
+        wait_until(lambda: self.cluster.kubectl(*command).split() == ["ready"] * 3)
+
+    def install(self):
+        text = self.page.run("Check", status=1)
+        assert self.case.wide_range in text
+        assert "default/guarded" in text
+        assert before.PASSWORD not in text
+        self.page.run("Widen kube-proxy's clusterCIDR")
+        values = yaml.safe_load(self.page.run("Check"))
+        (self.new_range,), self.name = values["ipam"]["ranges"], values.get("name", "weave-net")
+        self.page.run("Install")
+        self.traffic.has_policies = True
+        self.wait_for_status("kubectl label node node1")
+
+    def renew_pods(self, node, expected_range):
+        gone = [shop.find_pod(self.cluster, node, role).address for role in shop.ROLES]
+        self.traffic.remove(node)
+        self.page.run("Create its pods again", NODE=node.name)
+        now = self.take_pods(node, expected_range)
+        # Each DEL has reached the plugin of its pod: no host port, route or lease is left.
+        stale = "|".join(rf"\b{re.escape(each)}\b" for each in set(gone) - set(now))
+        wait_until(lambda: not self.lines(node, stale), state=lambda: self.lines(node, stale))
+
+    def switch(self, node):
+        self.page.run("Switch a node", NODE=node.name)
+        self.renew_pods(node, self.new_range)
+
+    def switch_back(self, node):
+        self.page.run("Switch a node back", NODE=node.name)
+        self.renew_pods(node, self.old_range)
+
+    def restart_all_agents(self):
+        self.cluster.kubectl("delete", "pods", *SYSTEM, "-l", f"name={self.name}")
+        self.cluster.kubectl("rollout", "restart", *SYSTEM, self.old_daemonset)
+        self.wait_for_old_agents()
+        self.page.run("Install")
+        self.traffic.verify()
+
+    def finish(self):
+        self.wait_for_status("delete the old manifest")
+        ours = "helm get manifest weave-net -n kube-system | kubectl get -o name -f -"
+        objects = self.page.shell(ours)
+        self.page.run("Delete the old manifest")
+        assert self.page.shell(ours) == objects
+        self.wait_for_status("migration.from=")
+        self.page.run("Finish")
+        self.wait_for_status("No migration is in progress")
+
+    def take_pods(self, node, expected_range):
+        pods = [shop.find_pod(self.cluster, node, role) for role in shop.ROLES]
+        assert all(ip_address(pod.address) in ip_network(expected_range) for pod in pods), pods
+        self.traffic.add(pods)
+        return [pod.address for pod in pods]
+
+    def wait_for_status(self, words):
+        def status():
+            return self.page.shell("weave migration status")
+
+        wait_until(lambda: words in status(), 180, state=status)
+        self.traffic.verify()
+
+    def weave(self, *words):
+        return self.cluster.kubectl("exec", *SYSTEM, f"ds/{self.name}", "--", "weave", *words)
+
+    def old_parts(self, node):
+        return self.lines(node, OLD_PARTS[self.case.kind])
+
+    def lines(self, node, pattern):
+        found = node.exec("sh", "-c", LOOK, check=False).splitlines()
+        return [line for line in found if re.search(pattern, line)]
+
+
+@pytest.fixture(params=CASES)
+def move(request, tmp_path):
+    case = CASES[request.param]
+    cluster = Cluster(3, pods=before.RANGES[case.kind], services="10.96.0.0/12")
+    try:
+        cluster.up([ARCHIVE, *before.write_images(tmp_path)])
+        with shop.Traffic() as traffic:
+            yield Move(case, cluster, tmp_path, traffic)
+    finally:
+        if not os.environ.get("KEEP"):
+            cluster.down()
+    counts = ", ".join(f"{count} {kind}" for kind, count in traffic.counts.items())
+    longest = f"longest connection {traffic.longest_s:.0f} s"
+    figures.note(request.param, f"{counts}, {len(traffic.faults)} wrong; {longest}")
+
+
+def test_cluster_moves_without_a_wrong_connection(move):
+    first, second, third = move.cluster.nodes
+    move.start_old_network()
+
+    move.install()
+    move.switch(first)
+    move.switch(second)
+    paths = move.weave("status", "paths")
+    assert ("wireguard" in paths.lower()) == move.case.is_encrypted, paths
+    move.switch_back(second)
+    assert "default/open-node2" in move.page.shell("weave migration status")
+    assert "default/" in move.page.run("Finish", status=1)
+    move.restart_all_agents()
+    move.switch(second)
+    move.switch(third)
+    move.finish()
+
+    assert [line for node in move.cluster.nodes for line in move.old_parts(node)] == []
+    move.page.run("Finish")
+    move.renew_pods(third, move.new_range)
+    move.weave("verify")
+    assert move.page.unused == set()

@@ -1,0 +1,203 @@
+"""Two pods on each node, with Services and a policy, and steady traffic between all of them.
+
+A `guarded` pod accepts only guarded pods, and may send only to the first port.
+"""
+
+import ctypes
+import json
+import socket
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from itertools import permutations
+from pathlib import Path
+
+from tests.k8s import workload
+from tests.waiting import wait_until
+
+ROLES = ("open", "guarded")
+PORTS = (8080, 8081)
+_PAYLOAD = b"x" * 20_000 + b"\n"
+_LIBC = ctypes.CDLL(None)
+# Answers each line with the address of the client and that line.
+_SERVER = f"""
+import socketserver, threading
+class Echo(socketserver.StreamRequestHandler):
+    def handle(self):
+        for line in self.rfile:
+            self.wfile.write(self.client_address[0].encode() + b" " + line)
+socketserver.TCPServer.request_queue_size = 128
+for port in {PORTS}:
+    threading.Thread(target=socketserver.ThreadingTCPServer(("", port), Echo).serve_forever).start()
+"""
+
+
+@dataclass(frozen=True)
+class Pod:
+    node: str
+    role: str
+    address: str
+    service: str
+    netns: Path
+
+    def __str__(self):
+        return f"{self.role}-{self.node} ({self.address})"
+
+
+@dataclass(frozen=True)
+class Call:
+    client: Pod
+    server: Pod
+    address: str
+    port: int
+
+    @property
+    def is_allowed(self):
+        if self.client.role == "guarded":
+            return self.port == PORTS[0]
+        return self.server.role == "open"
+
+    def connect(self):
+        """Leaves the thread in the namespace of the client."""
+        with self.client.netns.open() as netns:
+            assert _LIBC.setns(netns.fileno(), 0) == 0
+        return socket.create_connection((self.address, self.port), 10 if self.is_allowed else 0.3)
+
+    def talk(self, connection):
+        connection.sendall(_PAYLOAD)
+        with connection.makefile("rb") as lines:
+            answer = lines.readline()
+        if answer != f"{self.client.address} ".encode() + _PAYLOAD:
+            raise ConnectionError(f"the answer begins with {answer[:20]}")
+
+    def fault(self):
+        try:
+            with self.connect() as connection:
+                if not self.is_allowed:
+                    return f"{self}: passed"
+                self.talk(connection)
+        except OSError as error:
+            if self.is_allowed or not isinstance(error, TimeoutError):
+                return f"{self}: {error}"
+        return ""
+
+    def __str__(self):
+        return f"{self.client} to {self.server} at {self.address}:{self.port}"
+
+
+def create(cluster):
+    guarded = {"matchLabels": {"role": "guarded"}}
+    rules = {
+        "podSelector": guarded,
+        "ingress": [{"from": [{"podSelector": guarded}]}],
+        "egress": [{"ports": [{"port": PORTS[0]}]}],
+    }
+    objects = [("networking.k8s.io/v1", "NetworkPolicy", "guarded", rules)]
+    for number, role in enumerate(ROLES):
+        for node in cluster.nodes:
+            name = f"{role}-{node.name}"
+            labels = {"app": name, "role": role}
+            pod = workload.server_pod() | {"nodeSelector": {"kubernetes.io/hostname": node.name}}
+            pod["containers"][0] |= {
+                "command": ["python3", "-c", _SERVER],
+                "ports": [{"containerPort": PORTS[0], "hostPort": 18080 + number}],
+                "readinessProbe": {"tcpSocket": {"port": PORTS[1]}, "timeoutSeconds": 5},
+            }
+            template = {"metadata": {"labels": labels}, "spec": pod}
+            spec = {"selector": {"matchLabels": labels}, "template": template}
+            service = {"selector": labels, "ports": [{"port": PORTS[0]}]}
+            objects += [("apps/v1", "Deployment", name, spec), ("v1", "Service", name, service)]
+    for version, kind, name, spec in objects:
+        item = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
+        cluster.kubectl("apply", "-f", "-", stdin=json.dumps(item))
+
+
+def find_pod(cluster, node, role):
+    name = f"{role}-{node.name}"
+    wait_until(lambda: workload.running(cluster, name), 180, state=lambda: name)
+    (address,) = map(workload.address, workload.running(cluster, name))
+    init = node.enter()[1].removeprefix("--target=")
+    netns = Path(f"/proc/{init}/root{workload.netns_of(node, address)}")
+    return Pod(node.name, role, address, cluster.get("service", name)["spec"]["clusterIP"], netns)
+
+
+class Traffic:
+    """Each round makes all calls once, and uses one long connection for each allowed call."""
+
+    def __init__(self):
+        # The stand-ins enforce no policy, so forbidden calls begin with our agents.
+        self.has_policies = False
+        self.counts = Counter()
+        self.faults = []
+        self.longest_s = 0.0
+        self._pods = []
+        self._long = {}
+        self._rounds = 0
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._run)
+
+    def __enter__(self):
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self._stopped.set()
+        self._thread.join()
+        self._close_all_but([])
+
+    def add(self, pods):
+        """New pods count once kube-proxy and the policies of all nodes know them."""
+        calls = [c for c in self._calls([*self._pods, *pods]) if {c.client, c.server} & {*pods}]
+        wait_until(lambda: not _faults(Call.fault, calls), state=lambda: _faults(Call.fault, calls))
+        self._pods = [*self._pods, *pods]
+        self.verify()
+
+    def remove(self, node):
+        self._pods = [pod for pod in self._pods if pod.node != node.name]
+        self.verify()
+
+    def verify(self):
+        """Waits for one whole round."""
+        wanted = self._rounds + 2
+        wait_until(lambda: self.faults or self._rounds >= wanted)
+        assert not self.faults, "\n".join(self.faults[:40])
+
+    def _calls(self, pods):
+        calls = [
+            Call(client, server, *target)
+            for client, server in permutations(pods, 2)
+            for target in ((server.service, PORTS[0]), *((server.address, p) for p in PORTS))
+        ]
+        return [call for call in calls if call.is_allowed or self.has_policies]
+
+    def _run(self):
+        while not self._stopped.wait(0.1):
+            calls = self._calls(self._pods)
+            allowed = [call for call in calls if call.is_allowed]
+            self._close_all_but(allowed)
+            self.faults += _faults(Call.fault, calls) + _faults(self._use_long, allowed)
+            self.counts.update(allowed=len(allowed), forbidden=len(calls) - len(allowed))
+            self._rounds += 1
+
+    def _use_long(self, call):
+        try:
+            if call not in self._long:
+                self._long[call] = call.connect(), time.monotonic()
+            connection, since = self._long[call]
+            call.talk(connection)
+        except OSError as error:
+            return f"long connection {call}: {error}"
+        self.longest_s = max(self.longest_s, time.monotonic() - since)
+        return ""
+
+    def _close_all_but(self, calls):
+        for call in self._long.keys() - calls:
+            self._long.pop(call)[0].close()
+
+
+def _faults(attempt, calls):
+    # The threads end here, so none keeps the namespace of a deleted pod.
+    with ThreadPoolExecutor(16) as pool:
+        return [f"{time.strftime('%T')} {each}" for each in pool.map(attempt, calls) if each]
