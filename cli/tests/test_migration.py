@@ -135,6 +135,13 @@ def test_check_turns_encryption_on_and_hides_the_password(migration, values):
     assert "sesame" not in text
 
 
+@pytest.mark.parametrize("backend", [{"Type": "host-gw"}, {"DirectRouting": True}])
+def test_check_sets_direct_when_flannel_has_no_tunnel(migration, backend):
+    _, text = migration("check", **flannel({"Network": "10.244.0.0/16", "Backend": backend}))
+
+    assert yaml.safe_load(text)["direct"] is True
+
+
 def test_check_carries_settings_over(migration):
     extra = "--trusted-subnets=172.16.0.0/24 --password=x"
 

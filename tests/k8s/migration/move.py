@@ -25,7 +25,7 @@ find /etc/cni/net.d /opt/cni/bin /var/lib/weave /var/lib/cni /run/flannel /run/s
 OLD_PARTS = {
     "weave": r"^weave |^weaver?-(?!host|wg)\S+$|vethwe|datapath|vxlan-6784|WEAVE|-[io] weave "
     r"|10\.32\.0\.0/12|port 6784|10-weave|bin/weave-(net|ipam|plugin)|netdata",
-    "flannel": r"flannel|FLANNEL|cni0|(?<!stand-in/)cbr0|10\.244\.0\.0/16",
+    "flannel": r"flannel|FLANNEL|cni0|networks/cbr0|10\.244\.0\.0/16",
 }
 
 
@@ -81,8 +81,8 @@ class Move:
         values = yaml.safe_load(self.page.run("Check"))
         (self.new_range,), self.name = values["ipam"]["ranges"], values.get("name", "weave-net")
         self.page.run("Install")
-        self.traffic.has_policies = True
         self.wait_for_status("kubectl label node node1")
+        self.traffic.has_policies = True
 
     def renew_pods(self, node, expected_range):
         gone = [shop.find_pod(self.cluster, node, role).address for role in shop.ROLES]

@@ -31,6 +31,7 @@ class OldNetwork:
     mtu: int = 0
     trusted_subnets: tuple[Prefix, ...] = ()
     masquerades_local: bool = False
+    routes_without_tunnel: bool = False
     unread: tuple[str, ...] = ()
 
 
@@ -96,6 +97,7 @@ def _flannel(daemonset: Object, configmaps: Sequence[Object]) -> OldNetwork:
         # Go reads the keys in any case.
         settings = json.loads(next(filter(None, texts), "{}").lower())
         backend = settings.get("backend", {}).get("type")
+        is_direct = bool(settings.get("backend", {}).get("directrouting"))
     except (ValueError, AttributeError) as error:
         raise Unusable(f"cannot read net-conf.json of {full_name(daemonset)}: {error}") from error
     ranges = [
@@ -108,6 +110,7 @@ def _flannel(daemonset: Object, configmaps: Sequence[Object]) -> OldNetwork:
         prefixes(ranges),
         encrypts=backend in ("wireguard", "ipsec"),
         enforces_policies=_has_image(daemonset, "kube-network-policies"),
+        routes_without_tunnel=is_direct or backend == "host-gw",
         unread=() if settings else ("net-conf.json",),
     )
 

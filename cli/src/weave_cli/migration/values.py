@@ -30,6 +30,8 @@ def chart_values(old: OldNetwork, ranges: Sequence[Prefix]) -> dict[str, object]
         values["trustedSubnets"] = list(map(str, old.trusted_subnets))
     if old.masquerades_local:
         values["noMasqLocal"] = False
+    if old.routes_without_tunnel:
+        values["direct"] = True
     return values
 
 
