@@ -65,3 +65,15 @@ async def test_hook_uninstalls_only_for_helm(server, annotations, writer, is_mea
 
     assert (f"{FOLDER}/configmaps/weave-net" not in server.objects) is is_meant
     assert server.objects["/api/v1/nodes/n1"]["spec"]["taints"] == taints[: 1 if is_meant else 2]
+
+
+async def test_uninstall_removes_the_marks_of_a_migration(server):
+    labels, annotations = {uninstall.LABEL: "true", "a": "b"}, {uninstall.ANNOTATION: "switched"}
+    await server.put(
+        "/api/v1/nodes/n1", {"metadata": {"labels": labels, "annotations": annotations}}
+    )
+
+    await uninstall.uninstall(server.client(), "ns", "next", "a=b")
+
+    left = server.objects["/api/v1/nodes/n1"]["metadata"]
+    assert [key for key, value in (left["labels"] | left["annotations"]).items() if value] == ["a"]
