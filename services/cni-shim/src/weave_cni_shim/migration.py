@@ -121,6 +121,11 @@ class SwitchedConflist(Conflist):
             state_root = self._old_plugin.parents[1]
             for path in old_network.remove_files(self.path.parent, bin_dir, state_root):
                 log.info("removed a file of the old network", extra={"file": str(path)})
+                if path.name == "flannel":
+                    log.warning(
+                        "unless `helm upgrade` has begun this finish, remove /run/flannel, "
+                        "/var/lib/cni/flannel and /var/lib/cni/networks/cbr0 on the host"
+                    )
             self._note_old_plugin()
 
     def end_migration(self) -> None:
