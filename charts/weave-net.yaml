@@ -397,6 +397,7 @@ spec:
             - {name: WEAVE_MTU, value: "0"}
             - {name: NO_MASQ_LOCAL, value: "true"}
             - {name: WEAVE_DIRECT, value: "false"}
+            - {name: WEAVE_MULTICAST, value: "true"}
             # YAML reads an unquoted `off` as false.
             - {name: WEAVE_FAST_PATH, value: "off"}
             - {name: WEAVE_ENCRYPTION, value: "off"}

@@ -42,6 +42,10 @@ direct: false
 # eBPF flow cache for established connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Experimental.
 fastPath: "off"
 
+multicast:
+  # Multicast and broadcast between pods. Network policies apply to them.
+  enabled: true
+
 mesh:
   # Maximum number of mesh links of a node. 0: no limit.
   connLimit: 30

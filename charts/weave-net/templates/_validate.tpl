@@ -80,7 +80,7 @@
   "WEAVE_MTU" "mtu" "NO_MASQ_LOCAL" "noMasqLocal" "WEAVE_DIRECT" "direct" "WEAVE_FAST_PATH" "fastPath"
   "WEAVE_ENCRYPTION" "encryption" "WEAVE_SLEEVE_SOCKET" "encryption" "WEAVE_RESERVE_MTU" "reserveMtu"
   "WEAVE_TRUSTED_SUBNETS" "trustedSubnets" "WEAVE_KUBE_TRUSTED_SUBNETS" "trustedSubnets"
-  "CONN_LIMIT" "mesh.connLimit" "WEAVE_CLUSTER_ID" "mesh.clusterId"
+  "CONN_LIMIT" "mesh.connLimit" "WEAVE_CLUSTER_ID" "mesh.clusterId" "WEAVE_MULTICAST" "multicast.enabled"
   "WEAVE_PASSWORD" "encryption=on and mesh.secret.existingSecret" "WEAVE_PASSWORD_PREVIOUS" "mesh.secret.existingSecret"
   "EXPECT_NPC" "networkPolicy.enabled" "WEAVE_UNKNOWN_PODS" "networkPolicy.unknownPods"
   "WEAVE_POD_SOURCE" "networkPolicy.podSource" "WEAVE_STAGING" "networkPolicy.staging"

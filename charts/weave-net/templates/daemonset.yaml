@@ -239,6 +239,7 @@ spec:
             - {name: WEAVE_GATEWAY_PODS, value: {{ join "," . | quote }}}
             {{- end }}
             - {name: WEAVE_DIRECT, value: {{ .Values.direct | quote }}}
+            - {name: WEAVE_MULTICAST, value: {{ .Values.multicast.enabled | quote }}}
             # YAML reads an unquoted `off` as false.
             - {name: WEAVE_FAST_PATH, value: {{ .Values.fastPath | default "off" | quote }}}
             - {name: WEAVE_ENCRYPTION, value: {{ include "weave-net.encryption" . | quote }}}
