@@ -47,7 +47,7 @@ _OPTIONS = {
     ("attach", "--rewrite-hosts"): _DNS,
     ("attach", "--add-host"): _DNS,
     ("detach", ""): "give one container and no address: the whole interface is removed",
-    ("attach", "--no-multicast-route"): "remove the option: there is no multicast route",
+    ("attach", "--no-multicast-route"): "remove the option: multicast follows the default route",
 }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from weave_cli import encryption, fast_path, lists, retired, status
+from weave_cli import encryption, fast_path, lists, multicast, retired, status
 from weave_cli.answers import ask
 from weave_client import Node
 
@@ -18,6 +18,8 @@ PARTS = {
     "paths": (lists.paths, ("router", "gossip")),
     "encryption": (encryption.encryption, ("router", "gossip")),
     "fastpath": (fast_path.fast_path, ("router",)),
+    # It has questions of its own.
+    "multicast": (None, ("gossip",)),
 }
 
 
@@ -27,6 +29,6 @@ def show_status(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
         retired.refuse_options("status", [arguments.what])
     render, services = PARTS[arguments.what or ""]
     answers = ask(node, *services)
-    text = render(answers)
+    text = render(answers) if render else multicast.status(node, answers)
     # With empty lines around it, as in Weave Net.
     return (f"\n{text}\n" if not arguments.what else text), int(bool(answers.problems))

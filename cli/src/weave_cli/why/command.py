@@ -11,6 +11,7 @@ from weave_cli.failure import Unusable
 from weave_cli.text import printable
 from weave_cli.why import (
     connection,
+    group,
     listener,
     offline,
     outdated,
@@ -39,6 +40,8 @@ def why(
 
     `run_dir`: that of `node`, if this process runs there and so can read its kernel.
     """
+    if group.is_group(destination):
+        return _answer_for_group(node, source, destination, port, is_live=is_live)
     asked = (source, destination), *traffic.parse(port)
     question = " ".join(filter(None, ("weave why", source, destination, port)))
     try:
@@ -51,6 +54,14 @@ def why(
             case = read(kernel, *asked, is_live=is_live)
             case = replace(case, is_offline=True, hop=offline.hop(case))
             return _answer(kernel, case, question, is_live=is_live)
+
+
+def _answer_for_group(node: Node, *words: str, is_live: bool) -> tuple[str, int]:
+    if is_live:
+        raise Unusable("--live cannot trace a datagram to a group: leave it out")
+    case, found = group.examine(node, *words)
+    lines = [str(case), "", *map(_line, found), "", *conclusion(found)]
+    return "\n".join(map(printable, lines)), int(any(step.is_blocking for step in found))
 
 
 def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[str, int]:

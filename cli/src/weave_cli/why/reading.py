@@ -40,7 +40,7 @@ def read(
         told = policies.source_address, policies.destination_address
         known = [[Prefix.parse(address)] for address in told]
     known = [
-        found or _on_other_nodes(node, answers, word)
+        found or on_other_nodes(node, answers, word)
         for word, found in zip(words, known, strict=True)
     ]
     source, destination = (
@@ -80,7 +80,7 @@ def read(
     return replace(case, trial=_trial(case))
 
 
-def _on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
+def on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
     """The addresses of a pod, from the routers of all peers. Raises Unusable."""
     gossip = answers.gossip
     if gossip is None:

@@ -13,9 +13,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from weave_model.groups import is_group
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.policy import PolicyRef
+from weave_npc.core.policies.policy import Direction, PolicyRef
 from weave_npc.core.verdicts import explain
 from weave_npc.core.verdicts.namespace_pairs import NamespacePairs
 from weave_npc.core.verdicts.staging import would_block
@@ -138,6 +139,8 @@ class Drops:
         # The policies changed between the packet and its message.
         connection = explain.flow_text(self._world, drop.flow)
         reason = f"{drop.direction} denied by a policy that has changed"
+        if drop.direction is Direction.INGRESS and is_group(drop.flow.destination):
+            reason = "ingress denied for a member of the group; `weave why` names it"
         return Blocked(time.time(), drop.flow, str(drop.direction), connection, reason, "")
 
     def _in_words(self, flow: Flow, judgement: Judgement, *, is_staged: bool = False) -> Blocked:

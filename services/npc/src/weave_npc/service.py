@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,7 +17,7 @@ from weave_npc.core.verdicts.explain import flow_text
 from weave_npc.flows import Flows, Question
 from weave_npc.service_names import ServiceNames
 from weave_runtime.background import BackgroundWork
-from weave_runtime.messages import read_key, write_address
+from weave_runtime.messages import read_address, read_key, write_address
 from weave_runtime.store import unreadable
 
 # The number of differences in a dry run if the caller sets no limit.
@@ -71,6 +72,8 @@ class NpcService(NpcServicer):
         world = self._node.enforcement.world
         ends = request.source, request.destination
         flow = connection_ends.read_flow(world, *ends, request.protocol, request.port)
+        if request.member:
+            flow = replace(flow, member=read_address(request.member, "member"))
         answers = connection_ends.answers(world, flow)
         return pb.ExplainResponse(
             allowed=all(answer.allowed for answer in answers),

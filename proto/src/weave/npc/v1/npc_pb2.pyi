@@ -217,12 +217,15 @@ class ExplainRequest(_message.Message):
     DESTINATION_FIELD_NUMBER: _builtins.int
     PROTOCOL_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
+    MEMBER_FIELD_NUMBER: _builtins.int
     source: _builtins.str
     """"namespace/pod", an address, or "outside" for an address that no pod or node has."""
     destination: _builtins.str
     protocol: _builtins.str
     """"TCP", "UDP", "SCTP"; empty: ICMP."""
     port: _builtins.int
+    member: _builtins.str
+    """If the destination is a multicast group: the address of the pod that gets the copy."""
     def __init__(
         self,
         *,
@@ -230,10 +233,11 @@ class ExplainRequest(_message.Message):
         destination: _builtins.str = ...,
         protocol: _builtins.str = ...,
         port: _builtins.int = ...,
+        member: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["destination", b"destination", "port", b"port", "protocol", b"protocol", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destination", b"destination", "member", b"member", "port", b"port", "protocol", b"protocol", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,6 +46,8 @@ class Flow:
     destination: Prefix
     protocol: Protocol | None = None
     port: int = 0
+    # The pod that gets a copy, if the destination is a multicast group.
+    member: Prefix | None = None
 
 
 class Reason(enum.Enum):
@@ -97,7 +99,7 @@ def decide(
 
     ends = (
         (Direction.EGRESS, flow.source, flow.destination),
-        (Direction.INGRESS, flow.destination, flow.source),
+        (Direction.INGRESS, flow.member or flow.destination, flow.source),
     )
     return Decision(
         tuple(
@@ -156,6 +158,8 @@ class _Matcher:
 
     def _matches(self, rule: Rule, candidate: Pod | None) -> bool:
         destination = self.pod if self.direction is Direction.INGRESS else candidate
+        # The kernel finds a named port by the packet's destination, and a group has none.
+        destination = None if self.flow.member else destination
         return matches_port(rule, self.flow, destination) and (
             rule.peers is None
             or any(matches_peer(self.world, peer, self.far, candidate) for peer in rule.peers)
