@@ -17,6 +17,7 @@ from bench import (
     attach,
     fast_path,
     handmade,
+    multicast,
     path_cost,
     processes,
     routes,
@@ -143,10 +144,13 @@ def main() -> int:
     parser.add_argument(
         "--idle", action="store_true", help="only memory and CPU time of an idle node with npc"
     )
+    parser.add_argument("--multicast", action="store_true", help="only multicast")
     arguments = parser.parse_args()
     try:
         if arguments.delays:
             return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
+        if arguments.multicast:
+            return report(multicast.rows(arguments.rounds, tell), check=arguments.check)
         if arguments.idle:
             return report(admitted_pods.idle_rows(), check=arguments.check)
         tell("bringing up a lab")
@@ -167,6 +171,7 @@ def main() -> int:
             if not arguments.attach:
                 tell(f"{processes.IDLE_PODS} idle pods with npc")
                 rows += admitted_pods.idle_rows()
+                rows += multicast.rows(rounds, tell)
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
         return 2

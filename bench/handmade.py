@@ -81,6 +81,32 @@ def underlay() -> Iterator[Way]:
             subprocess.run(["ip", "netns", "del", host], check=False, capture_output=True)
 
 
+@contextlib.contextmanager
+def flooded(members: int) -> Iterator[list[list[str]]]:
+    """A bridge on both nodes of `vxlan`, which must exist, and a VXLAN that floods between them.
+    Yields how to enter one pod of the first node, and `members` pods of the second."""
+    pods = [f"{PREFIX}-member{number}" for number in range(members + 1)]
+    try:
+        for number in (1, 2):
+            _batch(
+                _node(number),
+                "link add flat up type bridge forward_delay 0 mcast_snooping 0",
+                f"link add flood up master flat type vxlan id {VNI + 1} dstport 4790"
+                f" remote {UNDERLAY}.{3 - number}",
+            )
+            make_bare(_node(number))
+        for number, pod in enumerate(pods):
+            _ip("netns", "add", pod)
+            link = f"link add m{number} up master flat type veth peer name eth0 netns {pod}"
+            _batch(_node(2 if number else 1), link)
+            address = f"addr add {PODS}.9.{number + 1}/24 dev eth0"
+            _batch(pod, address, "link set eth0 up", "route add default dev eth0")
+        yield list(map(_enter, pods))
+    finally:
+        for pod in pods:
+            subprocess.run(["ip", "netns", "del", pod], check=False, capture_output=True)
+
+
 def encrypt(mtu: int, wireguard_go: Path | None = None) -> None:
     """Leads the tunnels of both nodes into WireGuard. Needs the command `wg`.
 

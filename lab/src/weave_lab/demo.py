@@ -11,7 +11,7 @@ import signal
 import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -19,6 +19,7 @@ from typing import Any
 from weave_lab import traffic
 from weave_lab.cold_start import cold_start_s
 from weave_lab.errors import LabError
+from weave_lab.groups import GroupSocket
 from weave_lab.lab import Lab
 from weave_lab.layout import LabLayout
 from weave_lab.leftovers import Snapshot
@@ -32,6 +33,7 @@ DEFAULT_NAME = "demo"
 NODES = 3
 POD_NAMES = ("a", "b")
 TRANSFER_BYTES = 100_000_000
+GROUP, DATAGRAMS = "239.1.1.1", 100
 PING_INTERVAL_S = 0.01
 # All services of a node are dead for this time. A fault caused by a crash would show by then.
 OUTAGE_S = 3.0
@@ -122,6 +124,7 @@ def _run(lab: Lab, screen: Screen) -> None:
         ("peers, connections and the path to each", _show_connections),
         ("every pod pings every other", _ping_all),
         (f"{TRANSFER_BYTES // 1_000_000} MB over HTTP from n3 to n1", _transfer),
+        (f"multicast: n1/a sends to {GROUP}, which one pod of each node has joined", _multicast),
         ("all services of n2 killed while pods talk", _kill_and_adopt),
         ("a pod deleted twice", _delete_twice),
         (f"{LATENCY_SAMPLES} pods added and deleted", _latency),
@@ -170,6 +173,23 @@ def _transfer(lab: Lab, screen: Screen) -> None:
     done = traffic.transfer(server, client, TRANSFER_BYTES)
     screen.show(f"{done.size} bytes, SHA-256 {done.sha256[:16]}... verified")
     screen.show(f"{done.gbit_per_s:.2f} Gbit/s ({done.seconds:.2f} s)")
+
+
+def _multicast(lab: Lab, screen: Screen) -> None:
+    with ExitStack() as stack:
+        pods = [lab.node("n1").pod("a"), *(node.pod("b") for node in lab.nodes())]
+        sender, *members = (stack.enter_context(GroupSocket(pod, GROUP)) for pod in pods)
+        for member in members:
+            member.subscribe()
+        sender.reach(members, CONVERGENCE_TIMEOUT_S)
+        screen.show(_weave(lab.node("n1"), "status", "multicast"))
+        sent = [b"%03d" % number for number in range(DATAGRAMS)]
+        for datagram in sent:
+            sender.say(datagram)
+        for node, member in zip(lab.nodes(), members, strict=True):
+            got = member.collect(sent, CONVERGENCE_TIMEOUT_S)
+            screen.show(f"{node.name}/b received {len(got)} of {DATAGRAMS} datagrams")
+            _require(sorted(got) == sent, f"{node.name}/b did not get each datagram once")
 
 
 def _kill_and_adopt(lab: Lab, screen: Screen) -> None:

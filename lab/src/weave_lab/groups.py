@@ -9,10 +9,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from typing import Protocol
 
 from weave_lab.errors import LabError
-from weave_lab.machine import Machine
-from weave_lab.pods import Pod
 
 PORT = 5000
 BROADCAST = "255.255.255.255"
@@ -25,10 +24,17 @@ socket.send_fds(socket.socket(fileno=0), [b"%d" % index], [made.fileno()])
 """
 
 
+class Place(Protocol):
+    """A pod or a node."""
+
+    def enter(self) -> list[str]:
+        """The command prefix that runs another command there."""
+
+
 class GroupSocket(socket.socket):
     """A UDP socket for one group on `eth0`. It sends with the default TTL of 1."""
 
-    def __init__(self, place: Pod | Machine, group: str, port: int = PORT) -> None:
+    def __init__(self, place: Place, group: str, port: int = PORT) -> None:
         self.target = group, port
         family = socket.AF_INET6 if ":" in group else socket.AF_INET
         here, there = socket.socketpair()
@@ -67,6 +73,14 @@ class GroupSocket(socket.socket):
             while True:
                 found.append(self.recv(1 << 16, socket.MSG_DONTWAIT))
         return found
+
+    def collect(self, awaited: Sequence[bytes], timeout_s: float = 60.0) -> list[bytes]:
+        """What has arrived when these are there or the time is over, without those of `reach`."""
+        deadline, found = time.monotonic() + timeout_s, self.heard()
+        while set(awaited) - set(found) and time.monotonic() < deadline:
+            time.sleep(0.02)
+            found += self.heard()
+        return list(filter(None, found))
 
     def reach(self, members: Sequence[GroupSocket], timeout_s: float = 60.0) -> None:
         """Sends empty datagrams until each member has got one. Raises LabError."""
