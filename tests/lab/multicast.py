@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 from collections.abc import Iterator, Sequence
 
 from tests.lab.encrypted_lab import router_of
-from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Node, Pod
 from weave_lab.groups import BROADCAST, PORT, GroupSocket
 
 DUAL_STACK = {"IPALLOC_RANGE": "10.32.0.0/12,fd00:32::/64"}
-GROUPS = ("239.1.1.1", "224.0.0.251", BROADCAST, "ff15::1")
+_NUMBERS = itertools.count(100)
 # Some fill a packet of one family, with or without room for encryption.
 SIZES = (1, 200, 1340, 1362, 1402, 1422, 8000, 65507)
+
+
+def new_groups() -> tuple[str, ...]:
+    """One of each kind. In a used group, a former leave could arrive after the first datagram."""
+    number = next(_NUMBERS)
+    return f"239.1.1.{number}", f"224.0.0.{number}", BROADCAST, f"ff15::{number}"
 
 
 @contextlib.contextmanager
@@ -29,16 +35,8 @@ def joined(group: str, pods: Sequence[Pod | Node], port: int = PORT) -> Iterator
 
 def assert_heard_once(members: Sequence[GroupSocket], sent: Sequence[bytes]) -> None:
     for member in members:
-        got: list[bytes] = []
-
-        def is_complete(member: GroupSocket = member, got: list[bytes] = got) -> bool:
-            got.extend(filter(None, member.heard()))
-            return set(got) >= set(sent)
-
-        try:
-            wait_until(is_complete)
-        finally:
-            assert sorted(map(len, got)) == sorted(map(len, sent)), member.target
+        got = member.collect(sent)
+        assert (len(got), set(got) == set(sent)) == (len(sent), True), (member.target, len(sent[0]))
 
 
 def assert_delivery(sender: GroupSocket, members: Sequence[GroupSocket]) -> None:
@@ -49,8 +47,8 @@ def assert_delivery(sender: GroupSocket, members: Sequence[GroupSocket]) -> None
         assert_heard_once(members, [datagram])
 
 
-def assert_groups_work(source: Pod, pods: Sequence[Pod], groups: Sequence[str] = GROUPS) -> None:
-    for group in groups:
+def assert_groups_work(source: Pod, pods: Sequence[Pod], groups: Sequence[str] = ()) -> None:
+    for group in groups or new_groups():
         with GroupSocket(source, group) as sender, joined(group, pods) as members:
             assert_delivery(sender, members)
 

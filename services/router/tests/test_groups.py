@@ -1,0 +1,91 @@
+"""Who gets copies, and which documents count. tests/lab/test_multicast.py sends packets."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from weave.router.v1.documents_pb2 import Groups
+from weave_model.errors import Invalid
+from weave_model.groups import BROADCASTS
+from weave_model.peer import PeerName
+from weave_model.prefix import Family, Prefix
+from weave_model.ring import OwnedBlock, RingView
+from weave_router.config import Config
+from weave_router.core.planner import groups
+from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+from weave_router.multicast import codec
+from weave_router.multicast.keeper import Multicast
+from weave_router.node.facts import Settings
+from weave_router.node.node import Node
+
+P = Prefix.parse
+PEERS = [PeerName(bytes([2, 0, 0, 0, 0, n])) for n in range(8)]
+BLOCKS = tuple(OwnedBlock(P(f"10.32.{n}.0/24"), peer) for n, peer in enumerate(PEERS))
+RING, OWN = RingView(P("10.32.0.0/12"), BLOCKS), (P("10.32.0.1"),)
+MANY = tuple(Prefix.host(Family.IPV4, (239 << 24) + n) for n in range(groups.MAX_LOCAL))
+
+
+@pytest.mark.parametrize(
+    ("address", "counts"),
+    [("10.32.1.9", True), ("10.32.2.9", False), ("192.0.2.1", False), ("::a20:109", False)],
+)
+def test_peer_counts_only_with_an_address_of_its_own(address: str, counts: bool) -> None:
+    plan = groups.plan(PEERS[0], OWN, [], {PEERS[1]: groups.Document(P(address), MANY[:1])}, RING)
+
+    assert (len(plan.ends), len(plan.remote)) == (counts, counts)
+
+
+def test_peers_with_the_most_groups_lose_first() -> None:
+    told = {PEERS[n]: groups.Document(P(f"10.32.{n}.1"), MANY) for n in range(1, 7)}
+    told[PEERS[7]] = groups.Document(P("10.32.7.1"), MANY[-1:])
+
+    plan = groups.plan(PEERS[0], OWN, [], told, RING)
+
+    assert sum(map(len, plan.remote.values())) == groups.MAX_REMOTE
+    assert plan.refused == 6 * len(MANY) + 1 - groups.MAX_REMOTE
+    assert [end.peer for end in plan.remote[MANY[-1]]] == [PEERS[7]]
+
+
+def test_pod_at_its_limit_keeps_its_groups() -> None:
+    before = groups.member("a", 1, OWN, MANY[-1:], None)
+
+    found = groups.member("a", 1, OWN, [*MANY, P("ff15::1")], before)
+
+    assert found.groups == (*BROADCASTS, *MANY[: groups.MAX_GROUPS_OF_POD - 1], MANY[-1])
+    assert found.refused == len(MANY) - groups.MAX_GROUPS_OF_POD
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ({"version": 2}, "version 2"),
+        ({"address": b"abc"}, "3 bytes"),
+        ({"groups": [OWN[0].to_bytes()]}, "10.32.0.1/32 is not a group"),
+        ({"groups": [P("ff02::1").to_bytes()]}, "not a group"),
+        ({"groups": [MANY[0].to_bytes()] * 2049}, "at most 2048"),
+    ],
+)
+def test_bad_document_is_refused(fields: dict[str, Any], text: str) -> None:
+    with pytest.raises(Invalid, match=text):
+        codec.read(Groups(**{"version": 1, **fields}).SerializeToString())
+
+
+def test_group_that_is_named_twice_gets_one_copy() -> None:
+    assert codec.read(codec.write(groups.Document(OWN[0], MANY[:1] * 2))).groups == MANY[:1]
+
+
+async def test_multicast_is_off_when_the_kernel_lacks_dup(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise NftablesError("no such expression")
+
+    monkeypatch.setattr(Nftables, "run", refuse)
+    node = Node(Settings((RING.universe,)))
+    multicast = Multicast(node, Config())
+
+    multicast.start()
+    multicast.close()
+
+    assert not node.has_multicast
+    assert "no such expression" in multicast.status().off
