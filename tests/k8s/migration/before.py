@@ -6,12 +6,11 @@ The tests pull no images, so these containers run programs of their node with ch
 import json
 import shutil
 
-from tests.migration.stand_in import RANGES
-
 from tests.k8s.binaries import find
 from tests.k8s.cluster import ROOT
 from tests.k8s.host_files import with_libraries
 from tests.k8s.ordinary_hosts import PLUGINS, is_bare
+from tests.migration.stand_in import RANGES
 from weave_lab import oci
 
 NAMES = {"weave": "weave-net", "flannel": "kube-flannel-ds"}

@@ -18,8 +18,8 @@ from tests.waiting import wait_until
 
 SYSTEM = ("-n", "kube-system")
 LOOK = """
-ip -br link; ip route show table all; iptables-save; iptables-legacy-save; nft list ruleset
-ipset list -n
+ip -br link; ip route show table all; iptables-save; iptables-legacy-save
+nft list ruleset | grep -v expires; ipset list -n
 find /etc/cni/net.d /opt/cni/bin /var/lib/weave /var/lib/cni /run/flannel /run/stand-in ! -type d
 """
 OLD_PARTS = {
@@ -166,7 +166,7 @@ def test_cluster_moves_without_a_wrong_connection(move):
     move.switch(first)
     move.switch(second)
     paths = move.weave("status", "paths")
-    assert ("wireguard" in paths.lower()) == move.case.is_encrypted, paths
+    assert bool(re.search("wireguard|sleeve", paths)) == move.case.is_encrypted, paths
     move.switch_back(second)
     assert "default/open-node2" in move.page.shell("weave migration status")
     assert "default/" in move.page.run("Finish", status=1)

@@ -150,7 +150,9 @@ class Traffic:
     def add(self, pods):
         """New pods count once kube-proxy and the policies of all nodes know them."""
         calls = [c for c in self._calls([*self._pods, *pods]) if {c.client, c.server} & {*pods}]
+        start = time.monotonic()
         wait_until(lambda: not _faults(Call.fault, calls), state=lambda: _faults(Call.fault, calls))
+        print(f"all calls of the new pods were right after {time.monotonic() - start:.1f} s")
         self._pods = [*self._pods, *pods]
         self.verify()
 
