@@ -167,7 +167,7 @@ def test_only_peers_reach_the_device(made: Cluster, source: Pod, pods: list[Pod]
             with GroupSocket(place, BROADCAST) as stranger:
                 for address in (own, n2.address):
                     stranger.sendto(frame, (address, rules.PORT))
-        for pod in pods:
+        for pod in (source, made.add_pod("n2", "forger", "web")):
             with GroupSocket(pod, BROADCAST) as forger:
                 forger.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
                 forger.bind((peer, 0))
@@ -184,6 +184,7 @@ def test_only_peers_reach_the_device(made: Cluster, source: Pod, pods: list[Pod]
         assert_heard_once(members, [b"true"])
         wait_until(lambda: entered(n2) >= before + 2)
         assert entered(n2) == before + 2
+    assert source.exec(["ping", "-c1", "-W1", own]).returncode == 1
 
 
 def test_groups_of_hosts_and_pods_are_separate(source: Pod, pods: list[Pod]) -> None:
@@ -263,6 +264,12 @@ def test_hidden_nodes_carry_groups(source: Pod, pods: list[Pod]) -> None:
             stack.callback(shell, pod.node, "weave expose")
 
         assert_groups_work(source, pods)
+        # Each port is another flow, with another outer source port.
+        before = entered(pods[1].node)
+        with GroupSocket(source, BROADCAST) as sender:
+            for port in range(7000, 7100):
+                sender.sendto(b"x", (BROADCAST, port))
+        wait_until(lambda: entered(pods[1].node) >= before + 100)
 
 
 def test_restarts_lose_and_double_nothing(made: Cluster, source: Pod, pods: list[Pod]) -> None:

@@ -304,3 +304,10 @@ def test_agent_resolves_names_without_the_pod_network() -> None:
 )
 def test_image_can_have_a_registry_and_a_digest(image: dict[str, str], reference: str) -> None:
     assert containers({"image": image})["gossip"]["image"] == reference
+
+
+def test_multicast_is_on_unless_it_is_turned_off() -> None:
+    off = containers({"multicast": {"enabled": False}})
+
+    assert environment(containers()["router"])["WEAVE_MULTICAST"] == "true"
+    assert environment(off["router"])["WEAVE_MULTICAST"] == "false"

@@ -263,6 +263,10 @@ class Multicast:
         self.refresh()
 
     def _on_reports(self, reports: members.Reports) -> None:
+        # uvloop forgets a socket that has reported an error, such as lost messages.
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(reports.fileno())
+        loop.add_reader(reports.fileno(), self._on_reports, reports)
         try:
             found = set(reports.read())
         except OSError:
@@ -276,7 +280,7 @@ class Multicast:
                 self._doubt(link)
             elif kind == rules.JOINS:
                 # The reports of the next second may be dropped without notice.
-                asyncio.get_running_loop().call_later(_RETRY_S, self._doubt, link)
+                loop.call_later(_RETRY_S, self._doubt, link)
             elif not self._is_used:
                 self._is_used = True
                 self.refresh()

@@ -147,6 +147,10 @@ def commands(wanted: Plan, family: Family, device: int, chains: Collection[str])
     lines += ["chain sent {", hook("filter", "prerouting", -190)]
     for origin in (f"iifgroup {naming.POD_GROUP}", f"iif {device}"):
         lines += [f"{TO_GROUP[family]} {origin} {IS_MARKED} goto spread"]
+    # Policies do not know the extra address as one of the node, so it must lead nowhere else.
+    own = next(_bare(address) for address in wanted.own if address.family is family)
+    lines += [f"{ip} daddr {own} {IS_MARKED} accept"]
+    lines += [f"{ip} daddr {own} ct state new,invalid,untracked drop"]
     lines += ["}", *(_guards(wanted) if family is wanted.own[0].family else ()), "}"]
     gone = {c: address_text(bytes.fromhex(c[2:])) for c in {*chains} - {*named} if c[:2] == "g_"}
     leads = {chain: _bare(group) for chain, group in named.items()} | gone

@@ -30,7 +30,8 @@ def encode(vxlan: Vxlan) -> bytes:
         kind = _IFLA_VXLAN_LOCAL if vxlan.family is Family.IPV4 else _IFLA_VXLAN_LOCAL6
         data.append(wire.attribute(kind, vxlan.local.to_bytes()))
     if ports := vxlan.source_ports:
-        span = ports.start.to_bytes(2) + ports.stop.to_bytes(2)
+        # Only some kernels use the upper end itself.
+        span = ports[0].to_bytes(2) + ports[-1].to_bytes(2)
         data.append(wire.attribute(_IFLA_VXLAN_PORT_RANGE, span))
     return b"".join(data)
 
