@@ -20,6 +20,7 @@ nav:
       - firewalls.md
       - network-policy.md
       - encryption.md
+      - multicast.md
       - fast-path.md
       - observe.md
   - Repair:
