@@ -231,6 +231,7 @@ def test_router_refuses_a_wrong_port_and_changes_nothing() -> None:
         both.add(*NEW)
         both.wait_right()
         n1.stop("router")
+        n1.stop("npc")
         changes = [n1.try_out("router", environment={"WEAVE_BASE_PORT": p}) for p in ("", "7000")]
 
         assert "such as WEAVE_BASE_PORT=6793" in clash.stderr

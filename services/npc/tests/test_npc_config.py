@@ -24,3 +24,10 @@ def test_config_error_has_the_option_and_the_reason(argument: str, message: str)
 
     assert str(caught.value).startswith(f'option {option}: flag --{option} is "{value}"')
     assert message in str(caught.value)
+
+
+def test_config_refuses_pods_from_the_mesh_during_a_migration() -> None:
+    environ = {"WEAVE_KUBE_NODE": "n1", "WEAVE_MIGRATION_FROM": "10.32.0.0/12"}
+
+    with pytest.raises(ConfigError, match="use api during a migration"):
+        load(Config, ["--pod-source=mesh"], environ)

@@ -6,11 +6,13 @@ import asyncio
 import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from socket import if_nameindex
 from typing import TYPE_CHECKING
 
 from weave_kubernetes.api import ApiClient
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import NotReady
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Prefix
 from weave_npc.admission import Admission
 from weave_npc.cluster import Cluster
@@ -61,6 +63,7 @@ class PolicyNode:
     ) -> None:
         kernel = kernel or KernelAccess()
         self._run_dir = config.run_dir
+        self._is_migrating = bool(config.migration_from)
         self.api = api
         self.name = config.kube_node
         self.enforcement = Enforcement(strict_node_egress=config.strict_node_egress)
@@ -104,7 +107,9 @@ class PolicyNode:
 
     async def close(self) -> None:
         """Ends the work. The table stays in force, except after an uninstall."""
-        await self.writer.close(remove_table=removal.is_marked(self._run_dir))
+        # Old pods live on after `weave reset`, and must not keep policies that nothing updates.
+        is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
+        await self.writer.close(remove_table=is_reset or removal.is_marked(self._run_dir))
         await self.exchange.close()
 
     def not_ready(self) -> str:
