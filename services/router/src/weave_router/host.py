@@ -62,7 +62,9 @@ class Host:
         self._node.host.learn_ipv6(is_there=self._kernel.has_ipv6())
         old = await self._check_old_weave()
         await self._check_overlaps()
-        if self._node.host.old_ranges and (old.pods or old.devices):
+        # Beside our own routes, such a device is one of ours that another program has changed.
+        has_clash = (old.pods or old.devices) and not self._node.data_path.inherits
+        if has_clash and self._node.host.old_ranges:
             raise WeaveNetRuns(
                 f"Weave Net has the devices and ports that belong to port {FOOTPRINT.port}: "
                 "a migration from it needs another one, such as WEAVE_BASE_PORT=6793"
@@ -205,7 +207,7 @@ def _describe_pods(links: tuple[str, ...]) -> str:
 
 def refuse_changed_port(found: KernelState) -> None:
     """Raises Conflict if the data plane has another base port. Its pods would lose the network."""
-    if any(link.name in FOOTPRINT.vxlan_devices for link in found.links):
+    if any(link.group == TUNNEL_GROUP for link in found.links):
         return
     for device in found.intruders:
         if device.group == TUNNEL_GROUP and (name := re.fullmatch(r"vxlan6?-(\d+)", device.link)):
