@@ -10,6 +10,9 @@ import pytest
 from tests.kernel.namespaces import Netns, netns
 from tests.migration import stand_in
 from tests.migration.old_host import OldHost
+from weave_model.prefix import Prefix
+from weave_router.core.rules import ruleset
+from weave_router.core.rules.old_network import OldNetwork
 
 pytestmark = pytest.mark.kernel
 
@@ -33,6 +36,15 @@ def host() -> Iterator[Netns]:
     with netns("old") as made:
         made.run("sh", "-ec", OF_OTHERS)
         yield made
+
+
+def test_kernel_takes_the_rules_for_both_families(host: Netns) -> None:
+    both = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
+    options = ruleset.RulesetOptions(old=OldNetwork(both, frozenset({"flannel-v6.1"})))
+
+    host.run("nft", ruleset.replacement(ruleset.text(options), ()))
+
+    assert "snat ip6 to ip6 saddr" in host.run("nft", "list chain inet weave keep_source")
 
 
 def test_removal_leaves_only_what_is_not_of_weave_net(host: Netns, tmp_path: Path) -> None:

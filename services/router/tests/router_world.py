@@ -57,6 +57,7 @@ class World:
         encryption: Mode = Mode.OFF,
         fast_path: FastPath = FastPath.OFF,
         trusted: tuple[Prefix, ...] = (),
+        **options,
     ) -> AsyncIterator[Router]:
         """A running router. With `knows`, it has all facts from ipam and gossip."""
         store = await Store.open(self.backend, Format())
@@ -67,6 +68,7 @@ class World:
             encryption=encryption,
             fast_path=fast_path,
             trusted_subnets=trusted,
+            **options,
         )
         router = Router(config, self.kernel, records)
         await router.start()
