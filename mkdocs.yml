@@ -43,6 +43,7 @@ nav:
       - design/overview.md
       - design/data-path.md
       - design/paths.md
+      - design/migration.md
       - design/mesh.md
       - design/addresses.md
       - formats.md
