@@ -145,7 +145,7 @@ class Move:
 @pytest.fixture(params=CASES)
 def move(request, tmp_path):
     case = CASES[request.param]
-    cluster = Cluster(3, pods=before.RANGES[case.kind], services="10.96.0.0/12")
+    cluster = Cluster(3, pods=before.RANGES[case.kind], services="10.96.0.0/16")
     try:
         cluster.up([ARCHIVE, *before.write_images(tmp_path)])
         with shop.Traffic() as traffic:
