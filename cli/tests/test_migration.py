@@ -107,7 +107,7 @@ def test_check_prints_a_values_file_for_weave_net(migration):
 
 def test_check_keeps_name_and_port_for_flannel(migration):
     six = {"EnableIPv6": True, "IPv6Network": "fd00:10::/56"}
-    settings = {"Network": "10.244.0.0/16", "Backend": {"Type": "wireguard"}, **six}
+    settings = {"Network": "10.244.0.0/16", "Backend": {"Type": "vxlan"}, **six}
 
     _, text = migration("check", **flannel(settings), networkpolicies=policy())
 
@@ -115,7 +115,7 @@ def test_check_keeps_name_and_port_for_flannel(migration):
         "migration": {"from": "10.244.0.0/16,fd00:10::/56"},
         "ipam": {"ranges": ["10.245.0.0/16", "fd00:10:0:100::/56"]},
         "mtu": 0,
-        "encryption": "on",
+        "encryption": "off",
     }
     assert "begin to block with the install, for old pods too: shop/db" in prose(text)
 
@@ -185,6 +185,7 @@ OUTSIDE = [{"to": [block("0.0.0.0/0", "10.32.0.0/12")]}]
         ({"nodes": [node("a", ready="Unknown")]}, 1, "Repair or delete a."),
         ({"pods": [pod("web", "10.88.0.2")]}, 1, "shop/web. Create them again"),
         ({"pods": [pod("web", "10.32.0.2", no_proxy=".svc,10.32.0.0/12")]}, 0, "PROXY of shop/web"),
+        (flannel({"Network": "10.32.0.0/12", "Backend": {"Type": "ipsec"}}), 1, "backend ipsec"),
         ({"daemonsets": [weave_net(), MULTUS]}, 1, "plugins of kube-system/multus"),
         ({"daemonsets": [weave_net(EXTRA_ARGS={})]}, 0, "not read: EXTRA_ARGS"),
         (
@@ -236,6 +237,24 @@ def test_check_names_the_cause_when_it_has_no_answer(migration, words, objects, 
     assert cause in text
 
 
+def test_check_writes_its_file_only_without_a_stop(migration, tmp_path):
+    file = tmp_path / "values.yaml"
+
+    _, text = migration("check", f"--output={file}")
+    stopped, _ = migration("check", f"--output={file}", nodes=[node("a", ready="False")])
+
+    assert (stopped, file.read_text()) == (1, text)
+    assert migration("check", f"--output={tmp_path}") == (2, f"ERROR: {tmp_path}: Is a directory\n")
+
+
+def test_status_lists_new_pods_of_a_node_that_was_switched_back(migration):
+    nodes, pods = [node("a", "beside")], [pod("ingress", "10.16.0.2")]
+
+    _, text = migration("status", daemonsets=[weave_net(), agents()], nodes=nodes, pods=pods)
+
+    assert "would cut them off: shop/ingress" in text
+
+
 def test_missing_kubectl_is_named(monkeypatch, capsys):
     monkeypatch.setenv("PATH", "")
 
@@ -264,7 +283,8 @@ def test_status_lists_old_pods_by_node(migration):
     [
         ({"daemonsets": [weave_net()]}, "weave migration check"),
         ({"daemonsets": [agents(ready=1)]}, "rollout status daemonset/weave-next"),
-        ({"nodes": [node("a", "waiting: x", "true"), node("b", "switched")]}, "label: a, b"),
+        ({"nodes": [node("a", "waiting: x", "true"), node("b", "beside")]}, "label: a"),
+        ({"nodes": [node("a", "switched", "true"), node("b", "switched")]}, "migration.from="),
         ({"pods": [pod("db", "10.32.0.2")]}, "again: shop/db"),
         ({"pods": [pod("db", "10.32.0.2", "windows")]}, "without an agent: shop/db"),
         ({"daemonsets": [weave_net(), agents()]}, "DaemonSet kube-system/weave-net"),

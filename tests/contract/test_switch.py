@@ -189,6 +189,19 @@ async def test_node_that_joins_needs_no_label_once_the_old_network_is_gone(agent
     assert agent.conflist.exists()
 
 
+async def test_node_stays_switched_without_its_label_once_the_old_agents_are_gone(agent, server):
+    await agent.label("true")
+    await agent.start()
+    await agent.says("switched")
+    await server.delete(OLD_AGENT)
+
+    marks = {"labels": {LABEL: None}, "annotations": {ANNOTATION: None}}
+    await server.patch(NODE, {"metadata": marks})
+
+    await agent.says("switched")
+    assert agent.conflist.exists()
+
+
 async def test_node_without_a_migration_does_not_ask_the_api_server(agent, server, monkeypatch):
     await agent.start(old="")
     answers, step = [], agent.sidecar._step

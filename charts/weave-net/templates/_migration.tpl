@@ -111,6 +111,12 @@
 {{- with $names }}
 {{- fail (printf "migration.from is empty, but old pods still use %s, such as %s; keep migration.from=%s until `weave migration status` lists none." $from (first .) $from) }}
 {{- end }}
+{{- /* An old agent that is still ending would restore its rules. */}}
+{{- range $pod := $pods }}
+{{- with include "weave-net.oldNetwork" (dict "spec" (dict "template" $pod)) }}
+{{- fail (printf "migration.from is empty, but the pod %s/%s still runs %s; delete its manifest, and wait until its pods are gone." $pod.metadata.namespace $pod.metadata.name .) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- /* With its default name, Helm itself refuses to install the chart beside Weave Net. */}}
 {{- if or $from (and .Release.IsInstall (ne .Values.name "weave-net")) }}

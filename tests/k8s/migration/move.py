@@ -148,7 +148,7 @@ def move(request, tmp_path):
     cluster = Cluster(3, pods=before.RANGES[case.kind], services="10.96.0.0/16")
     try:
         cluster.up([ARCHIVE, *before.write_images(tmp_path)])
-        with shop.Traffic() as traffic:
+        with shop.Traffic(cluster.nodes) as traffic:
             yield Move(case, cluster, tmp_path, traffic)
     finally:
         if not os.environ.get("KEEP"):

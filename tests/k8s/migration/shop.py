@@ -1,9 +1,11 @@
 """Two pods on each node, with Services and a policy, and steady traffic between all of them.
 
 A `guarded` pod accepts only guarded pods, and may send only to the first port.
+The nodes call the `open` pods, also at a NodePort and a host port.
 """
 
 import ctypes
+import errno
 import json
 import socket
 import threading
@@ -11,7 +13,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import permutations
+from itertools import pairwise, permutations
 from pathlib import Path
 
 from tests.k8s import workload
@@ -19,6 +21,7 @@ from tests.waiting import wait_until
 
 ROLES = ("open", "guarded")
 PORTS = (8080, 8081)
+_HOST_PORT = 18080
 _PAYLOAD = b"x" * 20_000 + b"\n"
 _LIBC = ctypes.CDLL(None)
 # Answers each line with the address of the client and that line.
@@ -41,6 +44,7 @@ class Pod:
     address: str
     service: str
     netns: Path
+    node_port: int = 0
 
     def __str__(self):
         return f"{self.role}-{self.node} ({self.address})"
@@ -69,7 +73,9 @@ class Call:
         connection.sendall(_PAYLOAD)
         with connection.makefile("rb") as lines:
             answer = lines.readline()
-        if answer != f"{self.client.address} ".encode() + _PAYLOAD:
+        source, _, echoed = answer.partition(b" ")
+        is_true = self.client.role == "host" or source.decode() == self.client.address
+        if echoed != _PAYLOAD or not is_true:
             raise ConnectionError(f"the answer begins with {answer[:20]}")
 
     def fault(self):
@@ -79,7 +85,10 @@ class Call:
                     return f"{self}: passed"
                 self.talk(connection)
         except OSError as error:
-            if self.is_allowed or not isinstance(error, TimeoutError):
+            # A blocked SYN leaves a conntrack entry. A later call from the same port follows its
+            # DNAT, also to a pod that is gone.
+            is_blocked = isinstance(error, TimeoutError) or error.errno == errno.EHOSTUNREACH
+            if self.is_allowed or not is_blocked:
                 return f"{self}: {error}"
         return ""
 
@@ -102,12 +111,12 @@ def create(cluster):
             pod = workload.server_pod() | {"nodeSelector": {"kubernetes.io/hostname": node.name}}
             pod["containers"][0] |= {
                 "command": ["python3", "-c", _SERVER],
-                "ports": [{"containerPort": PORTS[0], "hostPort": 18080 + number}],
+                "ports": [{"containerPort": PORTS[0], "hostPort": _HOST_PORT + number}],
                 "readinessProbe": {"tcpSocket": {"port": PORTS[1]}, "timeoutSeconds": 5},
             }
             template = {"metadata": {"labels": labels}, "spec": pod}
             spec = {"selector": {"matchLabels": labels}, "template": template}
-            service = {"selector": labels, "ports": [{"port": PORTS[0]}]}
+            service = {"type": "NodePort", "selector": labels, "ports": [{"port": PORTS[0]}]}
             objects += [("apps/v1", "Deployment", name, spec), ("v1", "Service", name, service)]
     for version, kind, name, spec in objects:
         item = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
@@ -120,13 +129,17 @@ def find_pod(cluster, node, role):
     (address,) = map(workload.address, workload.running(cluster, name))
     init = node.enter()[1].removeprefix("--target=")
     netns = Path(f"/proc/{init}/root{workload.netns_of(node, address)}")
-    return Pod(node.name, role, address, cluster.get("service", name)["spec"]["clusterIP"], netns)
+    spec = cluster.get("service", name)["spec"]
+    return Pod(node.name, role, address, spec["clusterIP"], netns, spec["ports"][0]["nodePort"])
 
 
 class Traffic:
     """Each round makes all calls once, and uses one long connection for each allowed call."""
 
-    def __init__(self):
+    def __init__(self, nodes):
+        self._hosts = [
+            Pod(n.name, "host", n.address, "", Path("/run/netns", n.netns)) for n in nodes
+        ]
         # The stand-ins enforce no policy, so forbidden calls begin with our agents.
         self.has_policies = False
         self.counts = Counter()
@@ -172,6 +185,12 @@ class Traffic:
             for client, server in permutations(pods, 2)
             for target in ((server.service, PORTS[0]), *((server.address, p) for p in PORTS))
         ]
+        for server in (pod for pod in pods if pod.role == "open"):
+            for host, other in pairwise([*self._hosts, self._hosts[0]]):
+                calls.append(Call(host, server, server.address, PORTS[0]))
+                calls.append(Call(host, server, other.address, server.node_port))
+                if other.node == server.node:
+                    calls.append(Call(host, server, other.address, _HOST_PORT))
         return [call for call in calls if call.is_allowed or self.has_policies]
 
     def _run(self):

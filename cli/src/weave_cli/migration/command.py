@@ -27,7 +27,14 @@ def run(arguments: argparse.Namespace) -> tuple[str, int]:
     kubectl = Kubectl(arguments.kubeconfig, arguments.context)
     if arguments.question == "status":
         return status(_read_cluster(kubectl)), 0
-    return _check(kubectl, _ranges("--from", arguments.old), _ranges("--range", arguments.range))
+    previous, wanted = _ranges("--from", arguments.old), _ranges("--range", arguments.range)
+    text, exit_status = _check(kubectl, previous, wanted)
+    if arguments.output and not exit_status:
+        try:
+            arguments.output.write_text(f"{text}\n", encoding="utf-8")
+        except OSError as error:
+            raise Unusable(f"{arguments.output}: {error.strerror}") from error
+    return text, exit_status
 
 
 def _check(

@@ -26,8 +26,9 @@ class OldNetwork:
     kind: str
     name: str
     ranges: tuple[Prefix, ...]
-    encrypts: bool
     enforces_policies: bool
+    encrypts: bool = False
+    backend: str = ""
     mtu: int = 0
     trusted_subnets: tuple[Prefix, ...] = ()
     masquerades_local: bool = False
@@ -108,7 +109,7 @@ def _flannel(daemonset: Object, configmaps: Sequence[Object]) -> OldNetwork:
         "flannel",
         full_name(daemonset),
         prefixes(ranges),
-        encrypts=backend in ("wireguard", "ipsec"),
+        backend=str(backend or ""),
         enforces_policies=_has_image(daemonset, "kube-network-policies"),
         routes_without_tunnel=is_direct or backend == "host-gw",
         unread=() if settings else ("net-conf.json",),

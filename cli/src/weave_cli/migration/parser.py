@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 from typing import Any
 
+from weave_cli.completion import offer_files
 from weave_cli.verbs import add_verb
 from weave_client import Node
 
@@ -24,6 +26,10 @@ def add_migration(verbs: Any) -> None:
     check.add_argument(
         "--from", dest="old", default="", metavar="CIDR", help="the old pod CIDR, if it is misread"
     )
+    output = check.add_argument(
+        "-o", "--output", type=Path, metavar="FILE", help="also write it there, if it has no STOP"
+    )
+    offer_files(output)
     status = add_verb(
         questions, "status", _run, "list the old pods of each node, and the next step"
     )

@@ -39,7 +39,15 @@ def status(cluster: Cluster) -> str:
             *([full_name(n), _state(n) or "finished"] for n in cluster.nodes),
         ]
         step = "wait for the agents to remove the old network. If a state stays, remove its cause"
-    return "\n".join([*Columns().lines(rows), "", f"Next: {printable(step)}"])
+    return "\n".join([*Columns().lines(rows), "", *_stranded(cluster), f"Next: {printable(step)}"])
+
+
+def _stranded(cluster: Cluster) -> list[str]:
+    back = {full_name(node) for node in cluster.nodes if _state(node) == "beside"}
+    new = cluster.pods_in(prefixes(cluster.own("IPALLOC_RANGE")))
+    listed = names(pod for pod in new if pod["spec"]["nodeName"] in back)
+    text = f"New pods run on nodes that are not switched. An uninstall would cut them off: {listed}"
+    return [text] if listed else []
 
 
 def _next_step(cluster: Cluster, agents: Object, old: Sequence[Object]) -> str:
@@ -52,12 +60,17 @@ def _next_step(cluster: Cluster, agents: Object, old: Sequence[Object]) -> str:
             "wait for all agents: "
             f"kubectl -n {metadata['namespace']} rollout status daemonset/{metadata['name']}"
         )
-    if behind := [node for node in nodes if _is_labelled(node) != (_state(node) == "switched")]:
+    switched = {full_name(node) for node in nodes if _state(node) == "switched"}
+    wanted = {full_name(node) for node in nodes if _is_labelled(node)}
+    if not cluster.old_daemonsets:
+        # Then there is no way back, and a node that joins needs no label.
+        wanted |= switched
+    differing = switched ^ wanted
+    if behind := [node for node in nodes if full_name(node) in differing]:
         return f"wait until the state follows the label: {names(behind, _SOME)}"
-    switched = {full_name(node) for node in nodes if _is_labelled(node)}
     if due := [pod for pod in old if pod["spec"]["nodeName"] in switched]:
         return f"create the old pods of switched nodes again: {names(due, _SOME)}"
-    if rest := [node for node in nodes if not _is_labelled(node)]:
+    if rest := [node for node in nodes if full_name(node) not in switched]:
         return f"kubectl label node {full_name(rest[0])} {LABEL}=true --overwrite"
     if old:
         return f"move the old pods off nodes without an agent: {names(old, _SOME)}"

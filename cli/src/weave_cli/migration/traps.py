@@ -42,7 +42,7 @@ def find_traps(
     both = [*old.ranges, *ranges]
     found = [
         *_kube_proxy(both, survey),
-        *((Level.STOP, text) for text in _obstacles(both, cluster)),
+        *((Level.STOP, text) for text in _obstacles(old, both, cluster)),
         *((Level.REVIEW, text) for text in policies.changes(old, ranges, rules)),
         *((Level.REVIEW, text) for text in _surroundings(old, ranges, cluster)),
         *((Level.NOTE, text) for text in _notes(old)),
@@ -67,7 +67,10 @@ def _kube_proxy(both: Sequence[Prefix], survey: Survey) -> Iterator[Trap]:
         yield Level.STOP, f"kube-proxy has clusterCIDR {joined(theirs)}, so {harm}. Set {remedy}"
 
 
-def _obstacles(both: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
+def _obstacles(old: OldNetwork, both: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
+    if old.backend not in ("", "vxlan", "host-gw"):
+        # wireguard drops sources outside a node's lease, and ipsec sends them unencrypted.
+        yield f"flannel has the backend {old.backend}. Only vxlan and host-gw can carry new pods."
     if aged := [node for node in cluster.nodes if _version(node) < _OLDEST_KUBERNETES]:
         yield f"weave-net needs Kubernetes 1.30 or later. Upgrade {names(aged, _SOME)}."
     if down := [node for node in cluster.nodes if not _is_ready(node)]:

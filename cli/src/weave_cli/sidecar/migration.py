@@ -110,7 +110,8 @@ class Migration:
         is_gone = in_use == ""
         reason = ""
         if not own.is_labelled and not is_gone:
-            state = await self._step(cni_pb2.MIGRATION_STEP_SWITCH_BACK)
+            if not state.switched or await self._has_old_agents():
+                state = await self._step(cni_pb2.MIGRATION_STEP_SWITCH_BACK)
         elif not state.switched:
             reason = "" if is_gone else await self._why_agents_lack()
             if not reason:
@@ -137,7 +138,13 @@ class Migration:
     async def _why_in_use(self) -> str:
         """Names a pod that runs the old network, or one that uses it."""
         status = await self._call("router", "GetStatus", router_pb2.GetStatusRequest())
-        ranges = [ip_network(each) for each in status.migration_from]
+        return await self._first_user([ip_network(each) for each in status.migration_from])
+
+    async def _has_old_agents(self) -> bool:
+        """The old conflist outlives its manifest, and would then give no network to a new pod."""
+        return bool(await self._first_user([]))
+
+    async def _first_user(self, ranges: Sequence[IPv4Network | IPv6Network]) -> str:
         found, _ = await self._api.list_as("/api/v1/pods", lambda pod: _use(pod, ranges))
         self._pause_s += PAUSE_PER_POD_S * len(found)
         return min(filter(None, found), default="")
