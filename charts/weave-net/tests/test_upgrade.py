@@ -242,6 +242,11 @@ async def test_finish_is_refused_too_early_and_can_be_repeated(server, present, 
     with pytest.raises(Refused, match="ns/old still runs flannel"):
         await init_containers()
     run_old_network(server, "flannel/exporter:1")
+    spec = {"containers": [{"image": "flannel/flannel:v0.26.0"}]}
+    listed(server, "/api/v1/pods", {"metadata": {"namespace": "ns", "name": "a"}, "spec": spec})
+    with pytest.raises(Refused, match="pod ns/a still runs flannel"):
+        await init_containers()
+    listed(server, "/api/v1/pods")
     assert await init_containers() == ["init", "finish"]
 
     run_release(server, FINISHED)

@@ -63,9 +63,10 @@ class Move:
             cluster.kubectl("apply", "-f", "-", stdin=manifest)
         self.wait_for_old_agents()
         shop.create(cluster)
-        for node in cluster.nodes:
-            self.take_pods(node, self.old_range)
-            assert self.old_parts(node)
+        cluster.kubectl(
+            "wait", "--all", "--for=condition=Available", "--timeout=100s", "deployments"
+        )
+        assert all(map(self.old_parts, cluster.nodes))
 
     def wait_for_old_agents(self):
         self.cluster.kubectl("rollout", "status", *SYSTEM, self.old_daemonset)
@@ -80,6 +81,9 @@ class Move:
         self.page.run("Widen kube-proxy's clusterCIDR")
         values = yaml.safe_load(self.page.run("Check"))
         (self.new_range,), self.name = values["ipam"]["ranges"], values.get("name", "weave-net")
+        # The traffic begins only now: a kube-proxy that restarts can itself refuse a connection.
+        for node in self.cluster.nodes:
+            self.take_pods(node, self.old_range)
         self.page.run("Install")
         self.wait_for_status("kubectl label node node1")
         self.traffic.has_policies = True
