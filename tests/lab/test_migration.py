@@ -16,7 +16,7 @@ from weave.router.v1 import router_pb2 as pb
 from weave_lab import Node, Pod
 from weave_lab.traffic import Talk
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 OLD = ("old-web-n1", "old-db-n1", "old-db-n2", "old-other-n2")
 NEW = ("new-db-n1", "new-web-n2")

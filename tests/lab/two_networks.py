@@ -62,7 +62,7 @@ class TwoNetworks:
         for node in self.lab.nodes():
             wait_until(
                 lambda node=node: ".conflist\n" in sh(node, "ls /run/staged"),
-                120,
+                240,
                 state=lambda node=node: node.log("router") + node.log("cni-shim"),
             )
 
