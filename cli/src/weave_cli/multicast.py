@@ -2,20 +2,11 @@
 
 from __future__ import annotations
 
-from weave.router.v1 import router_pb2 as pb
 from weave_cli.answers import Answers, nicknames_of
 from weave_cli.text import printable
 from weave_cli.why.ends import name_of
-from weave_cli.why.facts import Item
-from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
-
-
-def read(node: Node) -> tuple[pb.ListGroupsResponse, list[Item]]:
-    """The groups and the pods of a node. Raises ServiceError."""
-    with errors_of("router"):
-        groups = node.router.ListGroups(pb.ListGroupsRequest(), timeout=ANSWER_TIMEOUT_S)
-        pods = node.router.ListAttachments(pb.ListAttachmentsRequest(), timeout=ANSWER_TIMEOUT_S)
-    return groups, list(pods.items)
+from weave_cli.why.group import read
+from weave_client import Node
 
 
 def status(node: Node, answers: Answers) -> str:

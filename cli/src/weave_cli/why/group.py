@@ -7,12 +7,12 @@ from dataclasses import replace
 
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2 as pb
-from weave_cli import multicast, traffic
+from weave_cli import traffic
 from weave_cli.answers import ask
 from weave_cli.failure import Unusable
 from weave_cli.why import reading, way
 from weave_cli.why.ends import Ends, pair
-from weave_cli.why.facts import Case, End, Place, nickname
+from weave_cli.why.facts import Case, End, Item, Place, nickname
 from weave_cli.why.steps import Result, Step, passes, stops, unclear
 from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
 from weave_model import groups
@@ -27,12 +27,20 @@ def is_group(word: str) -> bool:
         return False
 
 
+def read(node: Node) -> tuple[pb.ListGroupsResponse, list[Item]]:
+    """The groups and the pods of a node. Raises ServiceError."""
+    with errors_of("router"):
+        listed = node.router.ListGroups(pb.ListGroupsRequest(), timeout=ANSWER_TIMEOUT_S)
+        pods = node.router.ListAttachments(pb.ListAttachmentsRequest(), timeout=ANSWER_TIMEOUT_S)
+    return listed, list(pods.items)
+
+
 def examine(node: Node, source: str, group: str, port: str) -> tuple[Case, list[Step]]:
     """The question and its steps. Raises Unusable and ServiceError."""
     protocol, number = traffic.parse(f"{port}/UDP" if port and "/" not in port else port)
     if protocol not in ("", "UDP"):
         raise Unusable(f"{protocol} cannot go to the group {group}: use UDP")
-    listed, items = multicast.read(node)
+    listed, items = read(node)
     answers = ask(node, "gossip", "ipam", "router", "cni")
     ends = Ends(answers, items)
     known = ends.addresses(source) or reading.on_other_nodes(node, answers, source)
