@@ -20,6 +20,7 @@ _WATCH = """nft 'table netdev watch { chain c { type filter hook ingress device 
     meta l4proto != tcp th dport != 6785-6786 meta length > 300 counter; }; }'"""
 
 
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("relays", [False, pytest.param(True, marks=pytest.mark.nightly)])
 def test_copies_are_encrypted(relays: bool) -> None:
     secret = "a-long-secret-for-the-groups"
@@ -58,8 +59,9 @@ def test_members_get_each_datagram_once(
         n1, n2 = lab.nodes()
         source, *pods = n1.add_pod("a"), n1.add_pod("b"), n2.add_pod("c")
         encrypted_lab.until(lambda: paths(n1)["n2"]["Kind"] != kind)
+
+        assert_groups_work(source, pods, groups)
+
         with encrypted_lab.router_of(n1) as router:
             status = router.GetStatus(router_pb2.GetStatusRequest())
         assert bool(status.fast_path.reason) != ("WEAVE_FAST_PATH" in variables)
-
-        assert_groups_work(source, pods, groups)
