@@ -155,7 +155,7 @@ def test_refused_table_names_the_missing_kernel_feature(
 ) -> None:
     unknown = expression("weave")
     chains = {**base.chains(), "labels": base.BaseChain((unknown,))}
-    monkeypatch.setattr(base, "chains", lambda: chains)
+    monkeypatch.setattr(base, "chains", lambda *_: chains)
     monkeypatch.setitem(features.NEEDED, "an unknown part", features.rule(unknown))
 
     with pytest.raises(OSError, match="need a kernel with an unknown part: "):

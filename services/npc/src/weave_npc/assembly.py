@@ -61,7 +61,7 @@ class PolicyNode:
         rng: random.Random,
         kernel: KernelAccess | None = None,
     ) -> None:
-        kernel = kernel or KernelAccess()
+        kernel = kernel or KernelAccess(table=lambda: PolicyTable(config.migration_from))
         self._run_dir = config.run_dir
         self._is_migrating = bool(config.migration_from)
         self.api = api

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from weave_model.footprint import FOOTPRINT
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 from weave_netlink.nftables import Code, Messages, SetFlag, Type, decide
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.compiler import DROPPED, LOST, STAGED
@@ -59,8 +59,10 @@ class BaseChain:
     hook: tuple[int, int] | None = None
 
 
-def chains() -> Mapping[str, BaseChain]:
-    """All of them, by name."""
+def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
+    """All of them, by name. `old_ranges`: those of the old network during a migration."""
+    # The old network lets all multicast pass, and its pods rely on that.
+    exempt = (expressions.is_multicast_from(each) + _ACCEPT for each in old_ranges)
     cut = expressions.is_cut() + expressions.count(CUT) + _DROP
     lost = expressions.condition_expressions(MidStream()) + decide(Code.GOTO, LOST)
     known = expressions.is_established() + _ACCEPT
@@ -73,7 +75,7 @@ def chains() -> Mapping[str, BaseChain]:
         "labels": BaseChain((expressions.set_cut_label(),)),
         LOST: BaseChain(tuple(_lost())),
         STAGED: BaseChain(tuple(_staged())),
-        "forward": BaseChain((cut, known, lost, *sources), (_FORWARD, _SOURCE)),
+        "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE)),
         "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
         "to-pods": BaseChain((known, *targets), (_POSTROUTING, _DESTINATION)),
         "to-this-node": BaseChain((cut, known, *to_node), (_INPUT, _SOURCE)),

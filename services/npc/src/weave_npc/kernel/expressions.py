@@ -10,7 +10,7 @@ import struct
 from collections.abc import Sequence
 
 from weave_model import groups
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.nftables import Code, big, decide, expression, register
 from weave_npc.core.enforcement.local_pods import SELF
@@ -144,6 +144,17 @@ def led_by_member(family: Family, name: str) -> bytes:
     to_group = _address(End.DESTINATION, family, 0) + _compare(_AT_LEAST, lowest)
     hop = expression("rt", big(2, _NEXT_HOP[family]), big(1, register(0)))
     return _is_family(family) + to_group + hop + _lookup(name, verdicts=True)
+
+
+def is_multicast_from(sources: Prefix) -> bytes:
+    """The packet goes from one of these addresses to a group."""
+    family = sources.family
+    parts = [_is_family(family)]
+    for end, block in ((End.DESTINATION, groups.RANGES[family]), (End.SOURCE, sources)):
+        last = Prefix.host(family, block.end - 1)
+        parts += _address(end, family, 0), _compare(_AT_LEAST, block.to_bytes())
+        parts.append(_compare(_AT_MOST, last.to_bytes()))
+    return b"".join(parts)
 
 
 def count(counter: str) -> bytes:

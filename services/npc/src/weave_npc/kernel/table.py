@@ -6,7 +6,7 @@ import errno
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.nftables import Kind, Messages
 from weave_netlink.socket import NetlinkError
@@ -29,7 +29,8 @@ class PolicyTable:
     """The table in the network namespace where the object was created. Not safe
     for two threads at once."""
 
-    def __init__(self) -> None:
+    def __init__(self, old_ranges: tuple[Prefix, ...] = ()) -> None:
+        self._old_ranges = old_ranges
         self._socket = TransactionSocket()
         self._messages = Messages(base.TABLE)
 
@@ -42,7 +43,7 @@ class PolicyTable:
 
         Raises NetlinkError with the features that the kernel lacks.
         """
-        messages, chains = self._messages, base.chains()
+        messages, chains = self._messages, base.chains(self._old_ranges)
         there = self._names(Kind.GET_SET, 2)
         requests = [messages.table()]
         requests += map(messages.counter, sorted(_FIXED_COUNTERS))
@@ -92,7 +93,9 @@ class PolicyTable:
     def base_is_right(self) -> bool:
         """Whether the fixed part of the table is as `ensure` creates it."""
         found = self._rules()
-        return all(found.get(name) == chain.rules for name, chain in base.chains().items())
+        return all(
+            found.get(name) == chain.rules for name, chain in base.chains(self._old_ranges).items()
+        )
 
     def counters(self) -> dict[str, int]:
         """Packets by counter."""
