@@ -70,13 +70,14 @@ def test_removal_leaves_only_what_is_not_of_weave_net(host: Netns, tmp_path: Pat
 
 def test_removal_leaves_only_what_is_not_of_flannel(host: Netns, tmp_path: Path) -> None:
     old = OldHost(host, "flannel", tmp_path)
+    old.sh("ip route add 10.244.200.0/24 via 192.0.2.99")
     # With the default port this bridge is ours.
     old.sh("ip link add weave type bridge; iptables -A FORWARD -i weave -j ACCEPT")
     before = old.state()
     old.install()
     old.sh("""
         ip link add cni0 up type bridge; ip address add 10.244.1.1/24 dev cni0
-        ip route add 10.244.3.0/24 via 192.0.2.3
+        ip route add 10.244.3.0/24 via 192.0.2.2
         iptables -A FORWARD -s 10.244.0.0/16 -m comment --comment "flanneld forward" -j ACCEPT
         nft 'add table ip flannel-ipv4; add chain ip flannel-ipv4 postrtg'
     """)

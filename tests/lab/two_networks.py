@@ -93,7 +93,7 @@ class TwoNetworks:
         for node in self.lab.nodes():
             node.stop("router")
             node.launch("router")
-        wait_until(lambda: all(status(node).ready for node in self.lab.nodes()))
+        wait_until(lambda: all(s.ready and s.paths for s in map(status, self.lab.nodes())))
 
     def wait_right(self) -> None:
         """Returns when each pod sees the true source of each other one, or the policy blocks it."""

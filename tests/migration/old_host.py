@@ -15,7 +15,7 @@ _REMOVE = """
 import sys
 from weave_model.prefix import Prefix
 from weave_router.migration.removal import remove
-print(*remove([Prefix.parse(sys.argv[1])])[1], sep="\\n", end="")
+print(*remove([Prefix.parse(sys.argv[1])], [Prefix.parse("192.0.2.2")])[1], sep="\\n", end="")
 """
 
 

@@ -48,7 +48,7 @@ async def test_router_is_not_ready_when_old_routes_use_an_uplink(
 async def test_ranges_stay_until_a_removal_leaves_nothing(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def refuse(_: object) -> None:
+    def refuse(*_: object) -> None:
         raise PermissionError
 
     async with world.router(state_dir=tmp_path, migration_from=OLD):
@@ -59,7 +59,7 @@ async def test_ranges_stay_until_a_removal_leaves_nothing(
         with pytest.raises(NotReady):
             await router.migration.finish()
         for left, kept in ((["ipset"], OLD), ([], ())):
-            monkeypatch.setattr(removal, "remove", lambda _, left=left: ([], left))
+            monkeypatch.setattr(removal, "remove", lambda *_, left=left: ([], left))
             await router.migration.finish()
             await router.reconciler.settled()
             assert ranges.load(tmp_path) == kept

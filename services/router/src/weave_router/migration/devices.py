@@ -63,13 +63,13 @@ def remove(kernel: NetlinkSocket, device: FoundLink) -> None:
         switch.execute_all([request])
 
 
-def remove_routes(kernel: NetlinkSocket, old: Prefix) -> Iterator[str]:
-    """Removes and names the routes to parts of a range, which flannel may put on an uplink."""
+def remove_routes(kernel: NetlinkSocket, old: Prefix, peers: Collection[Prefix]) -> Iterator[str]:
+    """Removes and names the routes via peers to parts of a range, as flannel's host-gw has."""
     for message in kernel.dump(routes.dump(old.family)):
         route = routes.decode(message)
         if route is None or (route.table, route.protocol) != (MAIN_TABLE, _RTPROT_BOOT):
             continue
-        if old.contains(route.destination) and old != route.destination:
+        if old.contains(route.destination) and old != route.destination and route.gateway in peers:
             name = f"route {route.destination}"
             request = wire.Request(routes.RTM_DELROUTE, 0, message.payload, name, (errno.ESRCH,))
             kernel.execute_all([request])

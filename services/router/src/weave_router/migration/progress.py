@@ -50,8 +50,11 @@ class Migration:
             raise Conflict("the option migration-from is still set: unset it first")
         if not (old := self._node.host.old_ranges):
             return [], []
+        if self._node.mesh.peers is None:
+            raise NotReady("waiting for the peers from gossip")
+        peers = {address for peer in self._node.others for address in peer.underlay}
         try:
-            removed, left = await run_in(self._executor, lambda: remove(old))
+            removed, left = await run_in(self._executor, lambda: remove(old, peers))
             if removed:
                 log.info("removed from the old network: %s", ", ".join(removed))
             if not left:

@@ -27,7 +27,7 @@ _ONLY_NAMES = wire.attribute(0x4006, (2).to_bytes(4, "big"))
 _PAUSES_S = (0, 0.1, 0.5)
 
 
-def remove(ranges: Collection[Prefix]) -> tuple[list[str], list[str]]:
+def remove(ranges: Collection[Prefix], peers: Collection[Prefix]) -> tuple[list[str], list[str]]:
     """Returns what was removed, and what is left. Raises Conflict and OSError."""
     with NetlinkSocket() as kernel, TransactionSocket() as firewall:
         found = devices.unused(kernel, ranges)
@@ -40,7 +40,7 @@ def remove(ranges: Collection[Prefix]) -> tuple[list[str], list[str]]:
             devices.remove(kernel, device)
         removed = [f"device {each.name}" for each in found]
         for each in ranges:
-            removed += devices.remove_routes(kernel, each)
+            removed += devices.remove_routes(kernel, each, peers)
         removed += ipsec.remove()
         removed += [f"chain {name}" for name in old_rules.remove(firewall, old_rules.ALL)]
         left = sets = _ipsets(firewall)
