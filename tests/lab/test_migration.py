@@ -10,6 +10,7 @@ import grpc
 import pytest
 
 from tests.lab.encrypted_lab import WITH_SLEEVE, is_encrypted, sleeve, wait
+from tests.lab.kubernetes import passes
 from tests.lab.two_networks import TwoNetworks, finish, sh, status, two_networks
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2 as pb
@@ -165,6 +166,47 @@ def test_networks_reach_each_other_on_direct_paths(kind: str) -> None:
         wait(both.lab, lambda found: [p.kind for p in found.paths] == [pb.PATH_KIND_DIRECT])
 
         both.wait_right()
+
+
+@pytest.mark.nightly
+def test_packets_to_old_pods_stay_off_the_uplink_without_the_old_route() -> None:
+    def counted(chain: str) -> int:
+        return int(re.findall(r"packets (\d+)", sh(n1, f"nft list chain ip seen {chain}"))[0])
+
+    with two_networks("weave") as both:
+        n1, n2 = both.lab.nodes()
+        both.start_new()
+        both.add("new-web-n1")
+        sh(n1, f"ip route replace default via {n2.address}")
+        for name, hook in (("sent", "prerouting"), ("left", "postrouting")):
+            rules = f"type filter hook {hook} priority 500; ip daddr 10.32.2.2 counter;"
+            sh(n1, f"nft 'table ip seen {{ chain {name} {{ {rules} }}; }}'")
+
+        both.pods["new-web-n1"].exec(["ping", "-c1", "-W1", "10.32.2.2"])
+
+        assert (counted("sent"), counted("left")) == (1, 0)
+
+
+@pytest.mark.nightly
+def test_multicast_of_an_old_pod_passes_its_egress_policy() -> None:
+    with two_networks("weave") as both:
+        start_both(both)
+        sender, member = both.pods["old-web-n1"], both.pods["old-db-n2"]
+        silent = {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Egress"]}
+        both.cluster.put_policy("silent", silent)
+        wait_until(lambda: not passes(sender, member))
+        # Each pod is a member of 224.0.0.1. This one answers, and the sender takes any ingress.
+        sh(member, "sysctl net.ipv4.icmp_echo_ignore_broadcasts=0")
+        for node in both.lab.nodes():
+            # conntrack does not relate that answer to the request.
+            sh(node, "iptables -t mangle -F; iptables -I FORWARD -p icmp -j ACCEPT")
+
+        wait_until(
+            lambda: (
+                member.address in sender.exec(["ping", "-nc1", "-W1", "-Ieth0", "224.0.0.1"]).stdout
+            ),
+            30,
+        )
 
 
 @pytest.mark.nightly

@@ -41,6 +41,7 @@ def with_rules(chains: Chains, old: OldNetwork, encryption: Encryption) -> Chain
         return chains
     kept = [f"meta mark & {_MASQUERADE_MARK:#x} != 0 return", "fib saddr type local return"]
     changed = {**chains, "keep_source": (hook("nat", "postrouting", _BEFORE_IPTABLES), kept)}
+    changed["to_old"] = hook("filter", "postrouting", _BEFORE_IPTABLES), []
     for each in old.ranges:
         ip, new = HEADER[each.family], f"@universe{each.family}"
         # The first translation of a connection is final, so neither network masquerades it.
@@ -71,6 +72,10 @@ def _first_rules(prefix: Prefix, old: OldNetwork, encryption: Encryption) -> dic
         # Policies take such a source for an old pod.
         "guard_fwd": [
             f"{old_to_new} iifname != {encryption.tunnels} iifname != {or_direct} {_SPOOFED}"
+        ],
+        # Without the old network's route they would take the default route, unencrypted.
+        "to_old": [
+            f'{target} {prefix} {source} @universe{f} oif != "lo" oifname != {or_direct} drop'
         ],
         # On a bridge each old pod is a next hop, and would count against that limit.
         "leaving": [f"{target} {prefix} accept"],
