@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 import resource
 import sys
+import threading
 
 # nftables/libnftables.h: nft_ctx_output_flags.
 STATELESS = 1 << 2
@@ -19,6 +20,8 @@ TERSE = 1 << 11
 _MAX_ERROR = 300
 # By its file name: ctypes.util.find_library would run compilers and ldconfig to find it.
 _LIBRARY = "libnftables.so.1"
+# All contexts share global state, such as the cache of device names.
+_LOCK = threading.Lock()
 
 
 class NftablesError(Exception):
@@ -42,14 +45,16 @@ class Context:
         library.nft_ctx_output_set_flags.argtypes = [ctypes.c_void_p, ctypes.c_uint]
         library.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
         self._library = library
-        self._context = library.nft_ctx_new(0)
+        with _LOCK:
+            self._context = library.nft_ctx_new(0)
         library.nft_ctx_buffer_output(self._context)
         library.nft_ctx_buffer_error(self._context)
 
     def close(self) -> None:
         """Frees the context. Idempotent."""
         if self._context:
-            self._library.nft_ctx_free(self._context)
+            with _LOCK:
+                self._library.nft_ctx_free(self._context)
             self._context = None
 
     def run(self, commands: str, flags: int) -> str:
@@ -57,7 +62,8 @@ class Context:
         if not self._context:
             raise NftablesError("the context of libnftables is closed")
         self._library.nft_ctx_output_set_flags(self._context, flags)
-        status = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
+        with _LOCK:
+            status = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
         output: bytes = self._library.nft_ctx_get_output_buffer(self._context) or b""
         error: bytes = self._library.nft_ctx_get_error_buffer(self._context) or b""
         if status != 0:
