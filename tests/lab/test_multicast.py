@@ -230,7 +230,7 @@ def test_limits_hold_back_only_one_pod(made: Cluster, source: Pod, pods: list[Po
         assert sum(group.startswith("239.9.") for group in listed(n1)) == MAX_GROUPS_OF_POD
     logged = r"its limit of \d+ (\w+).*default/greedy"
     wait_until(
-        lambda: {*re.findall(logged, n1.log("router"))} == {"groups", "reports", "broadcasts"}
+        lambda: {*re.findall(logged, n1.log("router"))} == {"groups", "reports", "broadcast"}
     )
     n1.delete_pod("greedy")
 

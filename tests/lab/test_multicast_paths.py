@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.debian_kernel.underlay import firewall
 from tests.lab import encrypted_lab
 from tests.lab.multicast import DUAL_STACK, assert_groups_work, shell
 from tests.lab.test_paths import paths
@@ -35,6 +36,19 @@ def test_copies_are_encrypted(relays: bool) -> None:
         assert_groups_work(source, pods)
 
         assert "packets 0 " in shell(pods[-1].node, "nft list table netdev watch")
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(600)
+def test_copies_take_the_tcp_path() -> None:
+    secret = "a-long-secret-for-the-groups"
+    with (
+        encrypted_lab.encrypted_lab("t-casttcp", secret, variables=DUAL_STACK) as lab,
+        firewall(encrypted_lab.wire(lab), "meta l4proto udp"),
+    ):
+        encrypted_lab.wait(lab, lambda s: [p.kind for p in s.paths] == [router_pb2.PATH_KIND_TCP])
+
+        assert_groups_work(lab.node("n1").pod("a"), [lab.node("n2").pod("a")])
 
 
 @pytest.mark.nightly

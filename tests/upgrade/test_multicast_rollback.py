@@ -36,6 +36,14 @@ def test_former_release_delivers_no_copies_because_its_policies_would_miss_them(
             assert not any(members[0].heard())
             wait_until(lambda: passes(a, c) and not mixed.status(n2).problems)
 
+            n2.stop("router")
+            n2.start("router", environment=releases.WORKING_TREE.variables)
+
+            wait_until(lambda: "of a former release" in n2.log("router"))
+            near.say(b"near")
+            assert_delivery(far, members[1:])
+            assert not any(members[0].heard())
+
         mixed.run(releases.WORKING_TREE, [n2])
 
         assert_groups_work(a, [c, d])

@@ -58,7 +58,8 @@ def _obstacles(case: Case, listed: pb.ListGroupsResponse) -> Iterator[Step]:
         yield stops("group", "link-local IPv6 groups are not carried", "Use one like ff15::1")
     for problem in case.answers.router.problems if case.answers.router else ():
         if problem.stops_pods or problem.kind == "multicast":
-            yield stops("node", problem.text, "docs/troubleshooting.md explains it")
+            page = "troubleshooting" if problem.stops_pods else "multicast"
+            yield stops("node", problem.text, f"docs/{page}.md explains it")
 
 
 def _copies(node: Node, case: Case, listed: pb.ListGroupsResponse, ends: Ends) -> Iterator[Step]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -42,14 +43,19 @@ def own_addresses() -> tuple[Prefix, ...]:
         return tuple(sorted(a.address for a in found if a and a.index == device.index))
 
 
-def arrange(nft: Nftables, plan: groups.Plan, proc_sys: Path) -> None:
-    """Makes the kernel copy as planned. Idempotent."""
+def arrange(
+    nft: Nftables, plan: groups.Plan, proc_sys: Path, before: groups.Plan | None = None
+) -> None:
+    """Makes the kernel copy as planned. `before`: what it is known to have. Idempotent."""
     families, vtep = [address.family for address in plan.own], plan.own[0]
     vxlan = Vxlan(1, PORT, vtep.family, vtep, dont_fragment=False, source_ports=SOURCE_PORTS)
     link = Link(DEVICE, LinkKind.VXLAN, naming.tunnel_mac(plan.name), _MTU, vxlan=vxlan, arp=False)
     with NetlinkSocket() as netlink:
-        if own_addresses() != plan.own:
-            netlink.execute_all([links.remove(DEVICE), links.create(link)])
+        device = _device(netlink)
+        if device is None or not device.up or own_addresses() != plan.own:
+            remove(nft)
+            _require_port(vtep.family)
+            netlink.execute_all([links.create(link)])
             if Family.IPV6 in families:
                 sysctl.write(f"net/ipv6/conf/{DEVICE}/disable_ipv6", "0", proc_sys)
         device = links.decode(netlink.get(links.get(DEVICE)))
@@ -57,7 +63,7 @@ def arrange(nft: Nftables, plan: groups.Plan, proc_sys: Path) -> None:
         # They guard the port, which opens when the device comes up.
         for family in families:
             table = groups.TABLES[family]
-            nft.run(table, groups.commands(plan, family, index, _chains(table)))
+            nft.run(table, groups.commands(plan, family, index, _chains(table), before))
         netlink.execute_all(
             [
                 *links.change(link, device.link),
@@ -77,6 +83,25 @@ def remove(nft: Nftables) -> None:
         netlink.execute_all([links.remove(DEVICE)])
         for table in filter(_chains, groups.TABLES.values()):
             nft.remove(table)
+
+
+def halt_without_policies(nft: Nftables) -> bool:
+    """Stops all copies if npc's table is of a release that does not judge them. Says if it is."""
+    with NetlinkSocket(NETLINK_NETFILTER) as netlink:
+        rules = objects.rules(netlink, "inet", "weave-npc", "to-pods")
+    if not rules or any(name == "rt" for rule in rules for name, _ in rule.expressions):
+        return False
+    remove(nft)
+    return True
+
+
+def _require_port(family: Family) -> None:
+    """The guard of the port would cut off a program of the host that has it."""
+    with socket.socket(addresses.AF[family], socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind(("", PORT))
+        except OSError as error:
+            raise OSError(error.errno, f"UDP {PORT}: {error.strerror}") from error
 
 
 def _device(netlink: NetlinkSocket) -> links.FoundLink | None:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
-from weave_model.errors import DomainError
+from weave_model.errors import DomainError, NotReady
 from weave_model.groups import BROADCASTS
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -44,11 +44,13 @@ KEY = AttachmentKey("weave", NODE_CONTAINER_ID, rules.DEVICE)
 _PAUSE_S, _PAUSE_FACTOR = 0.1, 4
 _RETRY_S = 2.0
 _CALL_TIMEOUT_S = 5.0
+# A sandbox is also unreadable between its end and its DEL.
+_FAILURES_TO_WARN = 10
 _WARN_AGAIN_S = 60.0
 _LIMITS = {
     "groups": f"{groups.MAX_GROUPS_OF_POD} groups",
     rules.JOINS: f"{rules.LIMITS[rules.JOINS][0]} reports of joins per second",
-    rules.BROADCASTS: f"{rules.LIMITS[rules.BROADCASTS][0]} broadcasts per second",
+    rules.BROADCASTS: f"{rules.LIMITS[rules.BROADCASTS][0]} broadcast packets per second",
 }
 
 log = logging.getLogger(__name__)
@@ -72,6 +74,7 @@ class Multicast:
         self._members: dict[str, groups.Member] = {}
         # Links whose groups may have changed.
         self._unread: set[str] = set()
+        self._failures: dict[str, int] = {}
         self._documents: dict[PeerName, groups.Document] | None = None
         self._applied: groups.Plan | None = None
         self._warned: dict[tuple[str, str], float] = {}
@@ -88,6 +91,7 @@ class Multicast:
             self.addresses = copier.own_addresses()
             if not self._config.multicast:
                 return
+            copier.halt_without_policies(self._nft)
             copier.try_out(self._nft, node.families if node.host.has_ipv6 else [Family.IPV4])
             reports = self._opened.enter_context(members.Reports())
             reports.listen()
@@ -200,7 +204,10 @@ class Multicast:
             self._doubt_all()
         await self._read_members()
         if not self._is_used:
-            return True
+            return not self._unread
+        if await run_in(self._thread, partial(copier.halt_without_policies, self._nft)):
+            self._applied = None
+            raise NotReady("the table weave-npc is of a former release: see the log of npc")
         name, rings = node.own.name, node.mesh.rings
         if name is None or not rings or self._documents is None:
             return False
@@ -219,7 +226,8 @@ class Multicast:
         pods = (each for _, each in sorted(self._members.items()))
         plan = groups.plan(name, self.addresses, pods, self._documents, ring)
         if plan != self._applied or (is_due and node.settings.repairs_drift):
-            work = partial(copier.arrange, self._nft, plan, self._config.proc_sys)
+            before = None if is_due else self._applied
+            work = partial(copier.arrange, self._nft, plan, self._config.proc_sys, before)
             await run_in(self._thread, work)
             self._applied = plan
         return await document.publish(codec.write(groups.Document(plan.own[0], (*plan.local,))))
@@ -242,6 +250,7 @@ class Multicast:
         self._unread &= records.keys()
         if self._is_used:
             self._unread |= records.keys() - self._members.keys()
+        failures, self._failures = self._failures, {}
         has_ipv4 = Family.IPV4 in self._node.families
         for link in [link for link in self._unread if records[link].phase is Phase.ACTIVE]:
             self._unread.discard(link)
@@ -249,7 +258,11 @@ class Multicast:
             try:
                 found = self._members[link] = await run_in(self._thread, work)
             except (OSError, DomainError) as error:
-                log.debug("could not read groups", extra={"link": link, "reason": str(error)})
+                self._unread.add(link)
+                self._failures[link] = failures.get(link, 0) + 1
+                if self._failures[link] == _FAILURES_TO_WARN:
+                    fields = {"pod": str(records[link].key), "reason": str(error)}
+                    log.warning("could not read the multicast groups of a pod", extra=fields)
                 continue
             self._is_used |= any(group not in BROADCASTS for group in found.groups)
             if found.refused:

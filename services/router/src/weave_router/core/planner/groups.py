@@ -79,6 +79,10 @@ class Plan:
         """All groups with a member."""
         return sorted({*self.local, *self.remote})
 
+    def of(self, group: Prefix) -> tuple[Sequence[Member], Sequence[End]]:
+        """Who gets a copy."""
+        return self.local.get(group, ()), self.remote.get(group, ())
+
 
 def member(
     link: str,
@@ -130,15 +134,23 @@ def _shared(
     return granted, max(0, sum(len(groups) for _, groups in wishes) - most)
 
 
-def commands(wanted: Plan, family: Family, device: int, chains: Collection[str]) -> str:
+def commands(
+    wanted: Plan, family: Family, device: int, chains: Collection[str], before: Plan | None
+) -> str:
     """One transaction that rewrites a table with these `chains`. Hooks and the map's elements stay,
-    so no packet is lost or copied twice. Devices have numbers, because a name must exist."""
+    so no packet is lost or copied twice. Devices have numbers, because a name must exist.
+
+    Chains that are as in `before`, the plan that the table has, stay.
+    """
     table, ip = TABLES[family], HEADER[family]
     named = {f"g_{g.to_bytes().hex()}": g for g in wanted.groups if g.family is family}
-    lines = [f"add table {table}", f"flush table {table}", f"table {table} {{"]
+    kept = {c for c, g in named.items() if c in chains and before and before.of(g) == wanted.of(g)}
+    lines = [f"add table {table}", *(f"flush chain {table} {c}" for c in chains if c not in kept)]
+    lines += [f"table {table} {{"]
     lines += [f"map groups {{ type ipv{family}_addr : verdict; }}"]
     for chain, group in named.items():
-        lines += [f"chain {chain} {{", *_copies(wanted, group, device), "drop", "}"]
+        if chain not in kept:
+            lines += [f"chain {chain} {{", *_copies(wanted, group, device), "drop", "}"]
     # `dup` subtracts 1, so members see 255. Senders use 1, and mDNS may demand 255.
     ttl = "ip ttl set 0" if family is Family.IPV4 else "ip6 hoplimit set 0"
     lines += ["chain spread {", f"meta mark set 0 {ttl} {ip} daddr vmap @groups", "drop", "}"]

@@ -59,7 +59,7 @@ def with_guards(chains: Chains, *, exposed: bool) -> Chains:
             "icmpv6 type { 131, 132, 143 } goto reports",
             # A pod must not pose as the querier, router or neighbour of others.
             "icmpv6 type 130-137 drop",
-            f"{_TO_ALL} ip saddr @universe4 ip frag-off & 0x1fff == 0 jump to_all",
+            f"{_TO_ALL} ip saddr @universe4 jump to_all",
             *(f"{groups[f]} {HEADER[f]} saddr @universe{f} {MARK}" for f in Family),
         ],
         "reports": [_limited(JOINS), f"{_log(REPORT)} drop"],
