@@ -11,6 +11,7 @@ import pytest
 
 from tests.lab.encrypted_lab import WITH_SLEEVE, is_encrypted, sleeve, wait
 from tests.lab.kubernetes import passes
+from tests.lab.multicast import assert_groups_work
 from tests.lab.two_networks import TwoNetworks, finish, sh, status, two_networks
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2 as pb
@@ -191,6 +192,9 @@ def test_packets_to_old_pods_stay_off_the_uplink_without_the_old_route() -> None
 def test_multicast_of_an_old_pod_passes_its_egress_policy() -> None:
     with two_networks("weave") as both:
         start_both(both)
+        # The tables for the groups of new pods must leave the old ones alone.
+        groups = ("239.1.1.1", "255.255.255.255")
+        assert_groups_work(both.pods["new-web-n2"], [both.pods["new-db-n1"]], groups)
         sender, member = both.pods["old-web-n1"], both.pods["old-db-n2"]
         silent = {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Egress"]}
         both.cluster.put_policy("silent", silent)
