@@ -21,6 +21,7 @@ kind: Service
 kind: NetworkPolicy
 metadata: {name: db, creationTimestamp: 2024-03-05T01:02:03Z}
 """
+ALIASES = "a: &a0 x\n" + "".join(f"a{n}: &a{n + 1} [{f'*a{n},' * 10}]\n" for n in range(7))
 
 
 @pytest.fixture
@@ -57,7 +58,7 @@ def test_dry_run_sends_each_document_with_its_place(
     weave("policy", "dry-run", str(file), "--delete", "-n", "shop", "--limit", "5")
 
     [(_, _, request)] = node.requests
-    assert [each.place for each in request.documents] == ["document 1", "document 3"]
+    assert [each.place for each in request.documents] == [f"{file}: document {n}" for n in (1, 3)]
     assert json.loads(request.documents[1].object)["metadata"]["name"] == "db"
     assert (request.delete, request.namespace, request.limit) == (True, "shop", 5)
 
@@ -65,7 +66,7 @@ def test_dry_run_sends_each_document_with_its_place(
 def test_dry_run_reads_standard_input(
     node: FakeNode, weave: Weave, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sys.stdin", io.StringIO(POLICY))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(POLICY.encode("utf-16"))))
 
     assert weave("policy", "dry-run", "-").status == 1
     assert len(node.requests[0][2].documents) == 2
@@ -86,11 +87,14 @@ def test_dry_run_succeeds_where_nothing_changes(node: FakeNode, weave: Weave, fi
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (b"a: [", "policies.yaml: document 1: line 1: expected the node content"),
+        (b"a: [", "policies.yaml: document 1: line 2: did not find expected node"),
         (b"a: 1\n---\na: b: c", "policies.yaml: document 2: line 3: mapping values are not"),
         (b"\x00", "policies.yaml: document 1: no YAML: unacceptable character"),
-        (b"\xff\xfe\xff", "policies.yaml: document 1: no YAML: "),
-        (b"&a [*a]", "policies.yaml: document 1: no YAML: "),
+        (b"&a [*a]", "policies.yaml: document 1: line 1: no anchor &a"),
+        (b"a: {{ b }}", "if this is a template, render it first"),
+        pytest.param(b"[" * 200, "more than 100 levels", id="deep"),
+        pytest.param(bytes(9 << 20), "more than 8 MiB", id="large"),
+        pytest.param(ALIASES.encode(), "with aliases expanded", id="aliases"),
         (None, "policies.yaml: No such file or directory"),
     ],
 )
@@ -111,9 +115,28 @@ def test_dry_run_of_a_file_that_is_not_yaml_names_the_line(
 def test_dry_run_names_the_file_where_the_service_refuses_a_document(
     node: FakeNode, weave: Weave, file: Path
 ) -> None:
-    text = "document 3: spec.ingress: Expected `array`"
+    text = f"{file}: document 3: spec.ingress: Expected `array`"
     node.fail("npc", "DryRun", grpc.StatusCode.INVALID_ARGUMENT, text)
 
     done = weave("policy", "dry-run", str(file))
 
-    assert (done.status, done.err) == (2, f"ERROR: {file}: {text}\n")
+    assert (done.status, done.err) == (2, f"ERROR: {text}\n")
+
+
+@pytest.mark.parametrize(("flags", "count"), [((), 4), (("-R",), 6)])
+def test_dry_run_takes_files_and_folders(node, weave, file, flags, count):
+    (file.parent / "README.md").write_text("[")
+    (file.parent / "below").mkdir()
+    (file.parent / "below/more.yml").write_text(POLICY)
+
+    weave("policy", "dry-run", *flags, "-f", str(file), str(file.parent))
+
+    assert len(node.requests[0][2].documents) == count
+
+
+def test_dry_run_does_not_send_the_secrets_of_a_file(node, weave, file):
+    file.write_text("kind: List\nitems: [{kind: Secret, stringData: {a: hidden}}]")
+
+    weave("policy", "dry-run", str(file))
+
+    assert b"hidden" not in node.requests[0][2].SerializeToString()

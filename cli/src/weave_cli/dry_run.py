@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
-import sys
+import argparse
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import grpc
 
@@ -19,54 +17,34 @@ _TIMEOUT_S = 60.0
 _ABOUT_THE_FILE = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)
 
 
-def dry_run(node: Node, file: str, namespace: str, *, delete: bool, limit: int) -> tuple[str, int]:
+def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """The differences in words, and the exit status: 1 if there are some."""
+    # Importing PyYAML takes as long as the rest of the command.
+    from weave_cli import policy_files
+
+    namespace, delete, limit = arguments.namespace, arguments.delete, arguments.limit
     if limit < 1:
         raise Unusable(f"--limit {limit}: use a number above 0")
-    name = "standard input" if file == "-" else file
-    documents = list(_documents(file, name))
+    if not (paths := [*arguments.filename, *arguments.file]):
+        raise Unusable("give a file or a folder, or - for the standard input")
+    documents = policy_files.read(paths, recursive=arguments.recursive)
     request = npc_pb2.DryRunRequest(
         documents=documents, namespace=namespace, delete=delete, limit=limit
     )
-    with _errors_about(name):
+    with _errors():
         answer = node.npc.DryRun(request, timeout=_TIMEOUT_S)
     return "\n".join(_lines(answer)), int(bool(answer.differences or answer.connections))
 
 
-def _documents(file: str, name: str) -> Iterator[npc_pb2.DryRunRequest.Document]:
-    """The documents of a file, as JSON. Raises Unusable."""
-    # Its import takes as long as the rest of the command.
-    import yaml
-
-    number = 1
-    try:
-        text = sys.stdin.read() if file == "-" else Path(file).read_text()
-        for found in yaml.safe_load_all(text):
-            place = f"document {number}"
-            if found is not None:
-                # Dates are text in Kubernetes.
-                as_json = json.dumps(found, default=str).encode()
-                yield npc_pb2.DryRunRequest.Document(place=place, object=as_json)
-            number += 1
-    except OSError as error:
-        raise Unusable(f"{name}: {error.strerror}") from error
-    except yaml.MarkedYAMLError as error:
-        line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise Unusable(f"{name}: document {number}: line {line}: {error.problem}") from error
-    except (yaml.YAMLError, ValueError, TypeError, RecursionError) as error:
-        reason = " ".join(str(error).split())
-        raise Unusable(f"{name}: document {number}: no YAML: {reason}") from error
-
-
 @contextmanager
-def _errors_about(name: str) -> Iterator[None]:
-    """Errors of the service, with the file where they are about it."""
+def _errors() -> Iterator[None]:
+    """Errors of the service. Those about a document begin with its file."""
     try:
         with errors_of("npc"):
             yield
     except ServiceError as error:
         is_about_the_file = error.code in _ABOUT_THE_FILE
-        raise Unusable(f"{name}: {error.reason}" if is_about_the_file else str(error)) from error
+        raise Unusable(error.reason if is_about_the_file else str(error)) from error
 
 
 def _lines(answer: npc_pb2.DryRunResponse) -> Iterator[str]:

@@ -42,12 +42,18 @@ def add_policy(verbs: Any) -> None:
     tried = add_verb(
         questions,
         "dry-run",
-        lambda n, a: dry_run.dry_run(n, a.file, a.namespace, delete=a.delete, limit=a.limit),
+        dry_run.dry_run,
         "show which connections a new or changed policy would allow or deny; changes nothing. "
         "Exit status 0: none, 1: some, 2: the file cannot be used",
     )
-    file = tried.add_argument("file", metavar="FILE", help="YAML or JSON; - for standard input")
-    offer_files(file)
+    files = "a YAML or JSON file, or a folder; - for standard input"
+    offer_files(tried.add_argument("file", nargs="*", metavar="FILE", help=files))
+    offer_files(
+        tried.add_argument(
+            "-f", "--filename", action="append", default=[], metavar="FILE", help=files
+        )
+    )
+    tried.add_argument("-R", "--recursive", action="store_true", help="also read subfolders")
     tried.add_argument("--delete", action="store_true", help="as if the policies were deleted")
     tried.add_argument(
         "-n", "--namespace", default="default", help="for policies without one (default: default)"

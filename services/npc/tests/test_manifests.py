@@ -80,7 +80,13 @@ def test_read_names_valid_parts_without_an_effect() -> None:
         ({"kind": "Service"}, "no policy was found; document 1: Service"),
         ({**NETWORK, "apiVersion": "v1"}, "document 1: apiVersion: 'v1' is not known"),
         ({**NETWORK, "metadata": {}}, "document 1: metadata: "),
-        ({**NETWORK, "spec": None}, "document 1: spec: "),
+        ({**NETWORK, "ingress": []}, "unknown field `ingress`"),
+        ({**NETWORK, "apiVersion": "projectcalico.org/v3"}, "no policy was found"),
+        (
+            network(podSelector={"matchLabels": {"debug": True}}),
+            "'debug' is read as True: put it in",
+        ),
+        (network(ingress=[{"ports": [{"port": "8-9"}]}]), "`port: 8` and `endPort: 9`"),
         (network(podSelectr={}), "document 1: spec: Object contains unknown field `podSelectr`"),
         (network(ingress={}), "document 1: spec.ingress: "),
         (network(ingress=[{"from": [{}]}]), "document 1: spec.ingress[0].from[0]: "),
@@ -93,7 +99,7 @@ def test_read_names_valid_parts_without_an_effect() -> None:
             "document 1: spec.egress[0].to[0].ipBlock: the exception ::/0",
         ),
         (network(ingress=[{"ports": [{"port": 70000}]}]), "spec.ingress[0].ports[0].port: "),
-        (network(ingress=[{"ports": [{"port": "80"}]}]), "spec.ingress[0].ports[0].port: "),
+        (network(ingress=[{"ports": [{"port": "80"}]}]), "remove the quotes"),
         (network(ingress=[{"ports": [{"port": 9, "endPort": 8}]}]), "ports[0]: endPort 8"),
         (
             network(podSelector={"matchExpressions": [{"key": "a", "operator": "In"}]}),
@@ -116,9 +122,17 @@ def test_read_names_document_and_field_of_a_mistake(raw: Any, message: str) -> N
     assert message in str(caught.value)
 
 
-def test_read_refuses_a_policy_that_is_there_twice() -> None:
-    with pytest.raises(Invalid, match="NetworkPolicy shop/db is in document 1 already"):
-        read(NETWORK, NETWORK)
+def test_read_takes_the_later_of_two_versions_and_says_so():
+    [parsed] = read(NETWORK, network(ingress=[{}])).policies
+
+    assert parsed.policy.ingress
+    assert "document 2 counts" in parsed.problems[0]
+
+
+def test_read_leaves_out_policies_of_other_projects():
+    other = {"apiVersion": "cilium.io/v2", "kind": "CiliumNetworkPolicy"}
+
+    assert read(other, NETWORK).others == ["document 1: CiliumNetworkPolicy"]
 
 
 def test_pods_of_a_cluster_policy_need_no_namespace_selector():

@@ -8,9 +8,14 @@ from typing import Any
 
 import pytest
 
-from weave_npc import preview
+from services.npc.tests.test_manifests import network, read
+from weave_model.errors import Absent
+from weave_model.prefix import Prefix
+from weave_npc import connection_ends, preview
 from weave_npc.core.changes.change import Outcome, compare
 from weave_npc.core.cluster.world import World
+from weave_npc.core.facts import Pod, PodKey
+from weave_npc.core.verdicts import verdict
 from weave_npc.manifests import Manifests
 from weave_runtime.testing.waiting import PATIENCE_S
 
@@ -39,3 +44,46 @@ async def test_preview_of_a_caller_that_has_gone_ends_before_another_begins(
     may_end.set()
     with pytest.raises(asyncio.CancelledError):
         await task
+
+
+def shop():
+    pods = [
+        Pod(
+            key=PodKey("shop", name),
+            uid=name,
+            node="n1",
+            labels={"app": name},
+            addresses=(Prefix.parse(ip),),
+        )
+        for name, ip in (("web", "10.32.0.2"), ("db", "10.32.0.3"))
+    ]
+    return World.of({"shop": {}}, {}, pods, [])
+
+
+async def test_a_namespace_must_exist_or_be_in_the_files():
+    namespace = {"kind": "Namespace", "metadata": {"name": "shop"}}
+
+    with pytest.raises(Absent, match="no namespace 'shop'"):
+        await preview.preview(World(), read(network()), [], delete=False)
+    found = await preview.preview(World(), read(namespace, network()), [], delete=False)
+
+    assert "NetworkPolicy shop/db selects no running pod" in found.notes
+
+
+async def test_the_work_for_many_policies_of_one_pod_is_linear(monkeypatch):
+    rules = [
+        {"from": [{"podSelector": {"matchLabels": {"app": "web"}}}], "ports": [{"port": 2 * n}]}
+        for n in range(1, 301)
+    ]
+    policies = [network(ingress=[r]) | {"metadata": {"name": f"p{n}"}} for n, r in enumerate(rules)]
+    asked, matches = [], verdict.matches_port
+    monkeypatch.setattr(verdict, "matches_port", lambda *words: asked.append(1) or matches(*words))
+
+    found = await preview.preview(shop(), read(*policies), [], delete=False)
+
+    assert (found.outcome.denied_pairs, found.outcome.is_complete) == (2, True)
+    assert len(asked) < 20 * len(policies)
+
+
+def test_a_port_without_a_protocol_is_tcp():
+    assert connection_ends.read_flow(shop(), "shop/web", "shop/db", "", 80).protocol == "TCP"

@@ -151,10 +151,11 @@ class PolicyNode:
         """What policies from a file would change. Raises Invalid, Absent and NotReady."""
         from weave_npc.manifests import read_manifests
         from weave_npc.preview import preview
+        from weave_runtime.cancelling import in_thread
 
         self.require_policies()
-        manifests = read_manifests(documents, namespace)
         async with self._previewing:
+            manifests = await in_thread(lambda: read_manifests(documents, namespace))
             parts = self.cutter.involving(self.enforcement.local)
             running = [each async for part in parts for each in part]
             return await preview(self.enforcement.world, manifests, running, delete=delete)

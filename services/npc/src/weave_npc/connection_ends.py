@@ -32,7 +32,7 @@ def read_flow(world: World, source: str, destination: str, protocol: str, port: 
     if protocol.upper() not in ("", *Protocol):
         raise Invalid(f"{protocol!r} is not a protocol: use TCP, UDP, SCTP, or none for ICMP")
     if port and not protocol:
-        raise Invalid(f"port {port} needs a protocol")
+        protocol = Protocol.TCP
     if not 0 <= port <= 0xFFFF:
         raise Invalid(f"{port} is not a port")
     for family in Family:

@@ -24,6 +24,7 @@ _API_VERSIONS = {
     network_policy.KIND: network_policy.API_VERSION,
     cluster_policy.KIND: cluster_policy.API_VERSION,
 }
+_GROUPS = [version.partition("/")[0] for version in _API_VERSIONS.values()]
 
 
 class Document(NamedTuple):
@@ -38,27 +39,28 @@ class Manifests(NamedTuple):
 
     policies: list[Parsed]
     others: list[str]
+    # Those that the files create.
+    namespaces: frozenset[str] = frozenset()
 
 
 def read_manifests(documents: Iterable[Document], namespace: str) -> Manifests:
     """Reads objects as JSON; `namespace` is for those that name none. Raises Invalid."""
-    found = Manifests([], [])
-    places: dict[object, str] = {}
+    policies: dict[object, Parsed] = {}
+    others, namespaces = [], set()
     for place, raw in _objects(documents):
-        kind = raw.get("kind")
-        if kind not in _API_VERSIONS:
-            _check_kind(place, kind)
-            found.others.append(f"{place}: {kind}")
+        if not _is_policy(place, raw):
+            others.append(f"{place}: {raw['kind']}")
+            if raw["kind"] == "Namespace" and isinstance(raw.get("metadata"), dict):
+                namespaces.add(str(raw["metadata"].get("name")))
             continue
-        parsed = _policy(place, raw, namespace)
-        ref = parsed.policy.ref
-        if ref in places:
-            raise Invalid(f"{place}: metadata.name: {ref} is in {places[ref]} already")
-        places[ref] = place
-        found.policies.append(parsed)
-    if not found.policies:
-        raise Invalid(f"no policy was found; {'; '.join(found.others) or 'there is no document'}")
-    return found
+        parsed = _policy(place, _without_nulls(raw), namespace)
+        if parsed.policy.ref in policies:
+            note = f"it is given more than once, and {place} counts"
+            parsed = parsed._replace(problems=(*parsed.problems, note))
+        policies[parsed.policy.ref] = parsed
+    if not policies:
+        raise Invalid(f"no policy was found; {'; '.join(others[:5]) or 'there is no document'}")
+    return Manifests(list(policies.values()), others, frozenset(namespaces))
 
 
 def _objects(documents: Iterable[Document]) -> Iterator[tuple[str, Mapping[str, Any]]]:
@@ -66,12 +68,15 @@ def _objects(documents: Iterable[Document]) -> Iterator[tuple[str, Mapping[str, 
     for place, text in documents:
         try:
             raw = json.loads(text)
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise Invalid(f"{place}: no JSON: {error}") from error
         if not isinstance(raw, dict):
             raise Invalid(f"{place}: an object with kind and metadata is needed, not {raw!r:.60}")
         items = raw.get("items")
         if str(raw.get("kind")).endswith("List") and isinstance(items, list):
+            # The API server's own lists name the kind only once.
+            common = {"apiVersion": raw.get("apiVersion"), "kind": raw["kind"].removesuffix("List")}
+            items = [common | i if isinstance(i, dict) and "kind" not in i else i for i in items]
             listed = (
                 Document(f"{place}: items[{n}]", json.dumps(i).encode())
                 for n, i in enumerate(items)
@@ -81,15 +86,34 @@ def _objects(documents: Iterable[Document]) -> Iterator[tuple[str, Mapping[str, 
             yield place, raw
 
 
-def _check_kind(place: str, kind: object) -> None:
+def _is_policy(place: str, raw: Mapping[str, Any]) -> bool:
     """Objects of other kinds may be in the same file. A misspelled policy must not, because
     it would have no effect."""
+    kind, group = raw.get("kind"), str(raw.get("apiVersion")).rpartition("/")[0]
     if not isinstance(kind, str) or not kind:
-        raise Invalid(f"{place}: kind: the object has none")
+        raise Invalid(f"{place}: kind: the object has none, or it is not text")
+    # Other projects have kinds of the same or a similar name.
+    if "." in group and not difflib.get_close_matches(group, _GROUPS, cutoff=0.85):
+        return False
+    if kind in _API_VERSIONS:
+        return True
     if kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"):
         raise Invalid(f"{place}: kind: {kind} is not enforced; write it as a {cluster_policy.KIND}")
     if similar := difflib.get_close_matches(kind, _API_VERSIONS, n=1):
         raise Invalid(f"{place}: kind: {kind!r} is not known here; is {similar[0]} meant?")
+    return False
+
+
+def _without_nulls(raw: Any, field: str = "") -> Any:
+    """An empty field counts as absent. An empty entry of a list or of labels has the zero value."""
+    if isinstance(raw, list):
+        zero: object = "" if field == "values" else {}
+        return [zero if each is None else _without_nulls(each) for each in raw]
+    if not isinstance(raw, dict):
+        return raw
+    if field == "matchLabels":
+        return {key: "" if value is None else value for key, value in raw.items()}
+    return {key: _without_nulls(value, key) for key, value in raw.items() if value is not None}
 
 
 def _policy(place: str, raw: Mapping[str, Any], namespace: str) -> Parsed:

@@ -48,11 +48,18 @@ async def preview(
 ) -> Preview:
     """Compares the world with one in which the policies are applied, or deleted.
 
-    Raises Absent for a policy to delete that is not there.
+    Raises Absent for a policy to delete that is not there, and for a namespace that is not there.
     """
+    known = {"", *world.namespaces, *manifests.namespaces}
+    for ref in (parsed.policy.ref for parsed in manifests.policies):
+        if ref.namespace not in known:
+            raise Absent(f"{ref}: there is no namespace {ref.namespace!r}")
     policies = dict(world.policies)
     said = [_change(policies, parsed, delete=delete) for parsed in manifests.policies]
-    notes = [f"{each} is not a policy and is left out" for each in manifests.others]
+    notes = [
+        f"{each} is not a policy that weave-net enforces, and is left out"
+        for each in manifests.others
+    ]
     notes += [f"{p.policy.ref}: {each}" for p in manifests.policies for each in p.problems]
     facts = dict(world.namespaces), dict(world.nodes), list(world.pods.values())
     before = list(world.policies.values())
@@ -64,6 +71,11 @@ async def preview(
     def work() -> tuple[Outcome, list[Running]]:
         made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
         worlds = made(before), made(policies.values())
+        notes.extend(
+            f"{policy.ref} selects no running pod"
+            for policy, _ in manifests.policies
+            if not delete and not any(worlds[1].members(policy.subject))
+        )
         return compare(worlds, _STEPS), _running(worlds, live)
 
     # New pods must not wait for it.

@@ -11,12 +11,13 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import NamedTuple
 
 from weave_model.prefix import Family
+from weave_npc.core.changes.by_port import ByPort
 from weave_npc.core.changes.ends import Ends
 from weave_npc.core.changes.traffic import Edges, Span, edges, named_ports
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import NamedPort, Pod
 from weave_npc.core.policies.policy import Direction, Policy, PortName, Rule
-from weave_npc.core.verdicts.verdict import Flow, Judgement, judge
+from weave_npc.core.verdicts.verdict import Flow, Judgement, judge_by
 
 # One direction before and after the change. None: no policy applies at this end.
 Turn = tuple[Judgement | None, Judgement | None]
@@ -51,6 +52,7 @@ class Answers:
         self._worlds = worlds
         self._ends = ends
         self._views: dict[Hashable, list[View]] = {}
+        self._by_port: dict[Hashable, list[ByPort]] = {}
 
     def of(self, side: Side, family: Family, span: Span) -> list[View]:
         """The answers of a side about traffic with all ends of a family."""
@@ -61,6 +63,12 @@ class Answers:
         if key not in self._views:
             self._views[key] = list(self._ask(side, family, span))
         return self._views[key]
+
+    def _indexes(self, side: Side) -> list[ByPort]:
+        key = side.direction, side.mask
+        if key not in self._by_port:
+            self._by_port[key] = [ByPort(each, side.direction) for each in side.policies]
+        return self._by_port[key]
 
     def _ask(self, side: Side, family: Family, span: Span) -> Iterator[View]:
         everything = self._ends.having(family)
@@ -79,7 +87,7 @@ class Answers:
 
     def _told_apart(self, side: Side, family: Family, span: Span) -> Iterator[int]:
         """The far ends that meet a condition of the side's rules, condition by condition."""
-        for rule in rules(side.policies, side.direction):
+        for rule in rules((each.about(span) for each in self._indexes(side)), side.direction):
             for peer in rule.peers or ():
                 yield self._ends.matching(
                     peer, family, is_source=side.direction is Direction.INGRESS
@@ -106,9 +114,11 @@ class Answers:
 
     def _turn(self, side: Side, near: Pod, flow: Flow) -> Turn:
         """`flow` has the other address at both ends, because `judge` only needs its port."""
+        span, asked = Span(flow.protocol, flow.port), (near, side.direction, flow.source, flow)
+        moments = zip(self._worlds, self._indexes(side), side.policies, strict=True)
         before, after = (
-            judge(world, near, side.direction, flow.source, flow) if policies else None
-            for world, policies in zip(self._worlds, side.policies, strict=True)
+            index.completed(judge_by(index.about(span), world, *asked)) if policies else None
+            for world, index, policies in moments
         )
         return before, after
 

@@ -114,15 +114,27 @@ def judge(
     world: World, pod: Pod, direction: Direction, far: Prefix, flow: Flow, *, staged: bool = False
 ) -> Judgement:
     """The answer of one end: `pod` is there, `far` is the other address."""
-    from_own_node = _is_own_node(world, pod, far)
-    if from_own_node and direction is Direction.INGRESS:
-        # The kubelet probes its pods; such packets meet no policy at all.
-        return Judgement(direction, allowed=True, reason=Reason.OWN_NODE)
     policies = [
         policy
         for policy in world.selecting(pod.key, staged=staged)
         if policy.rules(direction) is not None
     ]
+    return judge_by(policies, world, pod, direction, far, flow)
+
+
+def judge_by(
+    policies: Sequence[Policy],
+    world: World,
+    pod: Pod,
+    direction: Direction,
+    far: Prefix,
+    flow: Flow,
+) -> Judgement:
+    """The same, if these policies select the pod in this order."""
+    from_own_node = _is_own_node(world, pod, far)
+    if from_own_node and direction is Direction.INGRESS:
+        # The kubelet probes its pods; such packets meet no policy at all.
+        return Judgement(direction, allowed=True, reason=Reason.OWN_NODE)
     matches = _Matcher(world, pod, direction, far, flow)
 
     if answer := _first_match(_of_tier(policies, Tier.ADMIN), matches):
