@@ -14,7 +14,7 @@ from cli.tests.command import Weave
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import commands
+from weave_cli import containers
 from weave_cli.__main__ import main
 from weave_client.testing.node import FakeNode
 from weave_model.version import VERSION
@@ -264,4 +264,4 @@ def test_full_disk_is_named_in_one_line(node: FakeNode, words: list[str]) -> Non
 def test_ps_shows_names_of_namespaces_as_a_whole() -> None:
     names = ["netns-weave-pid-4711", "netns-weave-pid-4712", "c0ffee" * 8]
 
-    assert [commands._short(name) for name in names] == [*names[:2], "c0ffeec0ffee"]
+    assert [containers.short(name) for name in names] == [*names[:2], "c0ffeec0ffee"]

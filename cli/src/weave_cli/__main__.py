@@ -8,7 +8,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
-from weave_cli import retired
+from weave_cli import retired, terminal
 from weave_cli.failure import Failure
 from weave_cli.parser import make_parser
 from weave_client import Node, ServiceError
@@ -21,24 +21,28 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Runs one command and returns its exit status: 1 when a service failed or did not answer."""
     parser, verbs = make_parser()
     words = _without_run_dir(sys.argv[1:] if argv is None else argv)
+    if not words:
+        terminal.warn(parser.format_help().rstrip("\n"))
+        return 2
     try:
         retired.refuse_command(words, verbs.choices)
         arguments, unknown = parser.parse_known_args(argv)
         if unknown:
-            retired.refuse_options(arguments.command, unknown)
+            retired.refuse_options(arguments.prog.removeprefix("weave "), unknown)
     except Failure as failure:
-        print(f"ERROR: {failure}", file=sys.stderr)
+        terminal.warn(f"ERROR: {failure}")
         return 2
     run: Callable[[Node, argparse.Namespace], tuple[str, int]] = arguments.run
     try:
         with Node(arguments.run_dir) as node:
             text, exit_status = run(node, arguments)
-        print(text, end="\n" if text else "", flush=True)
+        if text:
+            terminal.say(text)
     except Failure as failure:
-        print(f"ERROR: {failure}", file=sys.stderr)
+        terminal.warn(f"ERROR: {failure}")
         return failure.exit_status
     except ServiceError as error:
-        print(f"ERROR: {error}", file=sys.stderr)
+        terminal.warn(f"ERROR: {error}")
         return 1
     except KeyboardInterrupt:
         return 130
@@ -50,7 +54,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if error.errno not in _DISK_ERRORS:
             raise
         _discard_output()
-        print(f"ERROR: the output cannot be written: {error.strerror}", file=sys.stderr)
+        terminal.warn(f"ERROR: the output cannot be written: {error.strerror}")
         return 1
     return exit_status
 

@@ -9,7 +9,7 @@ from weave.cni.v1 import cni_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import sandboxes
+from weave_cli import sandboxes, terminal
 from weave_cli.failure import Failure
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_model.prefix import Prefix
@@ -51,6 +51,8 @@ def detach(node: Node, target: str, interface: str) -> str:
     with errors_of("cni-shim"):
         answer = node.cni.Detach(request, timeout=ATTACH_TIMEOUT_S)
     _let_go_unless_used(node, sandbox)
+    if not answer.addresses:
+        terminal.warn(f"nothing was detached: {target!r} has no {interface} from `weave attach`")
     return " ".join(answer.addresses)
 
 

@@ -2,47 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from weave.cni.v1 import cni_pb2
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
-from weave.types.v1 import types_pb2
-from weave_cli import sandboxes, text
+from weave_cli import containers, sandboxes, text
 from weave_cli.failure import Failure
 from weave_client import ANSWER_TIMEOUT_S, Node, NotAnswering, ServiceError, errors_of
-from weave_model.attachment import NODE_CONTAINER_ID
 
-# Shown characters of a container id.
-_SHORT_ID = 12
-_CONTAINER_ID = re.compile(r"[0-9a-f]+")
 # These calls wait for other peers, which agree on a ring or take over blocks.
 CLUSTER_TIMEOUT_S = 60.0
-
-
-def ps(node: Node, wanted: Sequence[str]) -> str:
-    """Lists containers with MAC, addresses and pod. The host's own address comes first.
-
-    `wanted`: beginnings of container ids. Empty: all containers.
-    """
-    with errors_of("ipam"):
-        allocations = node.ipam.List(ipam_pb2.ListRequest(), timeout=ANSWER_TIMEOUT_S).allocations
-    macs = _macs(node)
-    rows = [
-        " ".join(
-            [
-                _short(allocation.key.container_id),
-                macs.get(_identity(allocation.key), "") or "-",
-                *allocation.addresses,
-                *_pod(allocation.workload),
-            ]
-        )
-        for allocation in sorted(allocations, key=lambda each: _order(each.key))
-        if not wanted or allocation.key.container_id.startswith(tuple(wanted))
-    ]
-    return "\n".join(rows)
 
 
 def connect(node: Node, targets: Sequence[str], *, replace: bool) -> str:
@@ -110,7 +81,7 @@ def check_ipam(node: Node, *, repair: bool) -> tuple[str, int]:
         " ".join(
             [
                 f"{finding.kind}:",
-                _short(finding.key.container_id),
+                containers.short(finding.key.container_id),
                 *finding.addresses,
                 *([f"since {text.moment(finding.since_unix_s)}:"] if finding.since_unix_s else []),
                 "repaired" if finding.repaired else finding.advice,
@@ -181,32 +152,3 @@ def switch_fast_path(node: Node, *, on: bool) -> str:
     with errors_of("router"):
         node.router.SwitchFastPath(request, timeout=CLUSTER_TIMEOUT_S)
     return ""
-
-
-def _macs(node: Node) -> dict[tuple[str, str, str], str]:
-    """MAC of each attachment. Empty while the router does not answer, so `ps` still works."""
-    try:
-        with errors_of("router"):
-            request = router_pb2.ListAttachmentsRequest()
-            items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
-    except ServiceError:
-        return {}
-    return {_identity(item.attachment.key): item.attachment.mac for item in items}
-
-
-def _pod(workload: types_pb2.Workload) -> list[str]:
-    """`default/web`, or nothing if the runtime did not name the pod."""
-    return [f"{workload.namespace}/{workload.name}"] if workload.namespace else []
-
-
-def _identity(key: types_pb2.AttachmentKey) -> tuple[str, str, str]:
-    return key.network, key.container_id, key.interface
-
-
-def _order(key: types_pb2.AttachmentKey) -> tuple[bool, tuple[str, str, str]]:
-    return key.container_id != NODE_CONTAINER_ID, _identity(key)
-
-
-def _short(container_id: str) -> str:
-    """Shortens container ids. Names of namespaces stay whole, because they begin alike."""
-    return container_id[:_SHORT_ID] if _CONTAINER_ID.fullmatch(container_id) else container_id

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 
-from weave_cli import reader, text
+from weave_cli import reader, terminal, text
 from weave_cli.answers import ask
 from weave_cli.failure import Failure
 from weave_client import End, Flow, Flows, Node, NotAnswering
@@ -42,7 +41,7 @@ def _found(node: Node, arguments: argparse.Namespace) -> Iterator[Flows]:
         npc = ask(node, "npc").npc
         if npc is not None and not npc.ready:
             # For example until the API server answers. The watch itself says nothing.
-            print(f"npc is not ready: {npc.reason}", file=sys.stderr)
+            terminal.warn(f"npc is not ready: {npc.reason}")
         reader.end_watches_with_it(node)
         yield from node.watch_flows(arguments.pod, only_blocked=arguments.dropped)
         return
@@ -65,9 +64,9 @@ def _print(parts: Iterator[Flows], output: str) -> None:
         rows = [*header, *map(_row, part.flows)]
         header = []
         for line in map(_json, part.flows) if output == "json" else columns.lines(rows):
-            print(line, flush=True)
+            terminal.say(line)
         if part.left_out:
-            print(f"{part.left_out} more connections are not listed", file=sys.stderr)
+            terminal.warn(f"{part.left_out} more connections are not listed")
 
 
 def _json(flow: Flow) -> str:

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from weave_cli import commands, flows, watching
+from weave_cli import containers, flows, watching
 from weave_cli.action_parser import add_actions
 from weave_cli.answers import ask
 from weave_cli.completion import SHELLS, completion, offer_words
@@ -18,7 +18,7 @@ from weave_cli.policy_parser import add_policy
 from weave_cli.report import report
 from weave_cli.status_parts import PARTS, show_status
 from weave_cli.templates import render
-from weave_cli.verbs import add_verb
+from weave_cli.verbs import add_help, add_verb
 from weave_cli.verify.command import verify
 from weave_cli.web import PORT
 from weave_cli.why.command import why
@@ -78,7 +78,7 @@ def make_parser() -> tuple[argparse.ArgumentParser, Any]:
         help=f"folder with the sockets of the services (WEAVE_RUN_DIR, default {RUN_DIR})",
     )
     verbs = parser.add_subparsers(required=True, dest="command", metavar="COMMAND")
-    add_verb(verbs, "help", lambda *_: (parser.format_help().rstrip("\n"), 0), "list the commands")
+    add_help(parser, verbs)
     _add_questions(verbs)
     _add_why(verbs)
     _add_flows(verbs)
@@ -113,10 +113,16 @@ def _add_questions(verbs: Any) -> None:
         help="json (default), yaml, or wide: a table with one line for each node",
     )
     watching.offer(reported, _report)
-    ps = add_verb(
-        verbs, "ps", lambda n, a: (commands.ps(n, a.ids), 0), "list containers and their addresses"
-    )
-    ps.add_argument("ids", nargs="*", metavar="ID", help="container ids, also shortened")
+    ps = add_verb(verbs, "ps", containers.ps, "list containers and their addresses")
+    ps.add_argument("ids", nargs="*", metavar="ID", help="names, or ids, also shortened")
+    for each in (shown, ps):
+        each.add_argument(
+            "-o",
+            "--output",
+            choices=("text", "json"),
+            default="text",
+            help="text (default), or json",
+        )
     add_verb(verbs, "version", _version, "show the versions of the command and of the node")
     completed = add_verb(
         verbs,

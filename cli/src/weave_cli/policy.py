@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave.npc.v1 import npc_pb2
-from weave_cli import reader, traffic
+from weave_cli import reader, terminal, traffic
 from weave_client import ANSWER_TIMEOUT_S, Drop, Node, calls, errors_of
 
 # Reading a large table back takes seconds on a busy machine.
@@ -53,10 +53,10 @@ def drops(node: Node, *, follow: bool) -> tuple[str, int]:
         lines += [f"{staged.connections:>8} {staged.policy}" for staged in known.staged]
     if not follow:
         return "\n".join(lines) or "no connection was blocked since npc started", 0
-    print(*lines, sep="\n", flush=True)
+    terminal.say("\n".join(lines))
     reader.end_watches_with_it(node)
     for drop in node.watch_drops():
-        print(*_drop_lines(drop), sep="\n", flush=True)
+        terminal.say("\n".join(_drop_lines(drop)))
     return "", 0
 
 

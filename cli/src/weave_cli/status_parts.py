@@ -29,6 +29,10 @@ def show_status(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
         retired.refuse_options("status", [arguments.what])
     render, services = PARTS[arguments.what or ""]
     answers = ask(node, *services)
+    if getattr(arguments, "output", "") == "json":
+        from weave_cli.status_json import as_json
+
+        return as_json(node, answers, arguments.what), int(bool(answers.problems))
     text = render(answers) if render else multicast.status(node, answers)
     # With empty lines around it, as in Weave Net.
     return (f"\n{text}\n" if not arguments.what else text), int(bool(answers.problems))

@@ -20,7 +20,7 @@ def printable(value: object) -> str:
 
 def peer(name: str, nickname: str) -> str:
     """`7a:9f:c0:d4:b8:39(node1)`."""
-    return f"{name}({nickname})"
+    return printable(f"{name}({nickname})")
 
 
 def rtt(seconds: float) -> str:

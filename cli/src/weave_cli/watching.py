@@ -6,7 +6,7 @@ import argparse
 import sys
 from collections.abc import Callable
 
-from weave_cli import reader
+from weave_cli import reader, terminal
 from weave_client import Node
 
 # Run by `weave COMMAND`: the text to print, and the exit status.
@@ -34,7 +34,8 @@ def _watch(node: Node, arguments: argparse.Namespace, run: Run) -> tuple[str, in
     while True:
         text, _ = run(node, arguments)
         if text != shown:
-            print(f"{before}{text}", flush=True)
+            sys.stdout.write(before)
+            terminal.say(text)
             shown = text
         if reader.ends_within(_PERIOD_S):
             return "", 0

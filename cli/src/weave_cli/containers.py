@@ -1,0 +1,96 @@
+"""`weave ps`: the containers of this node."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+
+from weave.ipam.v1 import ipam_pb2
+from weave.router.v1 import router_pb2
+from weave.types.v1 import types_pb2
+from weave_cli import terminal
+from weave_cli.text import printable
+from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
+from weave_model.attachment import NODE_CONTAINER_ID
+
+# Shown characters of a container id.
+_SHORT_ID = 12
+_CONTAINER_ID = re.compile(r"[0-9a-f]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """One interface. Only a pod has a namespace."""
+
+    id: str
+    interface: str
+    mac: str
+    addresses: Sequence[str]
+    namespace: str
+    name: str
+
+    def is_called(self, word: str) -> bool:
+        """By the start of its id, its name, or namespace/name."""
+        return self.id.startswith(word) or word in (self.name, f"{self.namespace}/{self.name}")
+
+    def line(self) -> str:
+        """As in Weave Net, and then the pod."""
+        pod = [f"{self.namespace}/{self.name}"] if self.namespace else []
+        return printable(" ".join([short(self.id), self.mac or "-", *self.addresses, *pod]))
+
+
+def ps(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
+    """Lists the named containers, or all."""
+    words = arguments.ids
+    found = [each for each in read(node) if not words or any(map(each.is_called, words))]
+    for word in words:
+        if not any(each.is_called(word) for each in found):
+            terminal.warn(f"no container {word!r} is attached on this node")
+    if arguments.output == "json":
+        return json.dumps(list(map(asdict, found)), indent=4), 0
+    return "\n".join(each.line() for each in found), 0
+
+
+def read(node: Node) -> list[Container]:
+    """All that has an address. The host's own comes first."""
+    with errors_of("ipam"):
+        allocations = node.ipam.List(ipam_pb2.ListRequest(), timeout=ANSWER_TIMEOUT_S).allocations
+    macs = _macs(node)
+    return [
+        Container(
+            each.key.container_id,
+            each.key.interface,
+            macs.get(_identity(each.key), ""),
+            list(each.addresses),
+            each.workload.namespace,
+            each.workload.name,
+        )
+        for each in sorted(allocations, key=lambda each: _order(each.key))
+    ]
+
+
+def _macs(node: Node) -> dict[tuple[str, str, str], str]:
+    """MAC of each attachment. Empty while the router does not answer, so `ps` still works."""
+    try:
+        with errors_of("router"):
+            request = router_pb2.ListAttachmentsRequest()
+            items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
+    except ServiceError:
+        return {}
+    return {_identity(item.attachment.key): item.attachment.mac for item in items}
+
+
+def _identity(key: types_pb2.AttachmentKey) -> tuple[str, str, str]:
+    return key.network, key.container_id, key.interface
+
+
+def _order(key: types_pb2.AttachmentKey) -> tuple[bool, tuple[str, str, str]]:
+    return key.container_id != NODE_CONTAINER_ID, _identity(key)
+
+
+def short(container_id: str) -> str:
+    """Shortens container ids. Names of namespaces stay whole, because they begin alike."""
+    return container_id[:_SHORT_ID] if _CONTAINER_ID.fullmatch(container_id) else container_id

@@ -1,0 +1,28 @@
+"""`weave status -o json`: the answers that the text is made from."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+
+from google.protobuf.json_format import MessageToDict
+from google.protobuf.message import Message
+
+from weave_cli.answers import Answers
+from weave_cli.why import group
+from weave_client import Node
+
+
+def as_json(node: Node, answers: Answers, part: str | None) -> str:
+    """One object for each service, with the fields of its gRPC interface, and `problems`."""
+    messages = {each.name: getattr(answers, each.name) for each in dataclasses.fields(answers)}
+    if part == "multicast":
+        messages[part] = group.read(node)[0]
+    found = {
+        name: MessageToDict(
+            message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
+        )
+        for name, message in messages.items()
+        if isinstance(message, Message)
+    }
+    return json.dumps({**found, "problems": answers.problems}, indent=4)
