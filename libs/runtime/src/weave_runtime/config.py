@@ -22,6 +22,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, TypeVar
 
+from weave_runtime import variables
 from weave_runtime.former_variables import obstacle
 from weave_runtime.option_values import parser_of
 
@@ -90,10 +91,32 @@ def load_or_exit(
         sys.stdout.write(usage(config_class, prog))
         raise SystemExit(0)
     try:
-        return load(config_class, argv, environ)
+        return _with_warnings(load(config_class, argv, environ), environ)
     except ConfigError as error:
         sys.stderr.write(f"{prog}: {error}\n")
         raise SystemExit(EXIT_STATUS) from None
+
+
+def _with_warnings(config: C, environ: Mapping[str, str]) -> C:
+    if not hasattr(config, "notes"):
+        return config
+    texts = list(variables.warnings(environ))
+    texts += [
+        f"option {item.label}: {cause}"
+        for item in _options(type(config))
+        if item.spec.secret and (cause := invisible_part(getattr(config, item.name) or ""))
+    ]
+    loaded: Any = config
+    notes = *loaded.notes, *((logging.WARNING, text) for text in texts)
+    return typing.cast(C, dataclasses.replace(loaded, notes=notes)) if texts else config
+
+
+def invisible_part(secret: str) -> str:
+    """A warning about what an editor may have added. To remove it would change existing keys."""
+    rest = "which is part of the secret: all peers need the same"
+    if secret.startswith("\ufeff"):
+        return f"it begins with a byte order mark, {rest}"
+    return f"it has white space at an end, {rest}" if secret != secret.strip() else ""
 
 
 def describe(config: Any) -> str:

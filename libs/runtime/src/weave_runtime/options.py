@@ -61,7 +61,7 @@ class CommonOptions:
     otlp_signals: tuple[Signal, ...] = option(
         (Signal.TRACES,), help="what the collector gets: traces, metrics, logs, flows"
     )
-    # Not an option: level and text of a log line for each former name in use.
+    # Not an option: level and text of a log line for each former name and likely mistake.
     notes: tuple[tuple[int, str], ...] = field(default=(), compare=False)
 
 

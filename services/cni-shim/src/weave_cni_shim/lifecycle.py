@@ -71,6 +71,10 @@ class Lifecycle:
             mtu=options.mtu or self._mtu,
             mac=options.mac,
         )
+        for wrong, right in options.misspelt.items():
+            log.warning(
+                "field %r of network %s has no effect: write %r", wrong, call.key.network, right
+            )
         if options.lost_ports:
             log.warning(
                 "host ports do not lead to this pod: install the plugin portmap, or chain it",

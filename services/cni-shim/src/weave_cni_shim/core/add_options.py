@@ -21,6 +21,9 @@ MAC_BYTES = 6
 # RFC 791: every host accepts 576 bytes. Linux: no Ethernet device has an MTU above 65535.
 MTU_RANGE = (576, 65535)
 
+_FIELDS = {
+    name.lower(): name for name in ("cniVersion", "mtu", "ipam", "dns", "args", "runtimeConfig")
+}
 _KNOWN_IPAM_FIELDS = {"type", "subnet", "gateway", "routes"}
 # Fields of the plugins that ours replaces. They request what the node does anyway.
 _REFUSED_FIELDS = ("isGateway", "ipMasq")
@@ -51,6 +54,8 @@ class AddOptions:
     dns: Mapping[str, Any] = field(default_factory=dict)
     # Ports of the host that no plugin of the chain forwards to the pod.
     lost_ports: tuple[int, ...] = ()
+    # Fields in the wrong case, and their right names. Plugins in Go would read them.
+    misspelt: Mapping[str, str] = field(default_factory=dict)
 
 
 def parse_add_options(config: NetworkConfig, cni_args: str, *, is_ipam: bool) -> AddOptions:
@@ -78,6 +83,9 @@ def parse_add_options(config: NetworkConfig, cni_args: str, *, is_ipam: bool) ->
         routes=_routes(ipam) if "routes" in ipam else None,
         dns=read_mapping(config.raw, "dns"),
         lost_ports=_lost_ports(config.raw),
+        misspelt={
+            key: name for key in config.raw if (name := _FIELDS.get(key.lower(), key)) != key
+        },
     )
 
 
@@ -127,6 +135,10 @@ def _refuse_fields(raw: Mapping[str, Any]) -> None:
 def _mtu(raw: Mapping[str, Any]) -> int:
     value = raw.get("mtu") or 0
     lowest, highest = MTU_RANGE
+    if isinstance(value, str):
+        raise CniError(
+            Code.INVALID_CONFIG, f"field mtu={value!r} is text: write a number without quotes"
+        )
     if not isinstance(value, int) or (value and not lowest <= value <= highest):
         raise CniError(
             Code.INVALID_CONFIG, f"field mtu={value!r} is not between {lowest} and {highest}"

@@ -1,0 +1,64 @@
+"""Each service warns about WEAVE_ variables that no part of the product knows."""
+
+import importlib
+import re
+from pathlib import Path
+
+import pytest
+
+from weave_gossip.config import Config
+from weave_runtime import variables
+from weave_runtime.config import load_or_exit, usage
+
+ROOT = Path(__file__).parents[2]
+SOURCES = ("cli/src/**/*.py", "libs/*/src/**/*.py", "services/*/src/**/*.py", "lab/src/**/*.py")
+
+
+def in_the_source():
+    configs = [f"{path.parent.name}.config" for path in ROOT.glob("services/*/src/*/config.py")]
+    found = set()
+    for name in [*configs, "weave_cli.sidecar.__main__"]:
+        found |= set(
+            re.findall(r"\(WEAVE_(\w+)\)", usage(importlib.import_module(name).Config, ""))
+        )
+    for path in (path for pattern in SOURCES for path in ROOT.glob(pattern)):
+        found |= set(re.findall(r'"WEAVE_(\w+)"', path.read_text()))
+    return found
+
+
+def test_the_list_has_the_variables_of_the_source():
+    assert set(variables.known()) == in_the_source(), "edit weave_runtime/variables.py"
+
+
+def test_the_chart_and_the_image_set_only_known_variables():
+    files = [ROOT / "Dockerfile", *ROOT.glob("charts/weave-net/templates/*.yaml")]
+    used = {name for path in files for name in re.findall(r"\bWEAVE_(\w+)", path.read_text())}
+
+    assert used - set(variables.known()) == set()
+
+
+def notes(environ, *argv):
+    return [text for _, text in load_or_exit(Config, argv, environ, prog="").notes]
+
+
+def test_a_service_names_unknown_variables_without_their_values():
+    links = dict.fromkeys(("WEAVE_WEB_SERVICE_HOST", "WEAVE_WEB_PORT_80_TCP"), "1")
+    wrong = {"WEAVE_ENCRYPTON": "on", "WEAVE_PASSWORD_FILE": "hidden"}
+
+    misspelt, file = notes({**links, **wrong, "WEAVE_MTU": "1300"})
+
+    assert misspelt.endswith("is WEAVE_ENCRYPTION meant?")
+    assert "--password-file" in file
+    assert "hidden" not in file
+
+
+@pytest.mark.parametrize(
+    ("form", "cause"), [("\ufeff{}", "byte order mark"), ("{} \n", "white space"), ("{}\r\n", None)]
+)
+def test_invisible_characters_of_a_secret_get_a_warning(tmp_path, form, cause):
+    secret = "a long secret of many words"
+    (tmp_path / "secret").write_bytes(form.format(secret).encode())
+
+    found = notes({}, f"--password-file={tmp_path}/secret")
+
+    assert [cause in text and secret not in text for text in found] == ([True] if cause else [])
