@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import datetime
 from typing import Any
 
 import grpc
@@ -76,6 +77,19 @@ def test_a_client_without_interface_files_reads_addresses_as_text(n1: Node) -> N
     assert ([f"{pod.address}/32"], mac) in [
         (each["attachment"]["addresses"], each["attachment"]["mac"]) for each in attachments
     ]
+    assert datetime.fromisoformat(allocations[0]["since"]).timestamp() == int(
+        allocations[0]["sinceUnixS"]
+    )
     blocks = [Prefix.parse(block["prefix"]) for block in ring["blocks"]]
     assert [str(each) for each in coalesce(blocks)] == [ring["universe"]] == ["10.32.0.0/12"]
     assert n1.address in [peer["underlayAddresses"][0] for peer in peers]
+
+
+def test_reflection_has_the_comments(n1):
+    with grpc.insecure_channel(f"unix://{n1.layout.run_dir}/router/api.sock") as channel:
+        database = ProtoReflectionDescriptorDatabase(channel)
+        file = database.FindFileContainingSymbol("weave.router.v1.Router")
+
+    comments = {tuple(each.path): each.leading_comments for each in file.source_code_info.location}
+    # The first method of the first service.
+    assert "First half of an attach" in comments[6, 0, 2, 0]

@@ -6,6 +6,7 @@ text takes the name of the field. All readers raise Invalid with the wrong value
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from socket import AF_INET, AF_INET6, inet_pton
@@ -183,3 +184,8 @@ def _number(text: str) -> tuple[Family, int | None]:
 
 def _shown(text: str) -> str:
     return repr(text) if len(text) <= _MAX_SHOWN else f"{text[:_MAX_SHOWN]!r}..."
+
+
+def write_time(unix_s: float) -> str:
+    """`2024-03-05T04:11:09Z`. Empty for 0 and below, which stand for no time."""
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(unix_s)) if unix_s > 0 else ""

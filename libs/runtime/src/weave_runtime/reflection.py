@@ -31,8 +31,9 @@ class Reflection(grpc.GenericRpcHandler):
 
 
 def _load(names: Sequence[str]) -> grpc.GenericRpcHandler:
-    from grpc_reflection.v1alpha import reflection
     from grpc_reflection.v1alpha.reflection_pb2_grpc import add_ServerReflectionServicer_to_server
+
+    from weave_runtime.descriptors import CommentedReflection
 
     handlers: list[grpc.GenericRpcHandler] = []
     # Generated code passes its handler to a server, and to no other function.
@@ -41,5 +42,5 @@ def _load(names: Sequence[str]) -> grpc.GenericRpcHandler:
         add_registered_method_handlers=lambda *_: None,
     )
     register: Callable[[Any, Any], None] = add_ServerReflectionServicer_to_server
-    register(reflection.aio.ReflectionServicer(names), server)
+    register(CommentedReflection(names), server)
     return handlers[0]

@@ -8,7 +8,14 @@ from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
 from weave_npc.core.verdicts.observation import End, Observed, State
 from weave_npc.drops import Blocked
-from weave_runtime.messages import read_all, read_host, read_key, read_workload, write_address
+from weave_runtime.messages import (
+    read_all,
+    read_host,
+    read_key,
+    read_workload,
+    write_address,
+    write_time,
+)
 
 _STATES = {
     State.OPEN: pb.FLOW_STATE_OPEN,
@@ -29,6 +36,7 @@ def drop_message(drop: Blocked) -> pb.WatchDropsResponse:
     """A blocked connection."""
     return pb.WatchDropsResponse(
         time_unix_s=drop.time_s,
+        time=write_time(drop.time_s),
         direction=drop.direction,
         connection=drop.connection,
         reason=drop.reason,
@@ -41,6 +49,7 @@ def flow_message(flow: Observed) -> pb.Flow:
     """Connections from one address to one port."""
     return pb.Flow(
         time_unix_s=flow.time_s,
+        time=write_time(flow.time_s),
         state=_STATES[flow.state],
         connections=flow.amount.connections,
         bytes=flow.amount.volume,

@@ -26,7 +26,14 @@ from weave_router.inputs import OVERLAY_KEY
 from weave_router.multicast.keeper import KEY as MULTICAST_KEY
 from weave_router.node.node import Node
 from weave_router.router import Router
-from weave_runtime.messages import read_address, read_key, write_address, write_key, write_route
+from weave_runtime.messages import (
+    read_address,
+    read_key,
+    write_address,
+    write_key,
+    write_route,
+    write_time,
+)
 from weave_runtime.store import unreadable
 
 
@@ -204,7 +211,10 @@ class RouterService(RouterServicer):
             repairs=router.node.data_path.drift.repairs,
             drift=[
                 pb.GetStatusResponse.Drift(
-                    what=entry.what, since_unix_s=entry.since_unix_s, repaired=entry.repaired
+                    what=entry.what,
+                    since_unix_s=entry.since_unix_s,
+                    since=write_time(entry.since_unix_s),
+                    repaired=entry.repaired,
                 )
                 for entry in router.node.data_path.drift.entries
             ],

@@ -762,6 +762,7 @@ class Connection(_message.Message):
     ENCRYPTED_FIELD_NUMBER: _builtins.int
     LAST_ERROR_FIELD_NUMBER: _builtins.int
     NEXT_TRY_UNIX_S_FIELD_NUMBER: _builtins.int
+    NEXT_TRY_FIELD_NUMBER: _builtins.int
     RTT_S_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """"10.0.0.2:6783"."""
@@ -777,6 +778,8 @@ class Connection(_message.Message):
     """
     next_try_unix_s: _builtins.float
     """Unix seconds of the next try. 0: none is planned. Negative: none until the next Connect."""
+    next_try: _builtins.str
+    """The same as RFC 3339 text, or empty."""
     rtt_s: _builtins.float
     def __init__(
         self,
@@ -789,11 +792,12 @@ class Connection(_message.Message):
         encrypted: _builtins.bool = ...,
         last_error: _builtins.str = ...,
         next_try_unix_s: _builtins.float = ...,
+        next_try: _builtins.str = ...,
         rtt_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "encrypted", b"encrypted", "last_error", b"last_error", "next_try_unix_s", b"next_try_unix_s", "nickname", b"nickname", "outbound", b"outbound", "peer", b"peer", "rtt_s", b"rtt_s", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "encrypted", b"encrypted", "last_error", b"last_error", "next_try", b"next_try", "next_try_unix_s", b"next_try_unix_s", "nickname", b"nickname", "outbound", b"outbound", "peer", b"peer", "rtt_s", b"rtt_s", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -881,6 +885,7 @@ class GetStatusResponse(_message.Message):
         VERSION_FIELD_NUMBER: _builtins.int
         REASON_FIELD_NUMBER: _builtins.int
         SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+        SINCE_FIELD_NUMBER: _builtins.int
         topic: _builtins.str
         writer: _builtins.str
         key: _builtins.str
@@ -888,6 +893,8 @@ class GetStatusResponse(_message.Message):
         version: _builtins.int
         reason: _builtins.str
         since_unix_s: _builtins.float
+        since: _builtins.str
+        """The same as RFC 3339 text, or empty."""
         def __init__(
             self,
             *,
@@ -898,10 +905,11 @@ class GetStatusResponse(_message.Message):
             version: _builtins.int = ...,
             reason: _builtins.str = ...,
             since_unix_s: _builtins.float = ...,
+            since: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "key", b"key", "reason", b"reason", "since_unix_s", b"since_unix_s", "topic", b"topic", "version", b"version", "writer", b"writer"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "key", b"key", "reason", b"reason", "since", b"since", "since_unix_s", b"since_unix_s", "topic", b"topic", "version", b"version", "writer", b"writer"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

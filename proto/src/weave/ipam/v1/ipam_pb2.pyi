@@ -245,8 +245,11 @@ class Allocation(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
     SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
     generation: _builtins.int
     since_unix_s: _builtins.float
+    since: _builtins.str
+    """The same as RFC 3339 text, or empty."""
     @_builtins.property
     def key(self) -> _types_pb2.AttachmentKey: ...
     @_builtins.property
@@ -263,10 +266,11 @@ class Allocation(_message.Message):
         addresses: _abc.Iterable[_builtins.str] | None = ...,
         generation: _builtins.int = ...,
         since_unix_s: _builtins.float = ...,
+        since: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "generation", b"generation", "key", b"key", "since_unix_s", b"since_unix_s", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "generation", b"generation", "key", b"key", "since", b"since", "since_unix_s", b"since_unix_s", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -553,11 +557,14 @@ class CheckResponse(_message.Message):
         KEY_FIELD_NUMBER: _builtins.int
         ADDRESSES_FIELD_NUMBER: _builtins.int
         SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+        SINCE_FIELD_NUMBER: _builtins.int
         ADVICE_FIELD_NUMBER: _builtins.int
         REPAIRED_FIELD_NUMBER: _builtins.int
         kind: _builtins.str
         """"leak" or "conflict" or "unknown"."""
         since_unix_s: _builtins.float
+        since: _builtins.str
+        """The same as RFC 3339 text, or empty."""
         advice: _builtins.str
         """The finding, and the command to run."""
         repaired: _builtins.bool
@@ -574,12 +581,13 @@ class CheckResponse(_message.Message):
             key: _types_pb2.AttachmentKey | None = ...,
             addresses: _abc.Iterable[_builtins.str] | None = ...,
             since_unix_s: _builtins.float = ...,
+            since: _builtins.str = ...,
             advice: _builtins.str = ...,
             repaired: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "advice", b"advice", "key", b"key", "kind", b"kind", "repaired", b"repaired", "since_unix_s", b"since_unix_s"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "advice", b"advice", "key", b"key", "kind", b"kind", "repaired", b"repaired", "since", b"since", "since_unix_s", b"since_unix_s"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -222,7 +222,7 @@ class ExplainRequest(_message.Message):
     """"namespace/pod", an address, or "outside" for an address that no pod or node has."""
     destination: _builtins.str
     protocol: _builtins.str
-    """"TCP", "UDP", "SCTP"; empty: ICMP."""
+    """"TCP", "UDP", "SCTP". Empty: TCP with a port, and ICMP without one."""
     port: _builtins.int
     member: _builtins.str
     """If the destination is a multicast group: the address of the pod that gets the copy."""
@@ -617,12 +617,15 @@ class WatchDropsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TIME_UNIX_S_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
     DIRECTION_FIELD_NUMBER: _builtins.int
     CONNECTION_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     NEAREST_FIELD_NUMBER: _builtins.int
     STAGED_FIELD_NUMBER: _builtins.int
     time_unix_s: _builtins.float
+    time: _builtins.str
+    """The same as RFC 3339 text, or empty."""
     direction: _builtins.str
     """"ingress" or "egress"."""
     connection: _builtins.str
@@ -636,6 +639,7 @@ class WatchDropsResponse(_message.Message):
         self,
         *,
         time_unix_s: _builtins.float = ...,
+        time: _builtins.str = ...,
         direction: _builtins.str = ...,
         connection: _builtins.str = ...,
         reason: _builtins.str = ...,
@@ -644,7 +648,7 @@ class WatchDropsResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["connection", b"connection", "direction", b"direction", "nearest", b"nearest", "reason", b"reason", "staged", b"staged", "time_unix_s", b"time_unix_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["connection", b"connection", "direction", b"direction", "nearest", b"nearest", "reason", b"reason", "staged", b"staged", "time", b"time", "time_unix_s", b"time_unix_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -682,6 +686,7 @@ class Flow(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     TIME_UNIX_S_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     CONNECTIONS_FIELD_NUMBER: _builtins.int
     DIRECTION_FIELD_NUMBER: _builtins.int
@@ -693,6 +698,8 @@ class Flow(_message.Message):
     BYTES_FIELD_NUMBER: _builtins.int
     time_unix_s: _builtins.float
     """When npc noticed it. 0 for open connections."""
+    time: _builtins.str
+    """The same as RFC 3339 text, or empty."""
     state: Global___FlowState.ValueType
     connections: _builtins.int
     """The number of connections. Blocked ones are counted once a minute."""
@@ -722,6 +729,7 @@ class Flow(_message.Message):
         self,
         *,
         time_unix_s: _builtins.float = ...,
+        time: _builtins.str = ...,
         state: Global___FlowState.ValueType = ...,
         connections: _builtins.int = ...,
         direction: _builtins.str = ...,
@@ -734,7 +742,7 @@ class Flow(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["destination", b"destination", "service", b"service", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "connections", b"connections", "destination", b"destination", "direction", b"direction", "protocol", b"protocol", "reasons", b"reasons", "service", b"service", "source", b"source", "state", b"state", "time_unix_s", b"time_unix_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "connections", b"connections", "destination", b"destination", "direction", b"direction", "protocol", b"protocol", "reasons", b"reasons", "service", b"service", "source", b"source", "state", b"state", "time", b"time", "time_unix_s", b"time_unix_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

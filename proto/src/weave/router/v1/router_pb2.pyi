@@ -1416,20 +1416,24 @@ class GetStatusResponse(_message.Message):
 
         WHAT_FIELD_NUMBER: _builtins.int
         SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+        SINCE_FIELD_NUMBER: _builtins.int
         REPAIRED_FIELD_NUMBER: _builtins.int
         what: _builtins.str
         since_unix_s: _builtins.float
+        since: _builtins.str
+        """The same as RFC 3339 text, or empty."""
         repaired: _builtins.bool
         def __init__(
             self,
             *,
             what: _builtins.str = ...,
             since_unix_s: _builtins.float = ...,
+            since: _builtins.str = ...,
             repaired: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["repaired", b"repaired", "since_unix_s", b"since_unix_s", "what", b"what"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["repaired", b"repaired", "since", b"since", "since_unix_s", b"since_unix_s", "what", b"what"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,7 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import address_text
 from weave_model.target import Target, check_target, parse_target
+from weave_runtime.messages import write_time
 
 NEVER = -1.0
 
@@ -116,6 +117,7 @@ def connection_to_proto(
         encrypted=is_encrypted and is_established,
         last_error=lost if is_established else connection.last_error,
         next_try_unix_s=next_try,
+        next_try=write_time(next_try),
         rtt_s=connection.rtt_s or 0.0,
     )
 
@@ -154,4 +156,5 @@ def quarantined_to_proto(
         version=item.version,
         reason=item.reason,
         since_unix_s=item.since + unix_offset_s,
+        since=write_time(item.since + unix_offset_s),
     )

@@ -11,7 +11,7 @@ from weave_ipam.core.results import AddressConflict, FamilyStatus, Share
 from weave_model.errors import Invalid
 from weave_model.prefix import Family, Prefix, format_address
 from weave_model.ring import OwnedBlock, RingView
-from weave_runtime.messages import read_prefix, write_key, write_workload
+from weave_runtime.messages import read_prefix, write_key, write_time, write_workload
 
 
 def read_subnet(text: str, field: str) -> Prefix:
@@ -75,6 +75,7 @@ def finding_to_proto(finding: Finding, *, repaired: bool) -> ipam_pb2.CheckRespo
         key=write_key(finding.key),
         addresses=map(str, finding.addresses),
         since_unix_s=finding.since,
+        since=write_time(finding.since),
         advice=finding.advice,
         repaired=repaired,
     )
@@ -88,6 +89,7 @@ def allocation_to_proto(allocation: Allocation) -> ipam_pb2.Allocation:
         addresses=map(str, allocation.addresses),
         generation=allocation.generation,
         since_unix_s=allocation.since,
+        since=write_time(allocation.since),
     )
 
 
