@@ -6,7 +6,6 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 WORKERS ?= 2
 BIN := .venv/bin
 LOCK := requirements/dev.txt
-PYPROJECTS := $(wildcard libs/*/pyproject.toml services/*/pyproject.toml proto/pyproject.toml cli/pyproject.toml lab/pyproject.toml)
 SOURCES := $(wildcard libs/*/src services/*/src) proto/src cli/src lab/src
 PIP_INSTALL = $(BIN)/python -m pip $(PIP_TARGET) install --quiet --disable-pip-version-check --root-user-action ignore
 PIP_COMPILE := ../$(BIN)/pip-compile --quiet --upgrade --generate-hashes --no-emit-index-url --no-emit-trusted-host \
@@ -23,7 +22,7 @@ E2E := $(addprefix tests/k8s/suite/,policy_files.py install.py policies.py servi
 
 # Stamps bear the hash of what they stand for: a checkout or a rebase that only touches files costs nothing.
 LOCKED := .venv/.locked-$(shell sha256sum < $(LOCK) | cut -c1-16)
-INSTALLED := .venv/.installed-$(shell cat $(LOCK) $(PYPROJECTS) | sha256sum | cut -c1-16)
+INSTALLED := .venv/.installed-$(shell echo $(sort $(SOURCES)) | cat - $(LOCK) pyproject.toml lab/pyproject.toml | sha256sum | cut -c1-16)
 
 # The tools of `make docs` have a folder of their own, so that no other target installs them.
 DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16)
@@ -46,7 +45,9 @@ $(LOCKED):
 	@touch $@
 
 $(INSTALLED): $(LOCKED)
-	$(PIP_INSTALL) --no-deps --no-build-isolation $(patsubst %/pyproject.toml,-e ./%,$(PYPROJECTS))
+	@# Former releases had one distribution for each folder.
+	@rm -rf $(addsuffix /*.egg-info,$(SOURCES)) .venv/.installed-*
+	$(PIP_INSTALL) --no-deps --no-build-isolation -e . -e ./lab
 	@touch $@
 
 # Services run as separate users, which cannot write byte code next to the sources.

@@ -68,10 +68,11 @@ def _build(version: str, time: int) -> None:
         IMAGE: f"weave-net-image-{version}-{machine}.tar",
         EXECUTABLE / "build" / "weave-net": f"weave-net-cni-{version}-{machine}",
         ROOT / "requirements" / "runtime.txt": f"requirements-{version}.txt",
-        **{wheel: wheel.name for wheel in (ROOT / "build" / "wheels" / "own").glob("*.whl")},
     }
     for source, name in files.items():
         shutil.copy(source, FOLDER / name)
+    wheel = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(FOLDER)]
+    _output(*wheel, WHEEL_PARTS="all", SOURCE_DATE_EPOCH=str(time))
     write_charts(version, FOLDER, time)
     bill = settle_bill(_bill_of(IMAGE, version), time)
     (FOLDER / f"weave-net-image-{version}-{machine}.cdx.json").write_text(bill)

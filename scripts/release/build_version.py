@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import shutil
 import subprocess
 import time
 from pathlib import Path
@@ -23,7 +24,7 @@ _STAMP = ROOT / "libs/model/src/weave_model/_build.py"
 def build_version(root: Path = ROOT) -> str:
     """The version of the sources in `root`. Outside a clone, it is that of the file VERSION."""
     version = project_version(root)
-    if not (root / ".git").exists():
+    if not (root / ".git").exists() or not shutil.which("git"):
         return version
     changes = _uncommitted(root)
     if not changes and f"v{version}" in _git(root, "tag", "--points-at", "HEAD").decode().split():
@@ -33,6 +34,16 @@ def build_version(root: Path = ROOT) -> str:
     moment = time.strftime("%Y%m%d%H%M%S", time.gmtime(int(seconds)))
     dirty = f".d{hashlib.sha256(changes).hexdigest()[:7]}" if changes else ""
     return f"{version.partition('-')[0]}-dev.{moment}.g{commit[:8]}{dirty}"
+
+
+def python_version(version: str) -> str:
+    """The form of PEP 440: 0.2.0.dev20260131120000+g1a2b3c4d."""
+    return version.replace("-dev.", ".dev").replace(".g", "+g")
+
+
+def stamp(version: str) -> str:
+    """The text of the module `weave_model._build`."""
+    return f'"""Written by scripts/release/build_version.py."""\n\nVERSION = "{version}"\n'
 
 
 def _uncommitted(root: Path) -> bytes:
@@ -52,7 +63,7 @@ def _git(root: Path, *arguments: str) -> bytes:
 def main() -> None:
     """The command line."""
     version = build_version()
-    text = f'"""Written by scripts/release/build_version.py."""\n\nVERSION = "{version}"\n'
+    text = stamp(version)
     if not _STAMP.exists() or _STAMP.read_text() != text:
         _STAMP.unlink(missing_ok=True)
         _STAMP.write_text(text)

@@ -13,12 +13,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-_PYPROJECT = r'^(version = ").+(")$'
 # What stands before the version in a line, and what stands behind it.
 _PLACES = {
-    "*/pyproject.toml": _PYPROJECT,
-    "libs/*/pyproject.toml": _PYPROJECT,
-    "services/*/pyproject.toml": _PYPROJECT,
+    "lab/pyproject.toml": r'^(version = ").+(")$',
     "libs/model/src/weave_model/version.py": r'^( +VERSION = ").+(")$',
     "charts/weave-net/Chart.yaml": r"^((?:version|appVersion): ).+()$",
     "charts/weave-net*.yaml": r'^( *(?:image: "weave-net:|app.kubernetes.io/version: ")).+(")$',

@@ -1,4 +1,4 @@
-"""The versions and dependencies that packages declare."""
+"""The files and the dependencies of the distribution."""
 
 import ast
 import re
@@ -7,33 +7,12 @@ import tomllib
 from collections.abc import Iterator
 from importlib.metadata import packages_distributions
 from pathlib import Path
-from typing import Any
 
-import pytest
-from setuptools import find_packages
-
-from scripts.release.versions import project_version
+from scripts.release import wheel
 
 ROOT = Path(__file__).resolve().parents[2]
-# Not deeper: build/ has the sources of former releases.
-PYPROJECTS = [
-    path
-    for path in sorted([*ROOT.glob("*/pyproject.toml"), *ROOT.glob("*/*/pyproject.toml")])
-    if (path.parent / "src").is_dir()
-]
-PACKAGES = [str(path.parent.relative_to(ROOT)) for path in PYPROJECTS]
-
-
-def project(package: str) -> dict[str, Any]:
-    with (ROOT / package / "pyproject.toml").open("rb") as file:
-        table: dict[str, Any] = tomllib.load(file)["project"]
-    return table
-
-
-def shipped_sources(package: str) -> list[Path]:
-    """The files of a wheel. It leaves out those for tests."""
-    sources = (ROOT / package / "src").glob("**/*.py")
-    return [source for source in sources if "testing" not in source.parts]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+LOWEST = dict(each.partition(";")[0].split(">=") for each in PROJECT["dependencies"])
 
 
 def imported_modules(source: Path) -> Iterator[str]:
@@ -45,54 +24,41 @@ def imported_modules(source: Path) -> Iterator[str]:
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
 
 
-def test_packages_have_the_version_of_the_project() -> None:
-    assert {project(package)["version"] for package in PACKAGES} == {project_version()}
-
-
-@pytest.mark.parametrize("package", PACKAGES)
-def test_package_declares_its_imports(package: str) -> None:
-    declared = {project(package)["name"], *project(package)["dependencies"]}
-    providers = {
-        module: {name.replace("_", "-").lower() for name in names}
+def test_shipped_modules_import_only_dependencies_and_no_fakes() -> None:
+    files = wheel.sources()
+    ours = {name.partition("/")[0] for name in files}
+    declared = {
+        module
         for module, names in packages_distributions().items()
+        if LOWEST.keys() & {name.replace("_", "-").lower() for name in names}
     }
 
-    sources = shipped_sources(package)
-    imported = {name.partition(".")[0] for source in sources for name in imported_modules(source)}
-    foreign = imported - sys.stdlib_module_names
-    undeclared = {module for module in foreign if declared.isdisjoint(providers.get(module, set()))}
+    imported = {
+        m for path in files.values() if path.suffix == ".py" for m in imported_modules(path)
+    }
 
-    assert not undeclared
+    assert not {m.partition(".")[0] for m in imported} - sys.stdlib_module_names - ours - declared
+    assert not [name for name in (*imported, *files) if re.search(r"[./]testing\b", name)]
 
 
-@pytest.mark.parametrize("package", PACKAGES)
-def test_declared_dependencies_are_locked(package: str) -> None:
+def test_dependencies_are_locked_and_none_has_a_name_of_ours() -> None:
     lock = (ROOT / "requirements" / "runtime.txt").read_text()
-    locked = set(re.findall(r"^([a-z0-9-]+)==", lock, flags=re.MULTILINE))
-    ours = {project(other)["name"] for other in PACKAGES}
 
-    assert set(project(package)["dependencies"]) <= locked | ours
-
-
-@pytest.mark.parametrize("package", PACKAGES)
-def test_wheels_have_no_fakes(package: str) -> None:
-    with (ROOT / package / "pyproject.toml").open("rb") as file:
-        found = tomllib.load(file)["tool"]["setuptools"]["packages"]["find"]
-    (where,) = found["where"]
-
-    shipped = find_packages(str(ROOT / package / where), found.get("exclude", ()))
-
-    assert shipped
-    assert not [name for name in shipped if "testing" in name.split(".")]
+    assert LOWEST.keys() <= set(re.findall(r"^([a-z0-9-]+)==", lock, flags=re.MULTILINE))
+    assert not [name for name in LOWEST if name.startswith("weave")]
 
 
-@pytest.mark.parametrize("package", PACKAGES)
-def test_shipped_modules_import_no_fakes(package: str) -> None:
-    shipped = shipped_sources(package)
+def test_lower_bounds_are_those_of_the_generated_code() -> None:
+    folder = ROOT / "proto/src/weave/ipam/v1"
 
-    importers = [s.name for s in shipped for m in imported_modules(s) if ".testing" in m]
+    assert f"Python Version: {LOWEST['protobuf']}\n" in (folder / "ipam_pb2.py").read_text()
+    assert f"VERSION = '{LOWEST['grpcio']}'" in (folder / "ipam_pb2_grpc.py").read_text()
 
-    assert not importers
+
+def test_wheel_has_no_file_directly_in_the_shared_folder_weave() -> None:
+    names = [name for name in wheel.sources() if name.startswith("weave/")]
+
+    assert min(name.count("/") for name in names) == 2
 
 
 def test_fakes_for_other_packages_are_in_the_folder_testing() -> None:

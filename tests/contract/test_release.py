@@ -46,8 +46,8 @@ def test_new_version_is_written_to_all_files(tmp_path: Path) -> None:
     written = dict(stale_files(tmp_path))
 
     names = {str(path.relative_to(tmp_path)) for path in written}
-    assert {"cli/pyproject.toml", "services/npc/pyproject.toml", "charts/weave-net.yaml"} <= names
-    assert 'version = "7.8.9"\n' in written[tmp_path / "cli" / "pyproject.toml"]
+    assert {"lab/pyproject.toml", "charts/weave-net.yaml"} <= names
+    assert 'version = "7.8.9"\n' in written[tmp_path / "lab" / "pyproject.toml"]
     chart = written[tmp_path / "charts" / "weave-net" / "Chart.yaml"]
     assert "\nversion: 7.8.9\nappVersion: 7.8.9\n" in chart
     assert not [path for path, text in written.items() if f'"{project_version()}"' in text]
@@ -55,8 +55,8 @@ def test_new_version_is_written_to_all_files(tmp_path: Path) -> None:
 
 def test_file_without_a_version_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "VERSION").write_text("7.8.9\n")
-    (tmp_path / "cli").mkdir()
-    (tmp_path / "cli" / "pyproject.toml").write_text("[project]\n")
+    (tmp_path / "lab").mkdir()
+    (tmp_path / "lab" / "pyproject.toml").write_text("[project]\n")
 
     with pytest.raises(ValueError, match=r"pyproject\.toml has no line with a version"):
         list(stale_files(tmp_path))

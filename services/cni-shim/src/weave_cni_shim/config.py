@@ -11,6 +11,7 @@ from weave_cni_shim.core.add_options import MTU_RANGE
 from weave_cni_shim.core.conflist import CHAINABLE
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
+from weave_runtime import compiled
 from weave_runtime.addresses import hide_password, parse_listener, parse_socket
 from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder, parse_int, parse_interval
@@ -83,7 +84,7 @@ class Config(CommonOptions):
         Path("/opt/cni/bin"), parse=parse_folder, help="directory where the runtime finds plugins"
     )
     executable: Path = option(
-        Path("/usr/libexec/weave/weave-net"), help="the host executable to install in --bin-dir"
+        compiled.installed("weave-net"), help="the host executable to install in --bin-dir"
     )
     plugin_dir: Path = option(
         Path("/usr/libexec/weave/plugins"),

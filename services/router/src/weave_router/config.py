@@ -16,6 +16,7 @@ from weave_router.core.attach.gateways import Gateway, parse_gateway
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.trust import MAX_SUBNETS
+from weave_runtime import compiled
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.cluster_ranges import RangeOptions
 from weave_runtime.config import option
@@ -165,7 +166,7 @@ class Config(StoreOptions, RangeOptions):
         "configure its port until then",
     )
     programs: Path = option(
-        Path("/usr/libexec/weave/flow_cache.o"),
+        compiled.installed("flow_cache.o"),
         help="compiled programs of the fast path",
     )
     proc_sys: Path = option(

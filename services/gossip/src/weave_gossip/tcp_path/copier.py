@@ -8,13 +8,11 @@ import select
 import time
 from ctypes import c_bool, c_char_p, c_int, c_int64, c_size_t, c_void_p
 from dataclasses import dataclass
-from pathlib import Path
 
 from weave_gossip.tcp_path.orders import Tls
 from weave_gossip.tcp_path.trial import HANDSHAKE_BYTES
+from weave_runtime import compiled
 
-_INSTALLED = Path("/usr/libexec/weave/copier.so")
-_BUILT = Path(__file__).resolve().parents[3] / "copier" / "build" / "copier.so"
 _NS = 1e9
 
 
@@ -42,7 +40,7 @@ class Copier:
     """Copies the datagrams of all paths in one thread."""
 
     def __init__(self) -> None:
-        library = ctypes.CDLL(str(_BUILT if _BUILT.exists() else _INSTALLED))
+        library = ctypes.CDLL(str(compiled.find("copier.so")))
         library.copier_new.restype = c_void_p
         library.copier_unused.restype = c_int64
         library.copier_add.argtypes = (c_void_p, c_int, c_int, c_void_p, c_char_p, c_size_t)
