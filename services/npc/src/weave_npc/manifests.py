@@ -105,14 +105,12 @@ def _is_policy(place: str, raw: Mapping[str, Any]) -> bool:
 
 
 def _without_nulls(raw: Any, field: str = "") -> Any:
-    """An empty field counts as absent. An empty entry of a list or of labels has the zero value."""
+    """kubectl drops an empty field or label. An empty entry of a list has the zero value."""
     if isinstance(raw, list):
         zero: object = "" if field == "values" else {}
         return [zero if each is None else _without_nulls(each) for each in raw]
     if not isinstance(raw, dict):
         return raw
-    if field == "matchLabels":
-        return {key: "" if value is None else value for key, value in raw.items()}
     return {key: _without_nulls(value, key) for key, value in raw.items() if value is not None}
 
 
