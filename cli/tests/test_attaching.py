@@ -14,6 +14,8 @@ from weave_cli.failure import Failure
 from weave_cli.sandboxes import Sandbox
 from weave_client.testing.answers import key
 from weave_client.testing.node import FakeNode
+from weave_model.prefix import Prefix
+from weave_model.subnets import network_of, subnets_of
 
 CONTAINER = "3f2a" * 16
 
@@ -215,6 +217,7 @@ def test_last_detach_removes_the_name_of_the_namespace(
 ) -> None:
     path = host / "NAMED/weave-pid-4712"
     attachment = router_pb2.Attachment(key=key("netns-weave-pid-4712", "eth7"))
+    attachment.key.network = "weave-attach"
     items = [router_pb2.ListAttachmentsResponse.Item(attachment=attachment)]
     weave("attach", "4712")
     node.answers["router", "ListAttachments"] = router_pb2.ListAttachmentsResponse(items=items)
@@ -239,10 +242,10 @@ def test_failed_attach_removes_the_name_of_the_namespace(
 @pytest.mark.parametrize(
     ("word", "reason"),
     [
-        ("10.32.5.9/24", "subnets do not isolate containers here"),
-        ("ip:10.32.5.9/24", "subnets do not isolate containers here"),
-        ("net:10.32.5.0/24", "subnets are not supported"),
-        ("net:default", "subnets are not supported"),
+        ("10.32.5.9/24", "overlaps the default subnet"),
+        ("net:10.32.5.0/24", "--ipalloc-default-subnet"),
+        ("net:10.9.0.0/24", "outside the range"),
+        ("net:10.32.5.0", "give the length"),
     ],
 )
 def test_attach_refuses_a_subnet(word: str, reason: str, node: FakeNode, weave: Weave) -> None:
@@ -292,6 +295,7 @@ def test_id_of_an_earlier_release_stays_with_its_namespace(host, node, weave):
     old = router_pb2.Attachment(
         key=key("netns-with-space", "ethwe"), netns_path=str(host / "NAMED/with space")
     )
+    old.key.network = "weave-attach"
     items = [router_pb2.ListAttachmentsResponse.Item(attachment=old)]
     node.answers["router", "ListAttachments"] = router_pb2.ListAttachmentsResponse(items=items)
     (host / "NAMED/with-space").touch()
@@ -299,3 +303,10 @@ def test_id_of_an_earlier_release_stays_with_its_namespace(host, node, weave):
     for verb in ("attach", "detach"):
         assert requested_id(node, weave, verb, "with space") == "netns-with-space"
         assert requested_id(node, weave, verb, "with-space") != "netns-with-space"
+
+
+def test_the_stored_name_of_isolated_subnets_stays_the_same():
+    name = "weave-attach.net1.10.33.1.0-24_fd00xx-64"
+    subnets = Prefix.parse("10.33.1.0/24"), Prefix.parse("fd00::/64")
+
+    assert (network_of(subnets), subnets_of(name)) == (name, subnets)

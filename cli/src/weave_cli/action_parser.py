@@ -88,7 +88,7 @@ def add_actions(verbs: Any) -> None:
         "words",
         nargs="+",
         metavar="[ADDRESS...] CONTAINER",
-        help="addresses (optional), then a container, a process id, or a namespace (name or path)",
+        help="addresses or net:SUBNET (optional), then a container, a process id, or a namespace",
     )
     detach = add_verb(
         verbs,

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 
 from weave.cni.v1 import cni_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import sandboxes, terminal
+from weave_cli import address_words, sandboxes, terminal
 from weave_cli.failure import Failure
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_model.prefix import Prefix
+from weave_model.subnets import NETWORK, is_of_attach, network_of, subnets_of
 
 # The interface has the same name as in Weave Net.
 INTERFACE = "ethwe"
-# A separate network name. A runtime's GC frees unknown attachments, but only in its own network.
-NETWORK = "weave-attach"
 # ipam may have to ask other peers for an address.
 ATTACH_TIMEOUT_S = 65.0
 
@@ -27,18 +28,20 @@ def attach(node: Node, words: Sequence[str], interface: str) -> str:
 
     Returns the addresses of the interface. A second call returns the same ones.
     """
-    *wanted, target = words
+    *given, target = words
+    wanted = address_words.parse(given, _default_subnets(node) if "/" in "".join(given) else {})
     sandbox = _identified(node, sandboxes.find_running(target))
     request = cni_pb2.AttachRequest(
-        key=_key(sandbox, interface),
+        key=_key(sandbox, interface, network_of(wanted.subnets)),
         netns_path=sandbox.netns,
         workload=types_pb2.Workload(name=target),
-        requested=[_prefix(node, word) for word in wanted],
+        requested=map(str, wanted.addresses),
     )
     try:
+        _refuse_other_subnets(node, request.key)
         with errors_of("cni-shim"):
             answer = node.cni.Attach(request, timeout=ATTACH_TIMEOUT_S)
-    except ServiceError:
+    except (ServiceError, Failure):
         _let_go_unless_used(node, sandbox)
         raise
     return " ".join(answer.addresses)
@@ -47,7 +50,9 @@ def attach(node: Node, words: Sequence[str], interface: str) -> str:
 def detach(node: Node, target: str, interface: str) -> str:
     """Detaches a namespace, even one that is gone. Returns the addresses that it had."""
     sandbox = _identified(node, sandboxes.find(target))
-    request = cni_pb2.DetachRequest(key=_key(sandbox, interface), netns_path=sandbox.netns)
+    plain = _key(sandbox, interface, NETWORK)
+    key = next((each for each in _allocated(node) if _is_same_interface(each, plain)), plain)
+    request = cni_pb2.DetachRequest(key=key, netns_path=sandbox.netns)
     with errors_of("cni-shim"):
         answer = node.cni.Detach(request, timeout=ATTACH_TIMEOUT_S)
     _let_go_unless_used(node, sandbox)
@@ -67,10 +72,7 @@ def _identified(node: Node, sandbox: sandboxes.Sandbox) -> sandboxes.Sandbox:
     is_exact = sandbox.path == str(sandboxes.NAMED / name)
     if not sandbox.path or (is_exact and "-" not in name) or sandboxes.is_named_here(sandbox):
         return sandbox
-    request = router_pb2.ListAttachmentsRequest(network=NETWORK)
-    with errors_of("router"):
-        items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
-    attached = {(i.attachment.key.container_id, i.attachment.netns_path) for i in items}
+    attached = {(each.key.container_id, each.netns_path) for each in _attached(node)}
     is_free = all(each not in (readable, sandbox.unique_id) for each, _ in attached)
     if (readable, sandbox.path) in attached or (is_exact and is_free):
         return sandbox
@@ -84,46 +86,47 @@ def _let_go_unless_used(node: Node, sandbox: sandboxes.Sandbox) -> None:
     """
     if not sandboxes.is_named_here(sandbox):
         return
-    request = router_pb2.ListAttachmentsRequest(network=NETWORK)
-    try:
-        with errors_of("router"):
-            items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
-    except ServiceError:
-        return
-    if all(item.attachment.key.container_id != sandbox.container_id for item in items):
-        sandboxes.let_go(sandbox)
+    with suppress(ServiceError):
+        if all(each.key.container_id != sandbox.container_id for each in _attached(node)):
+            sandboxes.let_go(sandbox)
 
 
-def _key(sandbox: sandboxes.Sandbox, interface: str) -> types_pb2.AttachmentKey:
+def _key(sandbox: sandboxes.Sandbox, interface: str, network: str) -> types_pb2.AttachmentKey:
     return types_pb2.AttachmentKey(
-        network=NETWORK, container_id=sandbox.container_id, interface=interface
+        network=network, container_id=sandbox.container_id, interface=interface
     )
 
 
-def _prefix(node: Node, word: str) -> str:
-    """Parses `10.32.1.5` or `ip:10.32.1.5`, also with the length of the range. Raises Failure.
-
-    In Weave Net a subnet isolates containers. Here it does not, so a subnet is refused.
-    """
-    if word.startswith("net:"):
-        raise Failure(f"{word}: subnets are not supported; give an address, or none")
-    text_, _, length = word.removeprefix("ip:").partition("/")
-    try:
-        address = Prefix.parse(text_)
-        is_subnet = bool(length) and int(length) < address.length
-    except ValueError as error:
-        raise Failure(f"{word} is not an address") from error
-    if is_subnet and int(length) > _range_length(node, address):
-        raise Failure(
-            f"{word}: subnets do not isolate containers here, all containers reach each other;"
-            f" use {text_} without a length"
-        )
-    return str(address)
+def _attached(node: Node) -> list[router_pb2.Attachment]:
+    request = router_pb2.ListAttachmentsRequest()
+    with errors_of("router"):
+        items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
+    return [item.attachment for item in items if is_of_attach(item.attachment.key.network)]
 
 
-def _range_length(node: Node, address: Prefix) -> int:
-    """The length of the pod range in the family of `address`. 0: there is no such range."""
+def _allocated(node: Node) -> list[types_pb2.AttachmentKey]:
+    """Also those whose namespace is gone."""
+    with errors_of("ipam"):
+        found = node.ipam.List(ipam_pb2.ListRequest(), timeout=ANSWER_TIMEOUT_S).allocations
+    return [each.key for each in found if is_of_attach(each.key.network)]
+
+
+def _is_same_interface(one: types_pb2.AttachmentKey, other: types_pb2.AttachmentKey) -> bool:
+    return (one.container_id, one.interface) == (other.container_id, other.interface)
+
+
+def _refuse_other_subnets(node: Node, key: types_pb2.AttachmentKey) -> None:
+    for other in _allocated(node):
+        if other.network != key.network and _is_same_interface(other, key):
+            raise Failure(
+                f"{key.interface} is in another subnet: detach it first, or give --interface"
+            )
+        for ours, theirs in product(subnets_of(key.network), subnets_of(other.network)):
+            if ours != theirs and ours.overlaps(theirs):
+                raise Failure(f"{ours} overlaps {theirs}, the subnet of {other.container_id}")
+
+
+def _default_subnets(node: Node) -> dict[Prefix, Prefix]:
     with errors_of("ipam"):
         status = node.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=ANSWER_TIMEOUT_S)
-    universes = [Prefix.parse(family.universe) for family in status.families]
-    return max((each.length for each in universes if each.family is address.family), default=0)
+    return {Prefix.parse(f.universe): Prefix.parse(f.default_subnet) for f in status.families}

@@ -21,6 +21,7 @@ from weave_cni_shim.readiness import Readiness
 from weave_cni_shim.spool import Spool
 from weave_model.attachment import why_never_an_interface
 from weave_model.errors import DomainError, Invalid
+from weave_model.subnets import subnets_of
 from weave_runtime.messages import read_all, read_host, read_key, read_workload
 from weave_runtime.store import unreadable
 
@@ -79,7 +80,7 @@ class CniService(cni_pb2_grpc.CniServicer):
             key=key,
             netns=request.netns_path,
             removal=removal(key, request.netns_path),
-            source=OwnAddresses(self._ipam, requested=requested),
+            source=OwnAddresses(self._ipam, subnets_of(key.network), requested),
             workload=read_workload(request.workload),
         )
         await self._spool.settled(key)

@@ -81,6 +81,7 @@ class Reconciler:
         self._wake = asyncio.Event()
         self._on_standing: Callable[[], None] = lambda: None
         self._lacks = ""
+        self._has_rules = False
         # The previous round. None: this is the first one.
         self._last: _Round | None = None
         self._waiters: list[asyncio.Future[None]] = []
@@ -113,6 +114,11 @@ class Reconciler:
         self.request()
         await done
 
+    async def write_rules(self) -> bool:
+        """Runs a round. Returns whether the kernel has taken the planned nftables rules."""
+        await self.settled()
+        return self._has_rules
+
     async def remove_all(self) -> list[str]:
         """Removes all objects of the router. Returns a text for each failure."""
         return await run_in(self._executor, self._kernel.reset)
@@ -142,6 +148,7 @@ class Reconciler:
                     waiter.set_exception(error)
             raise
         end_round()
+        self._has_rules = not lacks and not any(_changes_judgement(f.operation) for f in failed)
         for waiter in waiters:
             if not waiter.done():
                 waiter.set_result(None)

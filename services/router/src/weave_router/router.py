@@ -64,6 +64,7 @@ class Router:
         self.events = KernelEvents(node, kernel, self.reconciler, self.host, self.fast_path)
         repairs = SandboxRepairs(node, kernel, threads.attach, records, self.attacher.locks)
         self.sandboxes = SandboxGuard(node, kernel, threads.attach, repairs)
+        self.attacher.write_rules = self.reconciler.write_rules
         self.attacher.when_changed(self._on_attached, self.sandboxes.release)
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
         self.multicast = Multicast(node, config)

@@ -144,7 +144,9 @@ class AttachRequest(_message.Message):
     REQUESTED_FIELD_NUMBER: _builtins.int
     netns_path: _builtins.str
     @_builtins.property
-    def key(self) -> _types_pb2.AttachmentKey: ...
+    def key(self) -> _types_pb2.AttachmentKey:
+        """The network "weave-attach.net1.10.33.1.0-24" isolates it in that subnet (docs/formats.md)."""
+
     @_builtins.property
     def workload(self) -> _types_pb2.Workload: ...
     @_builtins.property

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor
 from dataclasses import replace
 from functools import partial
@@ -16,6 +16,7 @@ from typing import Any
 
 from weave_model.attachment import AttachmentKey, Route
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
+from weave_model.subnets import subnets_of
 from weave_router.attach.pod_ports import PodPorts, pod_link
 from weave_router.attach.sweeper import Sweeper
 from weave_router.core import naming
@@ -43,6 +44,8 @@ class Attacher:
         # Held by all work on the link of a pod.
         self.locks = NamedLocks()
         self.sweeper = Sweeper(kernel.tracking)
+        # Updates the rules, and returns whether the kernel took them.
+        self.write_rules: Callable[[], Awaitable[bool]] | None = None
         self._node = node
         self._kernel = kernel
         self._executor = executor
@@ -143,7 +146,9 @@ class Attacher:
         link = node.attachments.free_link_name(wanted.key)
         record = node.attachments.begin_prepare(wanted, link, node.pod_mtu)
         pod = pod_link(record, *self._wanted_routes(record))
-        is_settled = self.sweeper.is_settled(wanted.addresses)
+        is_settled = self.sweeper.is_settled(wanted.addresses) and not subnets_of(
+            wanted.key.network
+        )
         open_port = self._ports.opener(record)
 
         def work() -> tuple[Attached, bool]:
@@ -174,6 +179,8 @@ class Attacher:
             return record
         # The address may have been released a moment ago. Its new connections must not be swept.
         await self.sweeper.settled(record.attachment.addresses)
+        if subnets_of(record.key.network) and not (self.write_rules and await self.write_rules()):
+            raise KernelRefused(f"cannot isolate {record.key}: see `weave status`")
         failed = await self._ports.open(record)
         if failed:
             await self._ports.close(record)
@@ -226,6 +233,8 @@ class Attacher:
         # Not before the link is gone: until then the pod could open new connections.
         self.sweeper.release(record.attachment.addresses)
         self._forget(record)
+        if subnets_of(record.key.network):
+            self._node.on_change()
         await self._records.forget(record.key)
 
     def _forget(self, record: Record) -> None:
@@ -262,4 +271,6 @@ class Attacher:
         universe = sandbox.universe_routes(attachment, self._node.universes)
         if attachment.routes:
             return sandbox.with_gateways(attachment.routes), ()
-        return sandbox.default_routes(attachment), universe
+        # With interfaces in several subnets, these choose the right one.
+        own = sandbox.universe_routes(attachment, subnets_of(record.key.network))
+        return (*sandbox.default_routes(attachment), *own), universe

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
+from weave_model.subnets import subnets_of
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Phase, Record
 from weave_router.core.attach.gateways import Gateway, networks_behind
@@ -35,6 +36,8 @@ class Port:
     open: bool
     # Further networks that the pod may send for.
     behind: tuple[Prefix, ...] = ()
+    # They isolate the pod.
+    subnets: tuple[Prefix, ...] = ()
 
 
 def port(record: Record, gateways: Iterable[Gateway] = ()) -> Port:
@@ -48,6 +51,7 @@ def port(record: Record, gateways: Iterable[Gateway] = ()) -> Port:
         mtu=record.mtu,
         open=record.phase is Phase.ACTIVE,
         behind=tuple(networks_behind(attachment.workload, gateways)),
+        subnets=subnets_of(record.key.network),
     )
 
 

@@ -71,6 +71,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                 fast_path=options.fast_path,
                 multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
+                subnets=frozenset((p.link, net) for p in alive for net in p.subnets),
             )
         ),
         sets=sets.elements(inputs, found),

@@ -48,7 +48,15 @@ from dataclasses import dataclass, field
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core import state as kernel_state
-from weave_router.core.rules import guards, limits, multicast, old_network, origins, unmasqueraded
+from weave_router.core.rules import (
+    guards,
+    limits,
+    multicast,
+    old_network,
+    origins,
+    subnets,
+    unmasqueraded,
+)
 from weave_router.core.rules.expressions import (
     HEADER,
     PODS,
@@ -123,6 +131,8 @@ class RulesetOptions:
     old: OldNetwork = field(default_factory=OldNetwork)
     # The link of a pod, and a further network that it may send for.
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
+    # The link of a pod, and a subnet that isolates it.
+    subnets: frozenset[tuple[str, Prefix]] = frozenset()
 
 
 def text(options: RulesetOptions) -> str:
@@ -198,6 +208,7 @@ def _chains(options: RulesetOptions) -> Chains:
     chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
     if options.multicast:
         chains = multicast.with_guards(chains, exposed=options.exposed)
+    chains = subnets.with_guards(chains, options.subnets)
     chains = old_network.with_rules(chains, options.old, options.encryption)
     chains["last_nat"] = (hook("nat", "postrouting", _LAST_NAT), _nat(options))
     if options.mark_forwarded:
