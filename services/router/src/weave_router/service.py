@@ -29,6 +29,7 @@ from weave_router.router import Router
 from weave_runtime.messages import (
     read_address,
     read_key,
+    read_workload,
     write_address,
     write_key,
     write_route,
@@ -72,6 +73,12 @@ class RouterService(RouterServicer):
         """See the proto."""
         await self._router.attacher.activate(read_key(request.key), request.generation)
         return pb.ActivateResponse()
+
+    async def Relocate(self, request: pb.RelocateRequest, context: Any) -> pb.RelocateResponse:
+        """See the proto."""
+        key, workload = read_key(request.key), read_workload(request.workload)
+        await self._router.attacher.relocate(key, request.netns_path, workload)
+        return pb.RelocateResponse()
 
     async def Detach(self, request: pb.DetachRequest, context: Any) -> pb.DetachResponse:
         """See the proto."""

@@ -299,6 +299,48 @@ class ActivateResponse(_message.Message):
 Global___ActivateResponse: _TypeAlias = ActivateResponse  # noqa: Y015
 
 @_typing.final
+class RelocateRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    NETNS_PATH_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    netns_path: _builtins.str
+    @_builtins.property
+    def key(self) -> _types_pb2.AttachmentKey: ...
+    @_builtins.property
+    def workload(self) -> _types_pb2.Workload: ...
+    def __init__(
+        self,
+        *,
+        key: _types_pb2.AttachmentKey | None = ...,
+        netns_path: _builtins.str = ...,
+        workload: _types_pb2.Workload | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "workload", b"workload"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "netns_path", b"netns_path", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RelocateRequest: _TypeAlias = RelocateRequest  # noqa: Y015
+
+@_typing.final
+class RelocateResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RelocateResponse: _TypeAlias = RelocateResponse  # noqa: Y015
+
+@_typing.final
 class DetachRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -44,6 +44,11 @@ class RouterStub:
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.ActivateRequest.SerializeToString,
                 response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ActivateResponse.FromString,
                 _registered_method=True)
+        self.Relocate = channel.unary_unary(
+                '/weave.router.v1.Router/Relocate',
+                request_serializer=weave_dot_router_dot_v1_dot_router__pb2.RelocateRequest.SerializeToString,
+                response_deserializer=weave_dot_router_dot_v1_dot_router__pb2.RelocateResponse.FromString,
+                _registered_method=True)
         self.Detach = channel.unary_unary(
                 '/weave.router.v1.Router/Detach',
                 request_serializer=weave_dot_router_dot_v1_dot_router__pb2.DetachRequest.SerializeToString,
@@ -151,6 +156,15 @@ class RouterServicer:
     def Activate(self, request, context):
         """Second half: opens the port. Waits for a running Prepare of the attachment. Idempotent. Errors:
         NOT_FOUND (not prepared), ABORTED (the attachment was prepared again with another generation).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Relocate(self, request, context):
+        """Records that another program has moved the interface into this sandbox, as Docker does, and
+        restores what the move has removed. Idempotent. Errors: NOT_FOUND (unknown key, or the
+        interface is not there).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -319,6 +333,11 @@ def add_RouterServicer_to_server(servicer, server):
                     request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.ActivateRequest.FromString,
                     response_serializer=weave_dot_router_dot_v1_dot_router__pb2.ActivateResponse.SerializeToString,
             ),
+            'Relocate': grpc.unary_unary_rpc_method_handler(
+                    servicer.Relocate,
+                    request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.RelocateRequest.FromString,
+                    response_serializer=weave_dot_router_dot_v1_dot_router__pb2.RelocateResponse.SerializeToString,
+            ),
             'Detach': grpc.unary_unary_rpc_method_handler(
                     servicer.Detach,
                     request_deserializer=weave_dot_router_dot_v1_dot_router__pb2.DetachRequest.FromString,
@@ -459,6 +478,33 @@ class Router:
             '/weave.router.v1.Router/Activate',
             weave_dot_router_dot_v1_dot_router__pb2.ActivateRequest.SerializeToString,
             weave_dot_router_dot_v1_dot_router__pb2.ActivateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Relocate(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weave.router.v1.Router/Relocate',
+            weave_dot_router_dot_v1_dot_router__pb2.RelocateRequest.SerializeToString,
+            weave_dot_router_dot_v1_dot_router__pb2.RelocateResponse.FromString,
             options,
             channel_credentials,
             insecure,

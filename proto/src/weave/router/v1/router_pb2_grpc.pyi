@@ -47,6 +47,11 @@ class RouterStub:
     """Second half: opens the port. Waits for a running Prepare of the attachment. Idempotent. Errors:
     NOT_FOUND (not prepared), ABORTED (the attachment was prepared again with another generation).
     """
+    Relocate: _grpc.UnaryUnaryMultiCallable[_router_pb2.RelocateRequest, _router_pb2.RelocateResponse]
+    """Records that another program has moved the interface into this sandbox, as Docker does, and
+    restores what the move has removed. Idempotent. Errors: NOT_FOUND (unknown key, or the
+    interface is not there).
+    """
     Detach: _grpc.UnaryUnaryMultiCallable[_router_pb2.DetachRequest, _router_pb2.DetachResponse]
     """Closes the port and removes the interface, in any state of the attach, even while Prepare is
     running. Idempotent: an unknown key, a missing namespace or a missing interface is success.
@@ -144,6 +149,11 @@ class RouterAsyncStub(RouterStub):
     Activate: _aio.UnaryUnaryMultiCallable[_router_pb2.ActivateRequest, _router_pb2.ActivateResponse]  # type: ignore[assignment]
     """Second half: opens the port. Waits for a running Prepare of the attachment. Idempotent. Errors:
     NOT_FOUND (not prepared), ABORTED (the attachment was prepared again with another generation).
+    """
+    Relocate: _aio.UnaryUnaryMultiCallable[_router_pb2.RelocateRequest, _router_pb2.RelocateResponse]  # type: ignore[assignment]
+    """Records that another program has moved the interface into this sandbox, as Docker does, and
+    restores what the move has removed. Idempotent. Errors: NOT_FOUND (unknown key, or the
+    interface is not there).
     """
     Detach: _aio.UnaryUnaryMultiCallable[_router_pb2.DetachRequest, _router_pb2.DetachResponse]  # type: ignore[assignment]
     """Closes the port and removes the interface, in any state of the attach, even while Prepare is
@@ -251,6 +261,17 @@ class RouterServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_router_pb2.ActivateResponse, _abc.Awaitable[_router_pb2.ActivateResponse]]:
         """Second half: opens the port. Waits for a running Prepare of the attachment. Idempotent. Errors:
         NOT_FOUND (not prepared), ABORTED (the attachment was prepared again with another generation).
+        """
+
+    @_abc_1.abstractmethod
+    def Relocate(
+        self,
+        request: _router_pb2.RelocateRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_router_pb2.RelocateResponse, _abc.Awaitable[_router_pb2.RelocateResponse]]:
+        """Records that another program has moved the interface into this sandbox, as Docker does, and
+        restores what the move has removed. Idempotent. Errors: NOT_FOUND (unknown key, or the
+        interface is not there).
         """
 
     @_abc_1.abstractmethod

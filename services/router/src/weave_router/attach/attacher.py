@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from weave_model.attachment import AttachmentKey, Route
+from weave_model.attachment import AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
 from weave_model.subnets import subnets_of
 from weave_router.attach.pod_ports import PodPorts, pod_link
@@ -80,6 +80,10 @@ class Attacher:
     async def detach(self, key: AttachmentKey) -> bool:
         """Closes the port and removes the interface. False: there was nothing to remove."""
         return await self._work.complete(self._detach(key))
+
+    async def relocate(self, key: AttachmentKey, netns_path: str, workload: Workload) -> None:
+        """Follows an interface into another sandbox. Errors: see Router.Relocate."""
+        await self._work.complete(self._relocate(key, netns_path, workload))
 
     async def check(self, key: AttachmentKey, netns_path: str) -> list[Difference]:
         """All differences between a sandbox and its desired state. Changes
@@ -200,6 +204,27 @@ class Attacher:
         if self._on_attached is not None:
             self._work.start(self._on_attached(record))
         return record
+
+    async def _relocate(self, key: AttachmentKey, path: str, workload: Workload) -> None:
+        kernel = self._kernel
+        async with self.locks.holding(naming.pod_link(key)):
+            record = self._node.attachments.get(key)
+            if record is None:
+                raise Absent(f"{key} is not attached")
+            known = await run_in(self._executor, partial(kernel.identify, path))
+            found = await run_in(self._executor, partial(kernel.inspect, path, record.link, known))
+            if known is None or found is None or not found.mac:
+                raise Absent(f"the interface of {key} is not in {path}")
+            moved = replace(record.attachment, netns_path=path, workload=workload)
+            record = replace(record, attachment=moved, identity=known)
+            # The move has removed the neighbour entries.
+            pod = pod_link(record, record.routes)
+            await run_in(self._executor, partial(kernel.repair, pod, path, known))
+            self._on_detached(key)
+            self._node.attachments.adopt(record)
+            self._records.put(record)
+            if self._on_attached is not None:
+                self._work.start(self._on_attached(record))
 
     async def _detach(self, key: AttachmentKey) -> bool:
         async with self.locks.holding(naming.pod_link(key)):
