@@ -41,6 +41,8 @@ class Service:
 
     def command(self, python: str = "") -> list[str]:
         """The command prefix that gives a service only the rights from docs/adr/0004."""
+        if self.gid == 0:
+            return [python or sys.executable, "-m", self.module]
         wanted = ",".join(f"+{name}" for name in self.capabilities)
         bounding = f"-all,{wanted}" if wanted else "-all"
         raised = [f"--ambient-caps={wanted}"] if wanted else []
@@ -92,9 +94,11 @@ REMOTE = Service(
     REMOTE_ID,
     (GOSSIP_ID, IPAM_ID, ROUTER_ID, NPC_ID, CNI_ID),
 )
+# For plain hosts, as root. `engines.isolate` keeps its files inside the node.
+HOST = Service("host", "weave_host", "host", 0, 0)
 
 SERVICES = (GOSSIP, IPAM, ROUTER, CNI_SHIM)
-_BY_NAME = {service.name: service for service in (*SERVICES, NPC, REMOTE)}
+_BY_NAME = {service.name: service for service in (*SERVICES, NPC, REMOTE, HOST)}
 ALL = "all"
 
 

@@ -1,0 +1,158 @@
+"""Docker and podman in a node, each with the image `busybox`. No image is downloaded.
+
+Their programs come from Debian and conda-forge, once, into .cache of the checkout.
+All that they write ends with the node.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from weave_lab import cgroups, processes
+from weave_lab.errors import LabError
+from weave_lab.machine import Machine
+from weave_lab.processes import ProcessRecord
+
+_SCRIPTS = Path(__file__).parents[3] / "scripts"
+_TIMEOUT_S = 120.0
+_OWN = "/run/engines"
+# An overlay would hide the mounts below its folder, so these are mounted again.
+_ISOLATE = f"""
+[ ! -d {_OWN} ] || exit 0
+for top in /etc /opt /var/lib /var/cache /usr/local; do
+    at={_OWN}$top
+    mkdir -p $at/upper $at/work $at/all
+    mount -t overlay -o lowerdir=$top,upperdir=$at/upper,workdir=$at/work overlay $at/all
+    for inner in $(findmnt -rno TARGET | grep ^$top/ | grep -v resolv.conf | sort -u); do
+        [ ! -e $inner ] || mount --bind $inner $at/all${{inner#$top}}
+    done
+    mount --rbind $at/all $top
+done
+for folder in /dev/shm /etc/docker /etc/containers /var/lib/docker /var/lib/containers; do
+    mkdir -p $folder
+    mount -t tmpfs tmpfs $folder
+done
+rm -f /etc/resolv.conf
+echo nameserver 127.0.0.1 >/etc/resolv.conf
+"""
+_PODMAN = """
+[containers]
+cgroups = "disabled"
+default_ulimits = []
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "none"
+runtime = "runc"
+conmon_path = ["{0}/bin/conmon"]
+helper_binaries_dir = ["{0}/bin", "{0}/lib/podman"]
+[network]
+network_backend = "netavark"
+"""
+
+
+def shell(node: Machine, script: str, stdin: str | None = None) -> str:
+    """Runs a script in a node and returns its output. Raises LabError."""
+    done = node.exec(["sh", "-ec", script], stdin=stdin, timeout_s=_TIMEOUT_S)
+    if done.returncode:
+        raise LabError(f"`{script}` failed on {node.name}: {done.stdout}{done.stderr}")
+    return done.stdout.strip()
+
+
+def isolate(node: Machine) -> None:
+    """Gives a node its own /etc, /opt, /var/lib and /usr/local, and a name server on its own
+    loopback. The service `host` needs that, too. Idempotent. Raises LabError."""
+    shell(node, _ISOLATE)
+
+
+@dataclass(frozen=True, slots=True)
+class Docker:
+    """The dockerd of a Debian release. After `start`, the node has the command `docker`."""
+
+    node: Machine
+    release: str = "bookworm"
+
+    def start(self, *options: str) -> None:
+        """Returns when the daemon answers. Raises LabError."""
+        node = self.node
+        isolate(node)
+        self._install()
+        command = [*node.enter(), "dockerd", *options]
+        log = node.layout.log_dir / "dockerd.log"
+        with log.open("ab") as file:
+            output = file.fileno()
+            pid = processes.spawn(command, node.environment(), stdout=output, stderr=output)
+        process = ProcessRecord.of(pid)
+        process.save(node.record_path("dockerd"))
+        deadline = time.monotonic() + _TIMEOUT_S
+        while (images := node.exec(["docker", "images", "-q"])).returncode:
+            if not process.is_alive or time.monotonic() > deadline:
+                raise LabError(f"dockerd on {node.name} does not answer: {log.read_text()[-800:]}")
+            time.sleep(0.2)
+        if not images.stdout:
+            _import_busybox(node, "docker")
+
+    def stop(self, number: signal.Signals = signal.SIGTERM) -> None:
+        """Ends the daemon. Idempotent."""
+        process = ProcessRecord.load(self.node.record_path("dockerd"))
+        if process is not None and process.is_alive:
+            process.send(number)
+            process.wait_gone(_TIMEOUT_S)
+            process.reap()
+
+    def _install(self) -> None:
+        root = _fetch("unpack-debian-packages", self.release, "docker.io")
+        client = _fetch("unpack-debian-packages", "bookworm", "docker.io")
+        programs = f"{root}/usr/sbin/docker* {client}/usr/bin/docker"
+        shell(self.node, f"ln -sf {programs} /usr/local/sbin")
+        settings = {"storage-driver": "vfs", "cgroup-parent": cgroups.parent(self.node.layout.lab)}
+        shell(self.node, "cat >/etc/docker/daemon.json", json.dumps(settings))
+        # The lab's router is not root, and dockerd would close this folder.
+        shell(self.node, "mkdir -p /run/docker")
+
+
+def install_compose(node: Machine) -> None:
+    """Gives the node the command `docker-compose`. Raises LabError."""
+    isolate(node)
+    root = _fetch("download-podman")
+    shell(node, f"ln -sf {root}/bin/docker-compose /usr/local/sbin")
+
+
+def install_podman(node: Machine) -> None:
+    """Gives the node the command `podman`. Raises LabError."""
+    isolate(node)
+    root = _fetch("download-podman")
+    for name, content in {
+        "containers.conf": _PODMAN.format(root),
+        "policy.json": '{"default": [{"type": "insecureAcceptAnything"}]}',
+        "storage.conf": '[storage]\ndriver = "vfs"\nrunroot = "/run/containers/storage"\n'
+        'graphroot = "/var/lib/containers/storage"',
+    }.items():
+        shell(node, f"cat >/etc/containers/{name}", content)
+    shell(node, f"ln -sf {root}/bin/podman /usr/local/sbin")
+    _import_busybox(node, "podman")
+
+
+def _import_busybox(node: Machine, engine: str) -> None:
+    root = _fetch("unpack-debian-packages", "bookworm", "busybox-static")
+    script = f"""
+        mkdir -p {_OWN}/{engine}/bin && cd {_OWN}/{engine} && cp {root}/bin/busybox bin
+        for name in $(bin/busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
+        tar c . | {engine} import --change 'CMD ["/bin/sh"]' - busybox"""
+    shell(node, script)
+
+
+def _fetch(script: str, *words: str) -> str:
+    # A node may not see the home directory.
+    env = os.environ | {"XDG_CACHE_HOME": str(_SCRIPTS.parent / ".cache")}
+    done = subprocess.run(
+        [_SCRIPTS / script, *words], env=env, capture_output=True, text=True, check=False
+    )
+    if done.returncode:
+        raise LabError(f"scripts/{script} failed: {done.stderr.strip()}")
+    return done.stdout.strip()
