@@ -21,6 +21,7 @@ nav:
       - network-policy.md
       - encryption.md
       - multicast.md
+      - containers.md
       - fast-path.md
       - observe.md
   - Repair:

@@ -18,6 +18,7 @@ from bench import (
     fast_path,
     handmade,
     multicast,
+    names,
     path_cost,
     processes,
     routes,
@@ -145,12 +146,15 @@ def main() -> int:
         "--idle", action="store_true", help="only memory and CPU time of an idle node with npc"
     )
     parser.add_argument("--multicast", action="store_true", help="only multicast")
+    parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     arguments = parser.parse_args()
     try:
         if arguments.delays:
             return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
         if arguments.multicast:
             return report(multicast.rows(arguments.rounds, tell), check=arguments.check)
+        if arguments.names:
+            return report(names.rows(arguments.rounds, tell), check=arguments.check)
         if arguments.idle:
             return report(admitted_pods.idle_rows(), check=arguments.check)
         tell("bringing up a lab")

@@ -13,7 +13,7 @@ from unittest import mock
 from weave_cli.__main__ import main
 from weave_runtime.config import usage
 
-SERVICES = ("gossip", "ipam", "router", "npc", "cni_shim", "remote")
+SERVICES = ("gossip", "ipam", "router", "npc", "cni_shim", "remote", "host")
 _COMMAND = re.compile(r"^    ([a-z][\w-]*)(?:  |$)", re.MULTILINE)
 _OPTION = re.compile(r"^  (--\S+) \((\w+)\)\n +(.*)$", re.MULTILINE)
 _CHOICES = re.compile(r"^(.*?)(?: \[([^\[\]]*(?:\[[^\]]*\])?)\])?$")

@@ -15,6 +15,7 @@ PROTOS = {
     "npc store": ("npc/src/*/admitted.py", ""),
     "coordination file": ("gossip/src/*/coordination/file.py", ""),
     "coordination": ("gossip/src/*/coordination/backend.py", ""),
+    "host": ("host/src/*/codec.py", "host.state"),
     "cni frame": ("cni-shim/src/*/core/frame.py", ""),
     "mesh": (
         "gossip/src/*/greeting.py",

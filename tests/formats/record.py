@@ -163,6 +163,25 @@ def groups():
     return codec.write(Document(address, tuple(joined))).hex()
 
 
+def host():
+    """The names and the state of a plain host."""
+    from weave.host.v1.state_pb2 import Container
+    from weave_host import codec
+    from weave_host.core.names import Entry
+
+    container = Container(
+        endpoint="e1",
+        aliases=["web"],
+        ports=[{"protocol": "tcp", "host_address": "127.0.0.1", "host_port": 8080, "port": 80}],
+        added=[{"name": "shop.weave.local", "address": "10.32.0.2"}],
+        removed=[{"name": "web.weave.local", "address": "10.32.0.2"}],
+    )
+    return {
+        "names": codec.write_names([Entry("shop.weave.local", "10.32.0.2", "c1")]).hex(),
+        "state": codec.write_state({"weave-docker/c1/eth0": container}).hex(),
+    }
+
+
 def record():
     history = asyncio.run(ring_with_a_history())
     with tempfile.TemporaryDirectory() as folder:
@@ -175,6 +194,8 @@ def record():
         sample["unsigned hello"] = json.loads(frozen.read_text())["hello"]
     if importlib.util.find_spec("weave_router.multicast"):
         sample["groups"] = groups()
+    if importlib.util.find_spec("weave_host"):
+        sample["host"] = host()
     if (ROOT / "services/sleeve/packets/held.h").exists():
         module = runpy.run_path(str(Path(__file__).with_name("definitions.py")))
         sample["definitions"] = module["definitions"]()

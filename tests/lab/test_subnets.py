@@ -43,7 +43,9 @@ def attached(node, name, words):
     return Container(node, name, [each.partition("/")[0] for each in printed.split()])
 
 
-@pytest.fixture(scope="module", params=["encrypted", pytest.param("fast", marks=pytest.mark.nightly)])
+@pytest.fixture(
+    scope="module", params=["encrypted", pytest.param("fast", marks=pytest.mark.nightly)]
+)
 def containers(request):
     is_fast = request.param == "fast"
     fast = {**RANGES, "WEAVE_FAST_PATH": "auto", "WEAVE_PROGRAMS": str(_PROGRAMS)}

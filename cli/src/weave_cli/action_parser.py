@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from weave_cli import attaching, commands, encryption, leftovers
+from weave_cli import attaching, commands, encryption, host, leftovers
 from weave_cli.status_parts import show_status
 from weave_cli.verbs import add_verb
 from weave_client import Node
@@ -81,7 +81,7 @@ def add_actions(verbs: Any) -> None:
     attach = add_verb(
         verbs,
         "attach",
-        lambda n, a: (attaching.attach(n, a.words, a.interface), 0),
+        lambda n, a: host.announce(n, attaching.attach(n, a.words, a.interface)),
         "add an interface to a running container or network namespace",
     )
     attach.add_argument(
@@ -93,7 +93,7 @@ def add_actions(verbs: Any) -> None:
     detach = add_verb(
         verbs,
         "detach",
-        lambda n, a: (attaching.detach(n, a.target, a.interface), 0),
+        lambda n, a: host.announce(n, attaching.detach(n, a.target, a.interface)),
         "remove the interface that `weave attach` added",
     )
     detach.add_argument("target", metavar="CONTAINER")

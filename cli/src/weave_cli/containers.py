@@ -14,7 +14,7 @@ from weave.types.v1 import types_pb2
 from weave_cli import terminal
 from weave_cli.text import printable
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
-from weave_model.attachment import NODE_CONTAINER_ID
+from weave_model.attachment import DOCKER, NODE_CONTAINER_ID, PODMAN
 
 # Shown characters of a container id.
 _SHORT_ID = 12
@@ -58,29 +58,32 @@ def read(node: Node) -> list[Container]:
     """All that has an address. The host's own comes first."""
     with errors_of("ipam"):
         allocations = node.ipam.List(ipam_pb2.ListRequest(), timeout=ANSWER_TIMEOUT_S).allocations
-    macs = _macs(node)
+    attached = _attachments(node)
     return [
-        Container(
-            each.key.container_id,
-            each.key.interface,
-            macs.get(_identity(each.key), ""),
-            list(each.addresses),
-            each.workload.namespace,
-            each.workload.name,
-        )
+        _container(each, attached.get(_identity(each.key), router_pb2.Attachment()))
         for each in sorted(allocations, key=lambda each: _order(each.key))
     ]
 
 
-def _macs(node: Node) -> dict[tuple[str, str, str], str]:
-    """MAC of each attachment. Empty while the router does not answer, so `ps` still works."""
+def _container(allocation: ipam_pb2.Allocation, attachment: router_pb2.Attachment) -> Container:
+    key = allocation.key
+    workload = attachment.workload if key.network in (DOCKER, PODMAN) else allocation.workload
+    id_ = workload.uid if key.network == DOCKER and workload.uid else key.container_id
+    addresses = list(allocation.addresses)
+    return Container(
+        id_, key.interface, attachment.mac, addresses, workload.namespace, workload.name
+    )
+
+
+def _attachments(node: Node) -> dict[tuple[str, str, str], router_pb2.Attachment]:
+    """By key. Empty while the router does not answer, so `ps` still works."""
     try:
         with errors_of("router"):
             request = router_pb2.ListAttachmentsRequest()
             items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
     except ServiceError:
         return {}
-    return {_identity(item.attachment.key): item.attachment.mac for item in items}
+    return {_identity(item.attachment.key): item.attachment for item in items}
 
 
 def _identity(key: types_pb2.AttachmentKey) -> tuple[str, str, str]:

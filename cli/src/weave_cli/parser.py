@@ -13,6 +13,7 @@ from weave_cli.answers import ask
 from weave_cli.completion import SHELLS, completion, offer_words
 from weave_cli.failure import Unusable
 from weave_cli.formats import FORMATS
+from weave_cli.host import add_dns_verbs
 from weave_cli.migration.parser import add_migration
 from weave_cli.policy_parser import add_policy
 from weave_cli.report import report
@@ -86,6 +87,7 @@ def make_parser() -> tuple[argparse.ArgumentParser, Any]:
     add_policy(verbs)
     add_migration(verbs)
     add_actions(verbs)
+    add_dns_verbs(verbs)
     return parser, verbs
 
 

@@ -8,8 +8,8 @@ from weave_cli.failure import Unusable
 
 _PAGE = "docs/from-weave-net.md"
 _SERVICES = f"the services are started by Kubernetes or by systemd; see {_PAGE}"
-_DOCKER = f"there is no Docker proxy or plugin; use `weave attach CONTAINER`; see {_PAGE}"
-_DNS = "there is no weaveDNS; use the DNS of the cluster or of the hosts"
+_DOCKER = f"there is no Docker proxy; use `docker run --network weave`; see {_PAGE}"
+_DNS = "/etc/hosts is not changed; use `weave dns-add`; see docs/containers.md"
 _BRIDGE = f"pods are connected by routes, not by a bridge; see {_PAGE}"
 _COMMANDS = {
     "launch": _SERVICES,
@@ -28,10 +28,6 @@ _COMMANDS = {
     "env": _DOCKER,
     "config": _DOCKER,
     "docker-tls-args": _DOCKER,
-    "dns-add": _DNS,
-    "dns-remove": _DNS,
-    "dns-lookup": _DNS,
-    "dns-args": _DNS,
     "attach-bridge": _BRIDGE,
     "bridge-type": _BRIDGE,
     "docker-bridge-ip": _BRIDGE,
@@ -40,10 +36,9 @@ _COMMANDS = {
 _OPTIONS = {
     ("expose", "--without-masquerade"): "traffic inside the range is never masqueraded",
     ("expose", ""): "no address is needed: the node already has one, and `weave expose` prints it",
-    ("expose", "-h"): _DNS,
+    ("expose", "-h"): "use `weave dns-add weave:expose -h NAME`",
     ("hide", ""): "no address is needed: the node has one, and `weave hide` prints it",
-    ("status", "dns"): _DNS,
-    ("attach", "--without-dns"): _DNS,
+    ("attach", "--without-dns"): "run `weave dns-remove CONTAINER` afterwards",
     ("attach", "--rewrite-hosts"): _DNS,
     ("attach", "--add-host"): _DNS,
     ("detach", ""): "give one container and no address: the whole interface is removed",

@@ -9,6 +9,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
 from weave_cli.answers import Answers
+from weave_cli.host import ask_host
 from weave_cli.why import group
 from weave_client import Node
 
@@ -18,6 +19,8 @@ def as_json(node: Node, answers: Answers, part: str | None) -> str:
     messages = {each.name: getattr(answers, each.name) for each in dataclasses.fields(answers)}
     if part == "multicast":
         messages[part] = group.read(node)[0]
+    if part == "dns":
+        messages[part] = ask_host(node)
     found = {
         name: MessageToDict(
             message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from weave_cli import encryption, fast_path, lists, multicast, retired, status
+from weave_cli import encryption, fast_path, host, lists, multicast, retired, status
 from weave_cli.answers import ask
 from weave_client import Node
 
@@ -18,8 +18,9 @@ PARTS = {
     "paths": (lists.paths, ("router", "gossip")),
     "encryption": (encryption.encryption, ("router", "gossip")),
     "fastpath": (fast_path.fast_path, ("router",)),
-    # It has questions of its own.
+    # They have questions of their own.
     "multicast": (None, ("gossip",)),
+    "dns": (None, ("gossip",)),
 }
 
 
@@ -33,6 +34,8 @@ def show_status(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
         from weave_cli.status_json import as_json
 
         return as_json(node, answers, arguments.what), int(bool(answers.problems))
+    if arguments.what == "dns":
+        return host.dns_status(node)
     text = render(answers) if render else multicast.status(node, answers)
     # With empty lines around it, as in Weave Net.
     return (f"\n{text}\n" if not arguments.what else text), int(bool(answers.problems))

@@ -11,6 +11,7 @@ import grpc
 
 from weave.cni.v1 import cni_pb2_grpc
 from weave.gossip.v1 import gossip_pb2_grpc
+from weave.host.v1 import host_pb2_grpc
 from weave.ipam.v1 import ipam_pb2_grpc
 from weave.npc.v1 import npc_pb2_grpc
 from weave.router.v1 import router_pb2_grpc
@@ -136,6 +137,11 @@ class Node:
     def cni(self) -> cni_pb2_grpc.CniStub:
         """The interfaces of pods."""
         return cni_pb2_grpc.CniStub(self._channels["cni"])
+
+    @property
+    def host(self) -> host_pb2_grpc.HostStub:
+        """The names of containers. Only plain hosts have this service."""
+        return host_pb2_grpc.HostStub(self._channels["host"])
 
     def _ask(self, call: calls.Call[V]) -> V:
         method: Any = getattr(getattr(self, call.service), call.method)

@@ -17,6 +17,9 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.\-]*")
 NODE_CONTAINER_ID = ContainerId("weave:expose")
 # The network in the conflist of weave-net.
 NETWORK = "weave"
+# Those of the plugins on plain hosts. Only the router has the workloads of their attachments. For
+# Docker the id in the key is random, and the workload's uid is the container's id.
+DOCKER, PODMAN = "weave-docker", "weave-podman"
 # Linux: IFNAMSIZ without the terminating zero.
 MAX_INTERFACE_LENGTH = 15
 # These are entries of /proc/sys/net next to those of the interfaces.

@@ -20,7 +20,8 @@ FORGET_CHECK_S = 60.0
 # Documents without meaning once their writer is gone. Ring documents are not among them: only
 # `remove_peer` removes those.
 PERISHABLE_TOPICS = frozenset(
-    {TOPIC_PEERS, TOPIC_LINKS, TOPIC_REMOVED, "endpoints", "paths", "groups", "pods", "ipam-space"}
+    {TOPIC_PEERS, TOPIC_LINKS, TOPIC_REMOVED}
+    | {"endpoints", "paths", "groups", "names", "pods", "ipam-space"}
 )
 
 

@@ -1,0 +1,21 @@
+# Generated from weave/host/v1/host.proto. Do not edit.
+COMMENTS = {
+    (2,): ' Docker, podman and DNS on a plain host. Caller: the weave command. Kubernetes nodes do not have\n this service, and remote clients cannot call it.\n',
+    (6, 0, 2, 0): ' Returns the names of all reachable hosts, with those of containers that were just attached.\n',
+    (6, 0, 2, 1): ' Adds a name. It lasts as long as its container, or without one until RemoveName. Idempotent.\n Errors: INVALID_ARGUMENT (name, address), NOT_FOUND (container), RESOURCE_EXHAUSTED (too many\n names), FAILED_PRECONDITION (DNS is off).\n',
+    (6, 0, 2, 2): ' Removes the matching names of this host. Idempotent. Errors: those of AddName.\n',
+    (6, 0, 2, 3): " Removes the networks of Docker and podman, podman's plugin, published ports and names, until\n this process is restarted. Containers keep running. Idempotent. Errors: UNAVAILABLE.\n",
+    (4, 0, 2, 0): ' Only this name, with or without the domain. Empty: all.\n',
+    (4, 1, 3, 0, 2, 0): ' "web.weave.local".\n',
+    (4, 1, 3, 0, 2, 1): ' "10.32.0.2".\n',
+    (4, 1, 3, 0, 2, 2): ' The short id. Empty: the name belongs to no container.\n',
+    (4, 1, 2, 1): ' "weave.local". Empty: DNS is off.\n',
+    (4, 1, 2, 2): ' The address of the DNS server.\n',
+    (4, 1, 2, 3): ' One sentence for each part that does not work.\n',
+    (4, 2, 2, 0): " With or without the domain. Empty: the container's own names.\n",
+    (4, 2, 2, 1): ' In addition to those of the container.\n',
+    (4, 2, 2, 2): ' A name, or the beginning of an id. May be empty.\n',
+    (4, 4, 2, 0): ' Empty: any.\n',
+    (4, 4, 2, 1): ' Empty: any.\n',
+    (4, 4, 2, 2): ' Empty: names without a container.\n',
+}

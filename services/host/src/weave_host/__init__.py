@@ -1,0 +1,1 @@
+"""Docker, podman and DNS on a plain host (docs/containers.md)."""

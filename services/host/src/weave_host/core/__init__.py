@@ -1,0 +1,1 @@
+"""Names and port rules, without I/O."""

@@ -1,0 +1,1 @@
+"""The plugin that dockerd calls, and a client of its API."""

@@ -1,0 +1,1 @@
+"""The names of containers in the mesh, and their DNS server."""

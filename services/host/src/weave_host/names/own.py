@@ -1,0 +1,101 @@
+"""The names of this host: those of its containers, with the changes that the user made."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Iterable
+
+from weave.host.v1.state_pb2 import Name
+from weave.router.v1.router_pb2 import Attachment
+from weave_host.containers import Containers
+from weave_host.core.addresses import bare
+from weave_host.core.names import MAX_NAMES, Entry, qualified
+from weave_model.attachment import DOCKER, NODE_CONTAINER_ID
+from weave_model.errors import Absent, Exhausted, Invalid
+
+# A name and an address.
+Pairs = set[tuple[str, str]]
+
+
+class OwnNames:
+    """The empty key and the empty container stand for the names without a container."""
+
+    def __init__(self, containers: Containers, domain: str) -> None:
+        self._containers = containers
+        self._domain = domain
+
+    def entries(self) -> list[Entry]:
+        """All names, in a stable order."""
+        keys = ("", *self._containers.attached)
+        return sorted(Entry(*p, self._id(key)[:12]) for key in keys for p in self._current(key))
+
+    def add(self, container: str, name: str, addresses: Collection[str]) -> None:
+        """See Host.AddName. Raises DomainError."""
+        for key in self._keys(container):
+            names = [name] if name else self._names(key)
+            new = {(n, a) for n in names for a in (*addresses, *self._addresses(key))}
+            if not new:
+                raise Invalid("give a name with -h, and an address or a container")
+            if len(self.entries()) + len(new - self._current(key)) > MAX_NAMES:
+                raise Exhausted(f"a host may have {MAX_NAMES} names: remove some")
+            self._set(key, self._current(key) | new)
+
+    def remove(self, container: str, name: str, addresses: Collection[str]) -> None:
+        """See Host.RemoveName. Raises DomainError."""
+        if not (container or name or addresses):
+            raise Invalid("give a name with -h, an address or a container")
+        for key in self._keys(container):
+            now = self._current(key)
+            gone = {(n, a) for n, a in now if name in ("", n) and (not addresses or a in addresses)}
+            self._set(key, now - gone)
+
+    def _keys(self, word: str) -> list[str]:
+        if not word:
+            return [""]
+        attached = self._containers.attached
+        keys = [key for key in attached if word in self._aliases(key)[:1]]
+        keys = keys or [key for key in attached if self._id(key).startswith(word)]
+        if not keys:
+            raise Absent(f"{word} is neither an address nor a container that `weave ps` lists")
+        if len(set(map(self._id, keys))) > 1:
+            raise Invalid(f"{word} matches more than one container")
+        # The host has a second address, only for multicast.
+        return keys[:1] if self._id(keys[0]) == NODE_CONTAINER_ID else keys
+
+    def _current(self, key: str) -> Pairs:
+        details = self._containers.details[key]
+        return (self._automatic(key) - _pairs(details.removed)) | _pairs(details.added)
+
+    def _set(self, key: str, wanted: Pairs) -> None:
+        details, given = self._containers.details[key], self._automatic(key)
+        for field, pairs in ((details.added, wanted - given), (details.removed, given - wanted)):
+            del field[:]
+            field.extend(Name(name=name, address=address) for name, address in sorted(pairs))
+
+    def _automatic(self, key: str) -> Pairs:
+        return {(name, address) for name in self._names(key) for address in self._addresses(key)}
+
+    def _names(self, key: str) -> list[str]:
+        names = []
+        # `weave attach` also takes process ids and paths.
+        for alias in self._aliases(key):
+            with contextlib.suppress(ValueError):
+                names += [] if alias.isdigit() else [qualified(alias, self._domain)]
+        return names
+
+    def _aliases(self, key: str) -> list[str]:
+        return list(self._containers.details[key].aliases) or [self._attachment(key).workload.name]
+
+    def _addresses(self, key: str) -> list[str]:
+        return list(map(bare, self._attachment(key).addresses))
+
+    def _id(self, key: str) -> str:
+        found = self._attachment(key)
+        return found.workload.uid if found.key.network == DOCKER else found.key.container_id
+
+    def _attachment(self, key: str) -> Attachment:
+        return self._containers.attached[key].attachment if key else Attachment()
+
+
+def _pairs(names: Iterable[Name]) -> Pairs:
+    return {(each.name, each.address) for each in names}

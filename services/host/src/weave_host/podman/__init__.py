@@ -1,0 +1,1 @@
+"""The plugin for netavark, the network back-end of podman."""

@@ -1,0 +1,41 @@
+"""The program that netavark runs: `plugin.py SOCKET VERB [NAMESPACE]`. The service does the work.
+
+It imports only the standard library, because each start of a container waits for it.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import socket
+import sys
+
+_TIMEOUT_S = 180
+
+
+def main(path: str, verb: str = "info", namespace: str = "") -> int:
+    """Prints the answer, and returns the exit status."""
+    try:
+        asked = {} if verb == "info" else json.load(sys.stdin)
+        connection = http.client.HTTPConnection("weave")
+        with socket.socket(socket.AF_UNIX) as connection.sock:
+            connection.sock.settimeout(_TIMEOUT_S)
+            connection.sock.connect(path)
+            connection.request("POST", f"/{verb}", json.dumps({"netns": namespace, "input": asked}))
+            answer = json.load(connection.getresponse())
+    except ValueError as error:
+        answer = {"Err": f"expected JSON: {error}"}
+    except (OSError, http.client.HTTPException) as error:
+        answer = {
+            "Err": f"weave-net does not answer at {path}: {error}; run `weave launch` as root"
+        }
+    if "Err" in answer:
+        json.dump({"error": answer["Err"]}, sys.stdout)
+        return 1
+    if answer:
+        json.dump(answer, sys.stdout)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:4]))

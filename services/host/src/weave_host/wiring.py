@@ -1,0 +1,94 @@
+"""Creates all parts and connects them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from ipaddress import ip_address, ip_network
+from pathlib import Path
+
+from weave.host.v1.host_pb2_grpc import add_HostServicer_to_server
+from weave_host.collector import Collector
+from weave_host.config import Config
+from weave_host.containers import Containers
+from weave_host.core.addresses import NAME_SERVER
+from weave_host.core.names import Table
+from weave_host.docker.daemon import Daemon
+from weave_host.docker.driver import Driver
+from weave_host.jobs import Jobs
+from weave_host.names.mesh import Mesh
+from weave_host.names.own import OwnNames
+from weave_host.names.resolver import Resolver, read_upstreams
+from weave_host.names.server import NameServer
+from weave_host.network import Network
+from weave_host.podman.driver import Podman
+from weave_host.ports import Ports
+from weave_host.service import HostService
+from weave_runtime.background import BackgroundWork
+from weave_runtime.client import connect
+from weave_runtime.http import HttpServer
+from weave_runtime.process import Supervisor
+from weave_runtime.server import Server
+
+
+async def run(config: Config, supervisor: Supervisor) -> None:
+    """Serves until the supervisor says stop. Raises DomainError if it cannot start."""
+    async with contextlib.AsyncExitStack() as stack:
+        gossip, ipam, router = [
+            await stack.enter_async_context(connect(config.run_dir / name / "api.sock"))
+            for name in ("gossip", "ipam", "router")
+        ]
+        domain = config.dns_domain if config.dns else ""
+        network, table, jobs = Network(ipam, router), Table(domain), Jobs(supervisor)
+        containers, collector = Containers(network, Ports(), config.state_dir), Collector(network)
+        docker = Daemon(network, containers, config.dns_domain)
+        podman_socket = config.socket_path.with_name("podman.sock")
+        podman = Podman(network, containers, collector, podman_socket, domain)
+        own, mesh = OwnNames(containers, domain), Mesh(gossip, table)
+        containers.listeners.append(lambda: mesh.set_own(own.entries() if domain else []))
+
+        resets = [docker.reset, podman.reset] if config.docker else [podman.reset]
+        service = HostService(containers, own, table, mesh, jobs.problems, resets, BackgroundWork())
+        server = Server(config.socket_path, group=config.socket_group, ready=str)
+        server.add(add_HostServicer_to_server, service)
+        await stack.enter_async_context(server)
+        if config.http_addr:
+            http = HttpServer(config.http_addr, ready=str, warnings=lambda: jobs.problems)
+            await stack.enter_async_context(http)
+
+        jobs.repeat("containers", containers.refresh)
+        jobs.repeat("unused addresses", collector.collect, 10)
+        jobs.repeat("own names", mesh.publish, 0.1)
+        jobs.repeat("podman's plugin", podman.serve)
+        jobs.repeat("podman's network", podman.install, 30)
+        if config.docker:
+            jobs.repeat("Docker's plugin", Driver(network, containers, collector).serve)
+            jobs.repeat("Docker's events", docker.follow, 0.5)
+            jobs.repeat("Docker's network", docker.arrange)
+        if domain:
+            supervisor.start("peers", mesh.follow_peers())
+            supervisor.start("names", mesh.follow_documents())
+            _start_dns(jobs, Resolver(table, mesh.is_complete), network, containers, docker)
+        await supervisor.stopped()
+
+
+def _start_dns(
+    jobs: Jobs, resolver: Resolver, network: Network, containers: Containers, docker: Daemon
+) -> None:
+    def is_allowed(client: str) -> bool:
+        # Answers to these addresses never leave the host, so a forged source learns nothing.
+        if client == NAME_SERVER or client in containers.addresses:
+            return True
+        address = ip_address(client)
+        return address.is_loopback or any(address in bridge for bridge in docker.bridges)
+
+    async def configure() -> None:
+        resolver.upstreams = read_upstreams(Path("/etc/resolv.conf"))
+        resolver.ranges = [ip_network(each.universe) for each in await network.families()]
+
+    async def serve() -> None:
+        async with NameServer(resolver, is_allowed).listening(NAME_SERVER, 53):
+            await asyncio.Future()
+
+    jobs.repeat("DNS settings", configure, 5)
+    jobs.repeat("DNS", serve)
