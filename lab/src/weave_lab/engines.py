@@ -104,6 +104,8 @@ class Docker:
             process.send(number)
             process.wait_gone(_TIMEOUT_S)
             process.reap()
+            # The next dockerd would take a zombie for a running daemon.
+            shell(self.node, "rm -f /run/docker.pid")
 
     def _install(self) -> None:
         root = _fetch("unpack-debian-packages", self.release, "docker.io")

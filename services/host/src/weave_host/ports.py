@@ -74,6 +74,10 @@ class Ports:
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, forward.protocol == "tcp")
         try:
             held.bind((forward.host_address, forward.host_port))
+            if forward.protocol == "tcp":
+                # Linux lets others share the port until a socket has listened there.
+                held.listen()
+                held.shutdown(socket.SHUT_RD)
         except OSError as error:
             held.close()
             where = f"{forward.host_port}/{forward.protocol} at {forward.host_address}"
