@@ -23,6 +23,7 @@ import h11
 from weave_cli import containers, formats, terminal
 from weave_cli.answers import ask
 from weave_cli.failure import Failure
+from weave_cli.sidecar import peers
 from weave_cli.status_parts import PARTS, show_status
 from weave_client import RUN_DIR, Node, ServiceError
 from weave_model.errors import DomainError
@@ -131,8 +132,11 @@ async def _serve(config: Config) -> None:
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    async with StatusServer(config):
+    async with StatusServer(config), asyncio.TaskGroup() as tasks:
+        # A plain host has no container `weave`.
+        serving = tasks.create_task(peers.serve(config.run_dir))
         await stop.wait()
+        serving.cancel()
 
 
 if __name__ == "__main__":

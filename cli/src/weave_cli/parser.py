@@ -139,11 +139,13 @@ def _add_why(verbs: Any) -> None:
     asked = add_verb(
         verbs,
         "why",
-        lambda n, a: why(n, a.source, a.destination, a.port, is_live=a.live, run_dir=a.run_dir),
+        lambda n, a: why(
+            n, a.source, a.destination, a.port, is_live=a.live, run_dir=a.run_dir, is_final=a.here
+        ),
         "find out why a connection fails. Exit status 0: no fault, 1: a fault, 2: no answer",
         is_long=True,
     )
-    ends = "namespace/pod, an address, a node, or outside"
+    ends = "namespace/pod, a container, an address, a node, or outside"
     asked.add_argument("source", metavar="FROM", help=ends)
     asked.add_argument("destination", metavar="TO", help=f"{ends}; or a multicast group")
     asked.add_argument(
@@ -154,6 +156,7 @@ def _add_why(verbs: Any) -> None:
         action="store_true",
         help="begin a connection in the pod FROM, and show each chain that its packets meet",
     )
+    asked.add_argument("--here", action="store_true", help="do not pass the question on")
     add_verb(
         verbs,
         "verify",

@@ -10,6 +10,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_cli.sidecar import peers
 from weave_cli.sidecar.migration import Migration
 from weave_cli.sidecar.observer import Observer
 from weave_cli.sidecar.scheduling import Scheduling
@@ -76,6 +77,7 @@ async def run(config: Config) -> int:
             supervisor.start("story", observer.tell_story())
             supervisor.start("taint", scheduling.run())
             supervisor.start("migration", migration.run())
+            supervisor.start("peers", peers.serve(config.run_dir))
             await supervisor.stopped()
             await supervisor.close()
     if not supervisor.has_failed:

@@ -1,4 +1,4 @@
-"""Follows what the nodes publish in the mesh about their paths and pods."""
+"""Follows what the nodes publish in the mesh about their paths, pods and problems."""
 
 from __future__ import annotations
 
@@ -6,12 +6,15 @@ import asyncio
 import zlib
 from collections.abc import Mapping
 from contextlib import aclosing
+from typing import Any
 
+import msgspec
 from google.protobuf.message import DecodeError
 
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave.npc.v1 import documents_pb2 as npc_documents_pb2
 from weave.router.v1 import documents_pb2 as router_documents_pb2
+from weave_cli.web import problems
 from weave_cli.web.model import Pod
 from weave_cli.web.reading import Documents
 from weave_client import AsyncNode, NotAnswering
@@ -39,10 +42,16 @@ class Follower:
         # Compressed: the pods of a large cluster take some ten megabytes.
         self._pods: dict[str, bytes] = {}
         self._counts: dict[str, int] = {}
+        self._problems: dict[str, problems.Published] = {}
+        self._kept: dict[str, list[dict[str, Any]]] = {
+            _PATHS: [self._paths],
+            _PODS: [self._pods, self._counts],
+            problems.TOPIC: [self._problems],
+        }
 
     def documents(self) -> Documents:
         """What the nodes publish now."""
-        return Documents(self._paths, self._counts)
+        return Documents(self._paths, self._counts, self._problems)
 
     def pods(self, peer: str) -> tuple[Pod, ...]:
         """The pods that a node publishes."""
@@ -52,7 +61,7 @@ class Follower:
         """Follows until it is cancelled."""
         gossip = await self._gossip()
         async with asyncio.TaskGroup() as tasks:
-            for topic in (_PATHS, _PODS):
+            for topic in self._kept:
                 tasks.create_task(self._follow(gossip, topic))
 
     async def _gossip(self) -> gossip_pb2_grpc.GossipAsyncStub:
@@ -68,7 +77,7 @@ class Follower:
             async for state in states:
                 self._take(topic, {peer: state.items[peer] for peer in state.changed})
                 for peer in state.removed:
-                    for kept in (self._paths,) if topic == _PATHS else (self._pods, self._counts):
+                    for kept in self._kept[topic]:
                         kept.pop(peer, None)
 
     def _take(self, topic: str, payloads: Mapping[str, bytes]) -> None:
@@ -76,10 +85,12 @@ class Follower:
             try:
                 if topic == _PATHS:
                     self._paths[peer] = router_documents_pb2.Paths.FromString(payload)
+                elif topic == problems.TOPIC:
+                    self._problems[peer] = msgspec.json.decode(payload, type=problems.Published)
                 else:
                     self._counts[peer] = len(_read_pods(payload))
                     self._pods[peer] = payload
-            except (DecodeError, ValueError, zlib.error):
+            except (DecodeError, msgspec.DecodeError, RecursionError, ValueError, zlib.error):
                 # A newer release may write it in another way. npc and router report it.
                 continue
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -21,7 +22,7 @@ from weave_cli.web.access import Access, Pace
 from weave_cli.web.cluster_flows import cluster_flows
 from weave_cli.web.documents import Follower
 from weave_cli.web.model import Cluster, Pod
-from weave_cli.web.reading import Documents, read
+from weave_cli.web.reading import read
 from weave_cli.why.command import why
 from weave_client import Allocation, AsyncNode, Flows, ServiceError, Verdict, errors_of
 from weave_model.attachment import NODE_CONTAINER_ID
@@ -65,7 +66,7 @@ class NodeSource:
         problems = {name: reason for name, reason in zip(services, reasons, strict=True) if reason}
         answers = Answers(**self._answers, problems=problems)
         documents = self._documents.documents()
-        return read(answers, Documents(documents.paths, self._own_count() | dict(documents.pods)))
+        return read(answers, replace(documents, pods=self._own_count() | dict(documents.pods)))
 
     def flows(self) -> AsyncIterator[Flows]:
         """New and blocked connections. Raises Failure and ServiceError."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
 from weave_cli.answers import Answers
 from weave_cli.web.model import Cluster, Limit, Problem
@@ -11,10 +12,46 @@ from weave_cli.web.model import Cluster, Limit, Problem
 UNREACHABLE = "the node is unreachable"
 # A peer can write thousands of documents, and a cluster can have as many faulty policies.
 _MAX_EACH = 20
+_MAX_LETTERS = 500
+TOPIC = "problems-1"
 
 
-def problems(answers: Answers, cluster: Cluster) -> Iterator[Problem]:
+@dataclass(frozen=True, slots=True)
+class Published:
+    """The document of a node in the mesh, as JSON."""
+
+    # After a rollback the document stays, but nothing updates it.
+    build: str
+    problems: tuple[Problem, ...]
+
+
+def problems(
+    answers: Answers, cluster: Cluster, published: Mapping[str, Published]
+) -> Iterator[Problem]:
     """Those of this node first, then those of the others."""
+    yield from _own(answers)
+    yield from _others(cluster)
+    gossip = answers.gossip
+    # Services that are started by hand publish none.
+    if gossip is None or not published:
+        return
+    for peer in gossip.peers:
+        if not peer.reachable or peer.name == gossip.name:
+            continue
+        name, told = peer.nickname or peer.name, published.get(peer.name)
+        if told is None or told.build != peer.software_version:
+            yield Problem(name, "the node does not report its problems: it starts, or is older")
+            continue
+        for each in told.problems[:_MAX_EACH]:
+            yield Problem(name, f"{each.part}: {each.text}"[:_MAX_LETTERS])
+
+
+def to_publish(answers: Answers) -> tuple[Problem, ...]:
+    """The first problems of this node's services."""
+    return tuple(Problem(p.part, p.text[:_MAX_LETTERS]) for p in _own(answers))[:_MAX_EACH]
+
+
+def _own(answers: Answers) -> Iterator[Problem]:
     own = [
         *(
             Problem(service, reason.removeprefix(f"{service}: "))
@@ -30,7 +67,6 @@ def problems(answers: Answers, cluster: Cluster) -> Iterator[Problem]:
         # cni-shim also repeats the reasons of the services that it needs.
         if not any(problem.text in reason for problem in own):
             yield Problem("cni", reason)
-    yield from _others(cluster)
 
 
 def _mesh(answers: Answers) -> Iterator[Problem]:

@@ -11,7 +11,7 @@ from weave.router.v1 import documents_pb2, router_pb2
 from weave_cli.answers import Answers
 from weave_cli.states import path_kind, path_state
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Path, Ring
-from weave_cli.web.problems import problems
+from weave_cli.web.problems import Published, problems
 from weave_model.prefix import Prefix
 
 # Of a fraction of the range. A /24 in a /12 has 0.00024.
@@ -25,6 +25,7 @@ class Documents:
     paths: Mapping[str, documents_pb2.Paths] = field(default_factory=dict)
     # The number of pods.
     pods: Mapping[str, int] = field(default_factory=dict)
+    problems: Mapping[str, Published] = field(default_factory=dict)
 
 
 def read(answers: Answers, documents: Documents) -> Cluster:
@@ -38,7 +39,7 @@ def read(answers: Answers, documents: Documents) -> Cluster:
         limits=tuple(_limits(documents.paths, nodes)),
         rings=tuple(map(_ring, answers.ipam.families)) if answers.ipam else (),
     )
-    return replace(cluster, problems=tuple(problems(answers, cluster)))
+    return replace(cluster, problems=tuple(problems(answers, cluster, documents.problems)))
 
 
 def _nodes(gossip: gossip_pb2.GetStatusResponse, pods: Mapping[str, int]) -> tuple[Node, ...]:

@@ -15,6 +15,7 @@ from weave_cli.why import (
     listener,
     offline,
     outdated,
+    passing,
     pod,
     services,
     tracing,
@@ -35,17 +36,22 @@ def why(
     *,
     is_live: bool = False,
     run_dir: Path | None = None,
+    is_final: bool = False,
 ) -> tuple[str, int]:
     """The steps of a connection and the conclusion. Exit status 1: something stops it.
 
     `run_dir`: that of `node`, if this process runs there and so can read its kernel.
+    `is_final`: the question is not passed on to another node.
     """
     if group.is_group(destination):
         return _answer_for_group(node, source, destination, port, is_live=is_live)
     asked = (source, destination), *traffic.parse(port)
     question = " ".join(filter(None, ("weave why", source, destination, port)))
     try:
-        return _answer(node, read(node, *asked, is_live=is_live), question, is_live=is_live)
+        case = read(node, *asked, is_live=is_live)
+        # No other node may make a pod send a datagram to a program.
+        told = None if is_final or is_live else _passed_on(node, case, source, destination, port)
+        return told or _answer(node, case, question, is_live=is_live)
     except RouterDown as down:
         # A router that this user may not ask is not down.
         if run_dir is None or "no permission" in str(down):
@@ -54,6 +60,24 @@ def why(
             case = read(kernel, *asked, is_live=is_live)
             case = replace(case, is_offline=True, hop=offline.hop(case))
             return _answer(kernel, case, question, is_live=is_live)
+
+
+def _passed_on(node: Node, case: Case, *words: str) -> tuple[str, int] | None:
+    """The answer of the node of an end, if this node has none. Raises Unusable."""
+    # The node of the source chooses the pod behind a Service.
+    is_service = case.translation is not None and case.translation.end.place is Place.OUTSIDE
+    if case.is_here and not (is_service and case.source.place is Place.REMOTE_POD):
+        return None
+    silent: list[str] = []
+    for peer in dict.fromkeys(end.peer for end in case.ends[: 1 if is_service else 2] if end.peer):
+        name = nickname(case.answers, peer)
+        if answer := passing.ask(node, peer, *words):
+            if answer.status not in (0, 1):
+                raise Unusable(printable(f"{name}: {answer.text}"))
+            lines = [*silent, f"{name} answers:", *answer.text.splitlines()]
+            return "\n".join(map(printable, lines)), answer.status
+        silent.append(f"{name} does not answer.")
+    return None
 
 
 def _answer_for_group(node: Node, *words: str, is_live: bool) -> tuple[str, int]:

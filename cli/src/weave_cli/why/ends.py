@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Sequence
 
 from weave_cli.answers import Answers
@@ -24,19 +25,16 @@ class Ends:
 
     def addresses(self, word: str) -> list[Prefix]:
         """All addresses of a pod of this node, a node, `outside`, or the address itself. Empty: a
-        pod that this node does not have. Raises Unusable."""
+        pod or container that this node does not have."""
         if word == "outside":
             return list(OUTSIDE.values())
-        if "/" in word:
-            named = (pod for pod in self._pods if name_of(pod) == word)
-            return [Prefix.parse(text) for pod in named for text in pod.attachment.addresses]
-        try:
-            return [Prefix.parse(word)]
-        except ValueError:
-            pass
-        if found := self._node_addresses(word):
-            return found
-        raise Unusable(f"{word!r} is neither namespace/pod nor an address, a node or 'outside'")
+        if "/" not in word:
+            with contextlib.suppress(ValueError):
+                return [Prefix.parse(word)]
+            if found := self._node_addresses(word):
+                return found
+        named = (pod for pod in self._pods if word and name_of(pod) == word)
+        return [Prefix.parse(text) for pod in named for text in pod.attachment.addresses]
 
     def find(self, address: Prefix) -> End:
         """The pod or node with this address."""

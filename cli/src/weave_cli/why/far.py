@@ -53,7 +53,9 @@ def ask(node: Node, end: End, other: End, *, is_bound: bool) -> Far | None:
 
 def find(node: Node, peers: Collection[str], pod: str) -> tuple[list[Prefix], set[str]]:
     """The addresses of the pod with this name, and the peers that have not answered."""
-    question, silent = inspection_pb2.InspectionQuestion(pod=pod), set(peers)
+    # A container has an empty namespace.
+    name = pod if pod.find("/") > 0 else f"/{pod}"
+    question, silent = inspection_pb2.InspectionQuestion(pod=name), set(peers)
     with contextlib.closing(_answers(node, peers, question, _ANSWER_S)) as answers:
         for peer, answer in answers:
             silent.discard(peer)

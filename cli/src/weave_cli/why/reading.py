@@ -34,7 +34,10 @@ def read(
         request = router_pb2.ListAttachmentsRequest()
         items = node.router.ListAttachments(request, timeout=ANSWER_TIMEOUT_S).items
     ends = Ends(answers, items)
-    known = [ends.addresses(word) for word in words]
+    # npc knows pods by name, but no containers.
+    known = [
+        ends.addresses(w) or ([] if "/" in w else on_other_nodes(node, answers, w)) for w in words
+    ]
     policies, problem = _policies(node, answers, _asked(words, known), protocol, port)
     if policies is not None:
         told = policies.source_address, policies.destination_address
@@ -91,6 +94,9 @@ def on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
         return addresses
     names = ", ".join(sorted(nickname(answers, peer) for peer in silent))
     reason = f"; no answer came from the router of {names}" if silent else ""
+    if "/" not in pod:
+        others = "an address, a container, a node or 'outside'"
+        raise Unusable(f"{pod!r} is neither namespace/pod nor {others}{reason}")
     advice = "check its name, or use its address. Routers of older releases resolve no names"
     raise Unusable(f"found no pod {pod}{reason}: {advice}")
 

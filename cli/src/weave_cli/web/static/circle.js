@@ -74,9 +74,10 @@ function pathText(state, path, from, to) {
     path.loss_percent ? `${path.loss_percent} % lost` : "",
   ];
   const way = hasFailed ? "no path" : path.via ? `relay ${nameOf(state, path.via)}` : path.kind;
+  // Short lines, because the text of the next path is near.
   return svg`
     <g class="path" transform="translate(${(from.x + to.x) / 2} ${(from.y + to.y) / 2})">
-      <text dy="-0.3em">${way}</text><text dy="0.9em">${details.filter(Boolean).join(", ")}</text>
+      ${[way, ...details].filter(Boolean).map((text, row) => svg`<text dy="${1.2 * row - 0.9}em">${text}</text>`)}
     </g>`;
 }
 

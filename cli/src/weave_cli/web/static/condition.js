@@ -3,7 +3,15 @@
 export function conditions(state) {
   const paths = new Map(state.paths.map((path) => [path.peer, path]));
   const narrow = new Set(state.limits.flatMap((limit) => [limit.source, limit.destination]));
-  return new Map(state.nodes.map((node) => [node.peer, condition(node, paths.get(node.peer), narrow)]));
+  const names = new Set(state.nodes.map((node) => node.name));
+  const own = state.nodes.find((node) => node.is_self)?.name;
+  // Any other part is a service of this node.
+  const troubled = new Set(state.problems.map(({ part }) => (names.has(part) ? part : own)));
+  return new Map(state.nodes.map((node) => {
+    const found = condition(node, paths.get(node.peer), narrow);
+    const isTroubled = found.kind === "good" && troubled.has(node.name);
+    return [node.peer, isTroubled ? { kind: "fair", word: `${found.word}, with a problem` } : found];
+  }));
 }
 
 function condition(node, path, narrow) {

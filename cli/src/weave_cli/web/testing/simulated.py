@@ -92,7 +92,7 @@ class SimulatedCluster:
             ),
             rings=self._rings,
         )
-        return replace(cluster, problems=tuple(problems(Answers(), cluster)))
+        return replace(cluster, problems=tuple(problems(Answers(), cluster, {})))
 
     async def flows(self) -> AsyncIterator[Flows]:
         """Some connections each second, as npc reports them."""
