@@ -143,9 +143,9 @@ api:
     administrators: []
 
 web:
-  # Runs the web UI for the whole cluster in one pod. It only reads, and `kubectl port-forward` opens it. Needs api.remote.
+  # Runs the web UI for the whole cluster in one pod. It only reads, and `kubectl weave web` opens it. The agents serve it on TCP 6790, with mutual TLS.
   enabled: false
-  # An existing Secret with the certificate of a remote client that is not an administrator: `tls.crt`, `tls.key` and `ca.crt`.
+  # Only with api.remote: an existing Secret with the certificate of a remote client that is not an administrator: `tls.crt`, `tls.key` and `ca.crt`.
   existingSecret: ""
 
 log:

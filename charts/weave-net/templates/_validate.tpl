@@ -66,11 +66,11 @@
 {{- if and (not .Values.api.remote.enabled) .Values.api.remote.existingSecret }}
 {{- fail (printf "api.remote.existingSecret=%s with api.remote.enabled=false: the Secret would not be used; set api.remote.enabled=true, or leave the name empty." .Values.api.remote.existingSecret) }}
 {{- end }}
-{{- if and .Values.web.enabled (not .Values.api.remote.enabled) }}
-{{- fail "web.enabled=true with api.remote.enabled=false: the page could ask no node; set api.remote.enabled=true." }}
+{{- if and .Values.web.enabled .Values.web.existingSecret (not .Values.api.remote.enabled) }}
+{{- fail "web.enabled=true with api.remote.enabled=false: no node would accept web.existingSecret; leave that name empty, or set api.remote.enabled=true." }}
 {{- end }}
-{{- if and .Values.web.enabled (not .Values.web.existingSecret) }}
-{{- fail "web.enabled=true without web.existingSecret: the page has no certificate; set it to the name of a Secret with tls.crt, tls.key and ca.crt." }}
+{{- if and .Values.web.enabled .Values.api.remote.enabled (not .Values.web.existingSecret) }}
+{{- fail "web.enabled=true without web.existingSecret: with api.remote.enabled=true the page needs a certificate of your CA; set it to the name of a Secret with tls.crt, tls.key and ca.crt." }}
 {{- end }}
 {{- if and (not .Values.web.enabled) .Values.web.existingSecret }}
 {{- fail (printf "web.existingSecret=%s with web.enabled=false: the Secret would not be used; set web.enabled=true, or leave the name empty." .Values.web.existingSecret) }}

@@ -298,13 +298,13 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- end }}
-        {{- if .Values.api.remote.enabled }}
+        {{- if or .Values.api.remote.enabled .Values.web.enabled }}
         - name: remote
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [python3, -m, weave_remote]
           env:
-            {{- with .Values.api.remote.administrators }}
+            {{- with and .Values.api.remote.enabled .Values.api.remote.administrators }}
             - {name: WEAVE_REMOTE_ADMINISTRATORS, value: {{ join "," . | quote }}}
             {{- end }}
             {{- include "weave-net.commonEnv" . | nindent 12 }}
@@ -388,6 +388,14 @@ spec:
         # Optional, so that the network does not wait for this Secret. Until it is there, clients are refused.
         - name: remote-certificates
           secret: {secretName: {{ .Values.api.remote.existingSecret | quote }}, defaultMode: 0440, optional: true}
+        {{- else if .Values.web.enabled }}
+        # The page fills this Secret when it starts.
+        - name: remote-certificates
+          secret:
+            secretName: {{ .Values.name }}-web-certificates
+            items: [{key: ca.crt, path: ca.crt}, {key: node.crt, path: tls.crt}, {key: node.key, path: tls.key}]
+            defaultMode: 0440
+            optional: true
         {{- end }}
         {{- if .Values.mesh.secret.enabled }}
         - {name: mesh-secret, secret: {secretName: {{ include "weave-net.secretName" . | quote }}, defaultMode: 0440}}

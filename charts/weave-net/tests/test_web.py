@@ -62,3 +62,16 @@ def test_page_is_not_an_agent() -> None:
 
     chosen, labels = agents["selector"]["matchLabels"], web["template"]["metadata"]["labels"]
     assert not chosen.items() <= labels.items()
+
+
+def test_page_alone_renders_no_key_and_may_use_only_its_own_secret() -> None:
+    name = "weave-net-web-certificates"
+    rendered = render({"web": {"enabled": True}, "api": {"remote": {"administrators": ["a"]}}})
+
+    own = {each["kind"]: each for each in rendered if each["metadata"]["name"] == name}
+    agents = str([each for each in rendered if each["kind"] == "DaemonSet"])
+    assert not own["Secret"].keys() & {"data", "stringData"}
+    assert [rule["resourceNames"] for rule in own["Role"]["rules"]] == [[name]]
+    assert "node.key" in agents
+    assert "page.key" not in agents
+    assert "ADMINISTRATORS" not in agents

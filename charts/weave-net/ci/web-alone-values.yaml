@@ -1,0 +1,1 @@
+web: {enabled: true}
