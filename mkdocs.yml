@@ -26,6 +26,7 @@ nav:
       - observe.md
   - Repair:
       - troubleshooting.md
+      - kubectl.md
       - why.md
       - recovery.md
   - Reference:

@@ -13,7 +13,7 @@ from weave_cli.failure import Failure
 from weave_client import End, Flow, Flows, Node, NotAnswering
 
 FORMATS = ("text", "json")
-_COLUMNS = (
+COLUMNS = (
     *("TIME", "STATE", "COUNT", "BYTES", "DIRECTION", "PROTOCOL"),
     *("FROM", "TO", "SERVICE", "POLICY"),
 )
@@ -59,9 +59,9 @@ def _are_complete(node: Node) -> bool:
 
 def _print(parts: Iterator[Flows], output: str) -> None:
     columns = text.Columns()
-    header: list[Sequence[str]] = [_COLUMNS]
+    header: list[Sequence[str]] = [COLUMNS]
     for part in parts:
-        rows = [*header, *map(_row, part.flows)]
+        rows = [*header, *map(row, part.flows)]
         header = []
         for line in map(_json, part.flows) if output == "json" else columns.lines(rows):
             terminal.say(line)
@@ -74,7 +74,8 @@ def _json(flow: Flow) -> str:
     return json.dumps(asdict(flow) | {"time": time})
 
 
-def _row(flow: Flow) -> Sequence[str]:
+def row(flow: Flow) -> Sequence[str]:
+    """The cells below COLUMNS."""
     return (
         f"{flow.time.astimezone():%H:%M:%S}" if flow.time else _NONE,
         flow.state,

@@ -1,42 +1,164 @@
-"""Reads a cluster through kubectl, which knows every kind of kubeconfig and login."""
+"""Reaches a cluster through kubectl, which knows every kind of kubeconfig and login."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import subprocess
-from typing import Any
+import tempfile
+import threading
+from collections.abc import Callable, Sequence
+from typing import IO, Any, NamedTuple
 
 from weave_cli.failure import Unusable
 from weave_cli.text import printable
 
 _TIMEOUT_S = 300
 _UNKNOWN_KIND = "the server doesn't have a resource type"
+_EXITED = "command terminated with exit code"
+# `kubectl exec` passes no signal on, but the standard input ends with it. The first line is the
+# input of the program.
+_LEASH = """
+import io, json, os, signal, sys, threading, time
+sys.stdin = io.TextIOWrapper(io.BytesIO(json.loads(sys.stdin.readline()).encode()))
+def leash():
+    os.read(0, 1)
+    os.kill(os.getpid(), signal.SIGINT)
+    time.sleep(2)
+    os._exit(130)
+threading.Thread(target=leash, daemon=True).start()
+exec(sys.argv.pop(1))
+"""
+
+OnLine = Callable[[str], None]
+
+
+class Done(NamedTuple):
+    """A program that has ended."""
+
+    status: int
+    out: str
+    err: str
+
+    @property
+    def cause(self) -> str:
+        """The last line of its errors. That of the API server names a missing right."""
+        last = self.err.strip().rpartition("\n")[2].removeprefix("ERROR: ")
+        return printable(last) or f"exit status {self.status}"
 
 
 class Kubectl:
-    """Has the rights of the user."""
+    """Has the rights of the user. Its methods raise Unusable, and any thread may call them."""
 
-    def __init__(self, kubeconfig: str = "", context: str = "") -> None:
-        given = {"kubeconfig": kubeconfig, "context": context}
-        self._options = [f"--{name}={value}" for name, value in given.items() if value]
+    def __init__(self, kubeconfig: str = "", context: str = "", user: str = "") -> None:
+        self._given = {"kubeconfig": kubeconfig, "context": context, "as": user}
+        self._running: set[subprocess.Popen[str]] = set()
+        self.closed = threading.Event()
 
-    def objects(self, kind: str, namespace: str = "", name: str = "") -> list[dict[str, Any]]:
-        """The objects of a kind. None if the cluster does not define it. Raises Unusable."""
-        words = ["kubectl", *self._options, "get", kind, "--output=json"]
+    def another(self) -> Kubectl:
+        """One for the same cluster, which is not closed."""
+        return Kubectl(*self._given.values())
+
+    def close(self) -> None:
+        """Ends all calls, also later ones."""
+        self.closed.set()
+        for process in self._running.copy():
+            process.kill()
+
+    def objects(
+        self, kind: str, namespace: str = "", name: str = "", labels: str = ""
+    ) -> list[dict[str, Any]]:
+        """The objects of a kind. None if the cluster does not define it."""
+        words = ["get", kind, "--output=json"]
         words.append(f"--namespace={namespace}" if namespace else "--all-namespaces")
         if name:
             words.append(f"--field-selector=metadata.name={name}")
+        if labels:
+            words.append(f"--selector={labels}")
         try:
-            done = subprocess.run(
-                words, capture_output=True, encoding="utf-8", check=False, timeout=_TIMEOUT_S
+            return list(json.loads(self.run(*words))["items"])
+        except Unusable as error:
+            if _UNKNOWN_KIND in str(error):
+                return []
+            raise
+
+    def run(
+        self,
+        *words: str,
+        stdin: str = "",
+        timeout_s: float = _TIMEOUT_S,
+        on_line: OnLine | None = None,
+    ) -> str:
+        """The output. With `on_line`, that gets each line instead, and there is no time limit."""
+        done = self._call(words, stdin, timeout_s, on_line)
+        if done.status:
+            raise Unusable(f"kubectl {' '.join(words[:2])}: {done.cause}")
+        return done.out
+
+    def python(
+        self,
+        where: Sequence[str],
+        *program: str,
+        stdin: str = "",
+        timeout_s: float,
+        on_line: OnLine | None = None,
+    ) -> Done:
+        """Runs source text with arguments in a container. It ends when this process does."""
+        words = ["exec", *where, "--stdin", "--", "python3", "-c", _LEASH, *program]
+        done = self._call(words, f"{json.dumps(stdin)}\n", timeout_s, on_line)
+        if done.status and _EXITED not in done.err:
+            raise Unusable(f"kubectl exec: {done.cause}")
+        return done._replace(err=done.err.partition(_EXITED)[0])
+
+    def _call(
+        self, words: Sequence[str], stdin: str, timeout_s: float, on_line: OnLine | None
+    ) -> Done:
+        lines: list[str] = []
+        is_late = threading.Event()
+
+        def give_up() -> None:
+            is_late.set()
+            process.kill()
+
+        timer = threading.Timer(timeout_s, give_up)
+        with tempfile.TemporaryFile() as errors, self._start(words, errors) as process:
+            assert process.stdin
+            assert process.stdout
+            try:
+                self._running.add(process)
+                if self.closed.is_set():
+                    raise Unusable("interrupted")
+                if not on_line:
+                    timer.start()
+                # kubectl may have failed already.
+                with contextlib.suppress(BrokenPipeError):
+                    print(stdin, end="", file=process.stdin, flush=True)
+                    if words[0] != "exec":
+                        process.stdin.close()
+                for line in process.stdout:
+                    (on_line or lines.append)(line)
+                status = process.wait()
+            finally:
+                timer.cancel()
+                process.kill()
+                self._running.discard(process)
+                with contextlib.suppress(BrokenPipeError):
+                    process.stdin.close()
+            if is_late.is_set():
+                raise Unusable(f"kubectl {' '.join(words[:2])}: no answer in {timeout_s:g} s")
+            errors.seek(0)
+            return Done(status, "".join(lines), errors.read().decode(errors="replace"))
+
+    def _start(self, words: Sequence[str], errors: IO[bytes]) -> subprocess.Popen[str]:
+        options = [f"--{name}={value}" for name, value in self._given.items() if value]
+        try:
+            return subprocess.Popen(
+                ["kubectl", *options, *words],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                encoding="utf-8",
+                errors="replace",
             )
         except OSError as error:
             raise Unusable(f"this command needs kubectl in PATH: {error.strerror}") from error
-        except subprocess.TimeoutExpired as error:
-            raise Unusable(f"kubectl get {kind}: no answer in {_TIMEOUT_S} s") from error
-        if not done.returncode:
-            return list(json.loads(done.stdout)["items"])
-        if _UNKNOWN_KIND in done.stderr:
-            return []
-        cause = done.stderr.strip().rpartition("\n")[2]
-        raise Unusable(f"kubectl get {kind}: {printable(cause)}")

@@ -22,9 +22,9 @@ from weave_model.usable import parse_range
 _PROGRAMS = {"kube-controller-manager", "kube-proxy"}
 
 
-def run(arguments: argparse.Namespace) -> tuple[str, int]:
+def run(arguments: argparse.Namespace, kubectl: Kubectl | None = None) -> tuple[str, int]:
     """The text and the exit status. Raises Unusable."""
-    kubectl = Kubectl(arguments.kubeconfig, arguments.context)
+    kubectl = kubectl or Kubectl(arguments.kubeconfig, arguments.context)
     if arguments.question == "status":
         return status(_read_cluster(kubectl)), 0
     previous, wanted = _ranges("--from", arguments.old), _ranges("--range", arguments.range)

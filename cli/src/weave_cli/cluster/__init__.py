@@ -1,0 +1,1 @@
+"""`kubectl weave`: the whole cluster from a machine with only a kubeconfig."""

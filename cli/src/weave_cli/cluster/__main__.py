@@ -1,0 +1,49 @@
+"""The command `kubectl-weave`, which kubectl runs as a plugin."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import Sequence
+
+from weave_cli.cluster.agents import Agents
+from weave_cli.cluster.parser import common_options, make_parser
+from weave_cli.failure import Failure
+from weave_cli.kubectl import Kubectl
+from weave_cli.migration import command as migration
+from weave_cli.terminal import say, warn
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Runs one command and returns its exit status."""
+    common, words = common_options().parse_known_args(argv)
+    if not words or words[0] == "help":
+        words = [*words[1:], "--help"]
+    options = make_parser().parse_args(words)
+    vars(options).update({name: value for name, value in vars(common).items() if value})
+    for each in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(each) is signal.SIG_DFL:
+            signal.signal(each, signal.default_int_handler)
+    kubectl = Kubectl(options.kubeconfig, options.context, options.user)
+    try:
+        if options.command != "migration":
+            return int(options.ask(Agents(kubectl, options), options))
+        text, status = migration.run(options, kubectl)
+        say(text)
+    except KeyboardInterrupt:
+        return 130
+    except BrokenPipeError:
+        # At the end, Python would write the rest, and print another error.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 141
+    except (Failure, OSError) as error:
+        warn(f"ERROR: {error}")
+        return 2
+    finally:
+        kubectl.close()
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

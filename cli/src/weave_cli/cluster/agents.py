@@ -1,0 +1,163 @@
+"""Finds the agents of a cluster, and runs `weave` in them."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from weave_cli.failure import Unusable
+from weave_cli.kubectl import Done, Kubectl, OnLine
+from weave_cli.migration.objects import Cluster
+from weave_cli.terminal import warn
+from weave_kubernetes.answers import Object
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+_WEAVE = "from weave_cli.__main__ import main; sys.exit(main())"
+# Both reach all sockets. Agents of 0.1.0 have only the second.
+_CONTAINERS = ("weave", "cni-shim")
+_ATTEMPTS = 3
+
+
+class Agents:
+    """The DaemonSet of weave-net. `nodes` are those to ask. Methods raise Unusable."""
+
+    def __init__(self, kubectl: Kubectl, options: argparse.Namespace) -> None:
+        self.kubectl = kubectl
+        self.parallel: int = options.parallel
+        self.timeout_s: int = options.timeout
+        self.daemonset = _daemonset(kubectl, options.weave_namespace)
+        self.name: str = self.daemonset["metadata"]["name"]
+        self.namespace: str = self.daemonset["metadata"]["namespace"]
+        pods = kubectl.objects("pods", self.namespace, labels=selector(self.daemonset))
+        self.pods: dict[str, Object] = {
+            pod["spec"]["nodeName"]: pod
+            for pod in sorted(pods, key=is_ready)
+            if "nodeName" in pod["spec"]
+        }
+        try:
+            nodes = {each["metadata"]["name"]: each for each in kubectl.objects("nodes")}
+        except Unusable as error:
+            warn(f"nodes without an agent are not listed: {error}")
+            nodes = {}
+        self._dead = {name for name, node in nodes.items() if _readiness(node) == "Unknown"}
+        self.known = {*nodes, *self.pods}
+        if unknown := set(options.node) - self.known:
+            raise Unusable(f"--node: there is no node {', '.join(sorted(unknown))}")
+        # Otherwise the other nodes are not meant to have an agent.
+        lacks_pods = self.daemonset["status"]["desiredNumberScheduled"] > len(self.pods)
+        self.nodes: list[str] = sorted({*options.node} or (self.known if lacks_pods else self.pods))
+        if not self.nodes:
+            raise Unusable(f"the DaemonSet {self.namespace}/{self.name} runs on no node")
+
+    def pod(self, node: str) -> Object:
+        """The agent of a node that is alive."""
+        if node in self._dead:
+            raise Unusable("the node is down: its kubelet does not report")
+        if node not in self.pods:
+            raise Unusable("the node has no agent")
+        return self.pods[node]
+
+    def weave(self, node: str, *words: str, stdin: str = "", on_line: OnLine | None = None) -> Done:
+        """Runs the command on a node, whatever its exit status."""
+        pod = self.pod(node)
+        states = pod["status"].get("containerStatuses", ())
+        running = {each["name"] for each in states if "running" in each["state"]}
+        container = next((each for each in _CONTAINERS if each in running), None)
+        if not container:
+            raise Unusable(f"its agent does not run: {obstacle(pod)}")
+        where = [*place(pod), f"--container={container}"]
+        return self.kubectl.python(
+            where, _WEAVE, *words, stdin=stdin, timeout_s=self.timeout_s, on_line=on_line
+        )
+
+    def answer(self, node: str, *words: str, stdin: str = "") -> Done:
+        """The same, but an error without output is raised."""
+        done = self.weave(node, *words, stdin=stdin)
+        if done.status and not done.out:
+            raise Unusable(done.cause)
+        return done
+
+    def candidates(self, *preferred: str) -> list[str]:
+        """A few nodes to try one after the other: these, and then ready ones."""
+        others = sorted(self.nodes, key=lambda node: not is_ready(self.pods.get(node, {})))
+        nodes = dict.fromkeys(node for node in (*preferred, *others) if node in self.nodes)
+        return list(nodes)[:_ATTEMPTS]
+
+    def each(self, work: Callable[[K], V], keys: Iterable[K]) -> Iterator[tuple[K, V | Unusable]]:
+        """The result or the error for each key, in their order. Only some run at a time."""
+
+        def attempt(key: K) -> tuple[K, V | Unusable]:
+            try:
+                return key, work(key)
+            except Unusable as error:
+                return key, error
+            except OSError:
+                # The output is closed or full. The other calls may be endless.
+                self.kubectl.close()
+                raise
+
+        pool = ThreadPoolExecutor(self.parallel)
+        try:
+            yield from pool.map(attempt, keys)
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+
+
+def _daemonset(kubectl: Kubectl, namespace: str) -> Object:
+    # Few users may list all namespaces.
+    for each in [namespace] if namespace else ["kube-system", ""]:
+        if found := Cluster([], [], kubectl.objects("daemonsets", each)).agents:
+            return found
+    raise Unusable(f"found no DaemonSet of weave-net in {namespace or 'this cluster'}")
+
+
+def selector(owner: Object) -> str:
+    """The labels of the pods of a Service or a workload, as kubectl takes them."""
+    chosen = owner["spec"].get("selector") or {}
+    if owner["kind"] == "Service":
+        chosen = {"matchLabels": chosen}
+    forms = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
+    terms = [f"{key}={value}" for key, value in chosen.get("matchLabels", {}).items()]
+    terms += (
+        forms[each["operator"]].format(each["key"], ",".join(each.get("values", ())))
+        for each in chosen.get("matchExpressions", ())
+    )
+    return ",".join(terms)
+
+
+def place(pod: Object) -> list[str]:
+    """The words for a pod in a call of kubectl."""
+    return [pod["metadata"]["name"], f"--namespace={pod['metadata']['namespace']}"]
+
+
+def is_ready(pod: Object) -> bool:
+    """Whether it is Ready, and not being deleted."""
+    return _readiness(pod) == "True" and "deletionTimestamp" not in pod["metadata"]
+
+
+def _readiness(item: Object) -> str:
+    conditions = item.get("status", {}).get("conditions", ())
+    return next((each["status"] for each in conditions if each["type"] == "Ready"), "")
+
+
+def addresses(pod: Object) -> list[str]:
+    """Those of a pod that has not ended and is not being deleted."""
+    if pod["status"]["phase"] in ("Succeeded", "Failed") or "deletionTimestamp" in pod["metadata"]:
+        return []
+    return [each["ip"] for each in pod["status"].get("podIPs", ())]
+
+
+def obstacle(pod: Object) -> str:
+    """Why a pod is not ready."""
+    status = pod["status"]
+    reasons = [
+        f"{each['name']}: {state.get('reason', 'not ready')}"
+        for each in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
+        for state in each["state"].values()
+        if not each["ready"]
+    ]
+    return str(status.get("message") or ", ".join(reasons) or status["phase"])

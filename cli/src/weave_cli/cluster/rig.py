@@ -1,0 +1,166 @@
+"""The objects that `kubectl weave check` creates. All have one label with a random value."""
+
+from __future__ import annotations
+
+import json
+import secrets
+import signal
+import time
+from collections.abc import Sequence
+from importlib.resources import files
+
+from weave_cli.cluster import probe
+from weave_cli.cluster.agents import Agents, addresses, obstacle
+from weave_cli.failure import Unusable
+from weave_cli.migration.objects import containers
+from weave_kubernetes.answers import Object
+
+LABEL = "weave-net.io/check"
+SOURCE = files("weave_cli.cluster").joinpath("probe.py").read_text(encoding="utf-8")
+_POLICIES = "networkpolicies.networking.k8s.io"
+_KINDS = ("pods", "services", _POLICIES)
+# Then the pods end, even if this command was killed.
+_LIFE_S = 3600
+
+
+class Rig:
+    """Pods, a Service and two policies. Methods raise Unusable."""
+
+    def __init__(self, agents: Agents, namespace: str) -> None:
+        self.name = f"weave-check-{secrets.token_hex(4)}"
+        self.namespace = namespace
+        self._agents = agents
+        self._kubectl = agents.kubectl
+        self._labels = {LABEL: self.name}
+        self._selector = f"{LABEL}={self.name}"
+        self._here = f"--namespace={namespace}"
+
+    def require_rights(self) -> None:
+        """Nothing may be created that cannot be deleted."""
+
+        def ask(right: str) -> None:
+            self._kubectl.run("auth", "can-i", *right.split(), self._here)
+
+        rights = [f"{verb} {kind}" for kind in _KINDS for verb in ("create", "list", "delete")]
+        answers = self._agents.each(ask, [*rights, "create pods --subresource=exec"])
+        if missing := [right.replace(" --subresource=", "/") for right, no in answers if no]:
+            raise Unusable(f"you need these rights in {self.namespace}: {', '.join(missing)}")
+
+    def create(self, nodes: Sequence[str], group: str) -> list[str]:
+        """Creates a pod for each of `nodes`. Returns the addresses of the Service."""
+        own = [{"podSelector": {"matchLabels": self._labels}}]
+        rules: list[Object] = [
+            # kube-proxy may masquerade the source.
+            {"ports": [{"port": probe.OPEN}]},
+            {"from": own, "ports": [{"port": probe.ALLOWED}, {"protocol": "UDP"}]},
+        ]
+        service = {
+            "selector": self._labels,
+            "ports": [{"port": probe.OPEN}],
+            "ipFamilyPolicy": "PreferDualStack",
+        }
+        items = [
+            self._policy("", rules),
+            self._policy("-open", [{"ports": [{"port": probe.DENIED}]}]),
+            self._object("Service", "", service),
+            *(self._pod(f"-{number}", node, group) for number, node in enumerate(nodes)),
+        ]
+        listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+        self._kubectl.run("create", "--filename=-", self._here, stdin=listed)
+        (made,) = self._kubectl.objects("services", self.namespace, self.name)
+        return list(made["spec"]["clusterIPs"])
+
+    def started(self) -> tuple[list[Object], list[str]]:
+        """Waits for the pods. Returns those that run, and the faults of the others."""
+        end = time.monotonic() + self._agents.timeout_s
+        while True:
+            pods = self._kubectl.objects("pods", self.namespace, labels=self._selector)
+            if time.monotonic() > end or all(p["status"]["phase"] != "Pending" for p in pods):
+                break
+            time.sleep(1)
+        running = [pod for pod in pods if pod["status"]["phase"] == "Running" and addresses(pod)]
+        return running, [
+            f"{pod['spec']['nodeName']}: {obstacle(pod)} {self._warning(pod)}"
+            for pod in pods
+            if pod not in running
+        ]
+
+    def deny(self) -> None:
+        """From now on no policy of the check allows the port `DENIED`."""
+        self._kubectl.run("delete", _POLICIES, f"{self.name}-open", self._here, "--wait=false")
+
+    def remove(self) -> None:
+        """Deletes all objects, also after an interrupt."""
+        self._kubectl.close()
+        kubectl = self._kubectl.another()
+        words = "delete", ",".join(_KINDS), self._here, f"--selector={self._selector}"
+        failures = []
+        former = signal.signal(signal.SIGINT, signal.SIG_IGN)
+        # Twice, because the API server may still work on an interrupted `create`.
+        for _ in range(2):
+            try:
+                kubectl.run(*words, "--wait=false", timeout_s=self._agents.timeout_s)
+            except Unusable as error:
+                failures.append(error)
+        signal.signal(signal.SIGINT, former)
+        if len(failures) == 2:
+            raise Unusable(f"{failures[-1]}. Clean up with: kubectl {' '.join(words)}")
+
+    def _warning(self, pod: Object) -> str:
+        """Only an Event has the error of the CNI plugin."""
+        chosen = f"--field-selector=type=Warning,involvedObject.name={pod['metadata']['name']}"
+        try:
+            events = json.loads(self._kubectl.run("get", "events", self._here, chosen, "-ojson"))
+        except Unusable as error:
+            return str(error)
+        return "; ".join(each["message"] for each in events["items"][-2:])
+
+    def _object(self, kind: str, suffix: str, spec: Object, version: str = "v1") -> Object:
+        # The proxy of a service mesh would answer in place of the network.
+        metadata = {
+            "name": self.name + suffix,
+            "labels": self._labels | {"sidecar.istio.io/inject": "false"},
+            "annotations": {"linkerd.io/inject": "disabled"},
+        }
+        return {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
+
+    def _policy(self, suffix: str, ingress: list[Object]) -> Object:
+        # The namespace may deny egress by default.
+        spec = {"podSelector": {"matchLabels": self._labels}, "ingress": ingress, "egress": [{}]}
+        return self._object("NetworkPolicy", suffix, spec, "networking.k8s.io/v1")
+
+    def _pod(self, suffix: str, node: str, group: str) -> Object:
+        agent = self._agents.pods[node]
+        container = {
+            "name": "check",
+            # The node has this image already.
+            "image": next(each["image"] for each in containers(agent) if each["name"] == "gossip"),
+            "imagePullPolicy": "IfNotPresent",
+            "command": ["python3", "-c", SOURCE, "serve", self.name + suffix, group],
+            "resources": {
+                "requests": {"cpu": "10m", "memory": "32Mi"},
+                "limits": {"cpu": "1", "memory": "128Mi"},
+            },
+            "securityContext": {
+                "allowPrivilegeEscalation": False,
+                "readOnlyRootFilesystem": True,
+                "capabilities": {"drop": ["ALL"]},
+            },
+        }
+        spec = {
+            "nodeName": node,
+            "tolerations": [{"operator": "Exists"}],
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": _LIFE_S,
+            "terminationGracePeriodSeconds": 1,
+            "automountServiceAccountToken": False,
+            "enableServiceLinks": False,
+            "imagePullSecrets": agent["spec"].get("imagePullSecrets", []),
+            "securityContext": {
+                "runAsUser": 65534,
+                "runAsNonRoot": True,
+                "seccompProfile": {"type": "RuntimeDefault"},
+            },
+            "containers": [container],
+        }
+        return self._object("Pod", suffix, spec)

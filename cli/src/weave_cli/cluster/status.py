@@ -1,0 +1,120 @@
+"""`kubectl weave status`: one line for each node, from `weave report`, which all releases have."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass, field
+
+from weave_cli import text
+from weave_cli.cluster.agents import Agents, is_ready, obstacle
+from weave_cli.cluster.questions import on_all
+from weave_cli.failure import Unusable
+from weave_cli.terminal import say
+from weave_kubernetes.answers import Object
+
+_COLUMNS = ("NODE", "STATE", "VERSION", "PEERS", "PATHS", "ENCRYPTED")
+NO_ANSWER = "no answer"
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """What a node says about itself."""
+
+    problems: Sequence[str]
+    state: str = NO_ANSWER
+    version: str = ""
+    reachable_peers: int = 0
+    peers: int = 0
+    # The number of paths by kind, or by state if they do not work.
+    paths: dict[str, int] = field(default_factory=dict)
+    encrypted_paths: int = 0
+    trusted_paths: int = 0
+    ranges: Sequence[str] = ()
+    conflicts: Sequence[str] = ()
+
+
+def status(agents: Agents, options: argparse.Namespace) -> int:
+    """Returns 1 if a node has a problem or does not answer, and 2 if none answers."""
+    if options.part:
+        if options.output == "json":
+            raise Unusable("-o json is for the summary: leave the part out")
+        return on_all(agents, "status", options.part)
+    found = summaries(agents)
+    if options.output == "json":
+        say(json.dumps({node: asdict(each) for node, each in found.items()}, indent=2))
+    else:
+        say(table(found))
+    if all(each.state == NO_ANSWER for each in found.values()):
+        return 2
+    return int(any(each.problems for each in found.values()))
+
+
+def table(found: dict[str, Summary]) -> str:
+    """The nodes, and then their problems."""
+    rows: list[Sequence[str]] = [_COLUMNS]
+    for node, each in found.items():
+        paths = text.counted([(number, kind) for kind, number in each.paths.items()])
+        peers = each.version and f"{each.reachable_peers}/{each.peers}"
+        encrypted = paths and f"{each.encrypted_paths}/{sum(each.paths.values())}"
+        cells = node, each.state, each.version, peers, paths, encrypted
+        rows.append([cell or "-" for cell in cells])
+    problems = [f"{node}: {line}" for node, each in found.items() for line in each.problems]
+    return "\n".join([*text.Columns().lines(rows), "", *(problems or ["No node has a problem."])])
+
+
+def summaries(agents: Agents) -> dict[str, Summary]:
+    """Asks all nodes."""
+
+    def ask(node: str) -> Summary:
+        try:
+            return _summary(json.loads(agents.answer(node, "report").out), agents.pods[node])
+        except (ValueError, KeyError, TypeError) as error:
+            raise Unusable(f"this command cannot read its report: {error!r}") from error
+
+    return {
+        node: Summary([str(found)]) if isinstance(found, Unusable) else found
+        for node, found in agents.each(ask, agents.nodes)
+    }
+
+
+def _summary(report: Object, pod: Object) -> Summary:
+    router = report["Router"]
+    peers = [each for each in router.get("Peers", ()) if each["Name"] != router["Name"]]
+    paths = router.get("Paths", ())
+    families = [report[each] for each in ("IPAM", "IPAM6") if each in report]
+    conflicts = [line for each in families for line in each["Conflicts"]]
+    problems = [*dict.fromkeys(filter(None, _problems(report))), *conflicts]
+    works = report["Ready"] and is_ready(pod)
+    if not works:
+        problems.append(f"its agent is not ready ({obstacle(pod)})")
+    return Summary(
+        problems,
+        "ready" if works else "not ready",
+        report["Version"],
+        sum(each["Reachable"] for each in peers),
+        len(peers),
+        dict(Counter(p["Kind"] if p["State"] == "established" else p["State"] for p in paths)),
+        sum(each["Encrypted"] for each in paths),
+        sum(each["Trusted"] for each in paths),
+        [each["Range"] for each in families],
+        conflicts,
+    )
+
+
+def _problems(report: Object) -> Iterator[str]:
+    router, cni, npc = (report.get(each, {}) for each in ("Router", "CNI", "NPC"))
+    yield from report["Problems"].values()
+    yield from (each["Text"] for each in router.get("DataPath", {}).get("Problems", ()))
+    yield from (*cni.get("Reasons", ()), cni.get("Shortage"), npc.get("Reason"))
+    yield from (f"{each['Policy']}: {'; '.join(each['Texts'])}" for each in npc.get("Problems", ()))
+    names = {each["Name"]: each["NickName"] for each in router.get("Peers", ())}
+    away = [each["Name"] for each in router.get("Peers", ()) if not each["Reachable"]]
+    if away:
+        yield f"the mesh does not reach {', '.join(names[each] or each for each in away)}"
+    for path in router.get("Paths", ()):
+        if path["Peer"] not in away and (path["LastError"] or path["State"] == "failed"):
+            name = names.get(path["Peer"], path["Peer"])
+            yield f"path to {name}: {path['LastError'] or 'failed'}"

@@ -1,0 +1,249 @@
+"""`kubectl weave` with recorded objects. tests/k8s/suite/laptop*.py use a real cluster."""
+
+import json
+import subprocess
+import sys
+import tarfile
+import threading
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from weave_cli.cluster import __main__ as command
+from weave_cli.cluster import verdicts
+from weave_cli.cluster.agents import selector
+from weave_cli.cluster.status import Summary
+from weave_cli.failure import Unusable
+from weave_cli.kubectl import Done, Kubectl
+
+REPORT = (Path(__file__).parent / "golden" / "report.txt").read_text()
+READY = [{"type": "Ready", "status": "True"}]
+
+
+def item(kind, name, namespace="shop", status=None, **spec):
+    metadata = {"name": name, "namespace": namespace}
+    return {"kind": kind, "metadata": metadata, "spec": spec, "status": status or {}}
+
+
+def pod(name, node, namespace="shop", container="weave", phase="Running", **spec):
+    state = {"name": container, "state": {"running": {}}, "ready": True, "restartCount": 0}
+    status = {"phase": phase, "conditions": READY, "podIPs": [{"ip": "10.32.0.9"}]}
+    status["containerStatuses"] = [state]
+    spec["containers"] = [{"name": "gossip", "image": f"example.com/weave:{node}"}]
+    return item("Pod", name, namespace, status, nodeName=node, **spec)
+
+
+@pytest.fixture
+def cluster(monkeypatch, capsys):
+    """n2 has an older agent, n3 is down, and n4 has no agent."""
+    chosen = {"matchLabels": {"name": "next"}}
+    template = {"spec": {"containers": [{"command": ["weave_gossip"]}]}}
+    wanted = {"desiredNumberScheduled": 4}
+    ports = [{"name": "dns", "port": 53, "protocol": "UDP"}]
+    objects = [
+        pod("a1", "n1", "net", imagePullSecrets=[{"name": "registry"}]),
+        pod("a2", "n2", "net", "cni-shim"),
+        pod("a3", "n3", "net"),
+        item("DaemonSet", "next", "net", wanted, selector=chosen, template=template),
+        *(item("Node", name) for name in ("n1", "n2", "n4")),
+        item("Node", "n3", status={"conditions": [{"type": "Ready", "status": "Unknown"}]}),
+        pod("web-0", "n1", phase="Failed"),
+        pod("web-1", "n2"),
+        item("Deployment", "web", selector=chosen),
+        item("Service", "db", clusterIP="10.96.0.7", ports=ports),
+        item("Service", "set", clusterIP="None", ports=ports, selector={"name": "next"}),
+        item("Service", "far", externalName="example.com"),
+    ]
+
+    def listed(_, kind, namespace="", name="", labels=""):
+        return [
+            each
+            for each in objects
+            if f"{each['kind'].lower()}s" == kind and not labels.startswith("app")
+            if namespace in ("", each["metadata"]["namespace"])
+            if name in ("", each["metadata"]["name"])
+        ]
+
+    def python(_, where, source, *words, **options):
+        made.asked.append((where[0], where[2], *words))
+        return made.answer(where[0])
+
+    def run(*words):
+        return command.main(words), "".join(capsys.readouterr())
+
+    made = SimpleNamespace(objects=objects, asked=[], answer=lambda _: Done(0, REPORT, ""), run=run)
+    monkeypatch.setattr(command.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(Kubectl, "objects", listed)
+    monkeypatch.setattr(Kubectl, "python", python)
+    return made
+
+
+def test_status_names_each_node_without_an_answer(cluster):
+    cluster.answer = lambda name: Done(0, REPORT if name == "a2" else "{}", "")
+
+    status, text = cluster.run("status")
+
+    assert status == 1
+    assert ("a2", "--container=cni-shim", "report") in cluster.asked
+    assert "n1: this command cannot read its report" in text
+    assert "n2: route 10.40.0.0/16 on br-x overlaps" in text
+    assert "n3: the node is down" in text
+    assert "n4: the node has no agent" in text
+
+
+def test_flows_of_the_others_remain_if_a_node_is_too_old(cluster, weave):
+    answers = {"a1": Done(2, "", "no command"), "a2": Done(0, weave("flows", "-ojson").out, "")}
+    cluster.answer = answers.get
+
+    status, text = cluster.run("flows")
+
+    assert status == 2
+    assert text.splitlines()[1].split()[:3] == ["n2", "-", "open"]
+    assert "no answer from n1: no command" in text
+
+
+def test_large_cluster_is_asked_by_few_threads(cluster):
+    cluster.objects += [pod(f"b{n}", f"m{n}", "net") for n in range(58)]
+    threads, together = set(), threading.Barrier(3)
+
+    def answer(_):
+        threads.add(threading.get_ident())
+        together.wait(30)
+        return Done(0, REPORT, "")
+
+    cluster.answer = answer
+
+    cluster.run("--parallel=3", "status")
+
+    assert (len(cluster.asked), len(threads)) == (60, 3)
+    assert "--parallel=61" in cluster.run("flows", "-f")[1]
+
+
+@pytest.mark.parametrize(
+    ("words", "asked"),
+    [
+        ("shop/web shop/db", "a2 shop/web-1 10.96.0.7 53/UDP"),
+        ("-n shop deploy/web svc/db dns", "a2 shop/web-1 10.96.0.7 53/UDP"),
+        ("outside shop/svc/set 80", "a2 outside shop/web-1 80"),
+        ("n3 shop/web-1 80", "a2 n3 shop/web-1 80"),
+        ("--node n1 shop/web fd00::1 80", "a1 shop/web-1 fd00::1 80"),
+    ],
+)
+def test_why_resolves_names_and_chooses_the_node(cluster, words, asked):
+    cluster.run("why", *words.split())
+
+    ((agent, _, _, *ends),) = cluster.asked
+    assert [agent, *ends] == asked.split()
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        ("shop/svc/db n1", "only the destination"),
+        ("n1 shop/far", "only a name for example.com"),
+        ("n1 shop/none", "found no none among"),
+        ("n1 shop/web-0", "no pod runs"),
+        ("n1 shop/", "use [NAMESPACE/]"),
+        ("n1 shop/db http", "is not a port"),
+        ("n1 n2 --node n9", "there is no node n9"),
+    ],
+)
+def test_why_refuses_wrong_names(cluster, words, error):
+    status, text = cluster.run("why", *words.split())
+
+    assert (status, cluster.asked) == (2, [])
+    assert error in text
+
+
+def test_selector_has_expressions():
+    terms = [
+        {"key": "a", "operator": "In", "values": ["b", "c"]},
+        {"key": "d", "operator": "Exists"},
+    ]
+
+    assert (
+        selector(item("Deployment", "web", selector={"matchExpressions": terms})) == "a in (b,c),d"
+    )
+
+
+def test_check_takes_the_image_of_each_node_and_cleans_up_after_a_refusal(cluster, monkeypatch):
+    calls = {}
+
+    def run(_, verb, *words, stdin="", **options):
+        calls[verb] = stdin or words
+        if verb == "create":
+            raise Unusable("exceeded quota")
+
+    monkeypatch.setattr(Kubectl, "run", run)
+
+    status, _ = cluster.run("check")
+
+    *_, service, first, second, _ = json.loads(calls["create"])["items"]
+    assert status == 2
+    assert first["spec"]["imagePullSecrets"] == [{"name": "registry"}]
+    assert second["spec"]["containers"][0]["image"] == "example.com/weave:n2"
+    assert f"--selector=weave-net.io/check={service['metadata']['name']}" in calls["delete"]
+
+
+@pytest.mark.parametrize(
+    ("mode", "paths", "result"),
+    [
+        ("off", {}, "skip"),
+        ("on", {}, "FAIL"),
+        ("off", {"encrypted_paths": 1}, "FAIL"),
+        ("on", {"trusted_paths": 2}, "skip"),
+        ("on", {"encrypted_paths": 1, "trusted_paths": 1}, "ok"),
+    ],
+)
+def test_encryption_passes_only_for_all_paths(mode, paths, result):
+    nodes = {"n1": Summary([], paths={"vxlan": 2}, **paths)}
+
+    assert verdicts.encryption(nodes, mode).result.value == result
+    assert verdicts.encryption(nodes | {"n2": Summary([])}, mode).result.value != "ok"
+
+
+def test_duplicates_count_only_live_pods_of_the_pod_network():
+    pods = [pod("a", "n1"), pod("b", "n2"), pod("c", "n1", phase="Succeeded")]
+
+    verdict = verdicts.duplicates({}, [*pods, pod("d", "n1", hostNetwork=True)])
+
+    assert (verdict.result.value, verdict.details) == ("FAIL", ["shop/a, shop/b have 10.32.0.9"])
+
+
+def test_report_hides_planted_secrets_and_names_what_is_missing(cluster, monkeypatch, tmp_path):
+    agent, path = cluster.objects[0], tmp_path / "report.tgz"
+    agent["metadata"]["annotations"] = {"note": "planted-1"}
+    env = [{"name": "INNOCENT", "value": "planted-2"}, {"name": "WEAVE_MTU", "value": "1234"}]
+    agent["spec"]["containers"][0] |= {"env": env, "args": ["planted-3"]}
+    log = (
+        "planted-2 redis://:planted-4@db http://127.0.0.1:6792/planted-5-0123456789/ ?token=planted"
+    )
+    monkeypatch.setattr(Kubectl, "run", lambda *_, **__: log)
+
+    statuses = [cluster.run("report", "-o", str(path))[0] for _ in range(2)]
+
+    with tarfile.open(path) as archive:
+        whole = b"".join(archive.extractfile(each).read() for each in archive).decode()
+    assert statuses == [0, 2]
+    assert "planted" not in whole
+    assert '"WEAVE_MTU": "1234"' in whole
+    assert "redis://REDACTED@db" in whole
+    assert "n3/weave.log: the node is down" in whole
+
+
+def test_kubectl_that_hangs_is_ended(tmp_path, monkeypatch):
+    (tmp_path / "kubectl").write_text("#!/bin/sh\nexec /bin/sleep 600\n")
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    with pytest.raises(Unusable, match="no answer in"):
+        Kubectl().python(["pod"], "", timeout_s=0.1)
+
+
+def test_plugin_imports_nothing_that_needs_linux():
+    program = "import sys, weave_cli.cluster.__main__; print(*sys.modules)"
+
+    modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+
+    assert not {"pyroute2", "weave_netlink", "weave_cli.sandboxes", "ctypes"} & set(modules)
