@@ -8,7 +8,9 @@ from collections.abc import Iterator
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
-from scripts.release import wheel
+import pytest
+
+from scripts.release import front_end, wheel
 
 ROOT = Path(__file__).resolve().parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -74,3 +76,10 @@ def test_fakes_for_other_packages_are_in_the_folder_testing() -> None:
                 importers.append(f"{source.relative_to(ROOT)}: {module}")
 
     assert not importers
+
+
+def test_library_of_the_web_ui_must_have_the_pinned_hash(monkeypatch) -> None:
+    monkeypatch.setattr(front_end, "download", lambda: b"another archive")
+
+    with pytest.raises(ValueError, match="does not have the hash"):
+        front_end.fetch()

@@ -3,15 +3,29 @@
 from __future__ import annotations
 
 import argparse
+import time
 from typing import Any
 
 from weave_cli import attaching, commands, encryption, host, leftovers
+from weave_cli.launch import parser as launch
 from weave_cli.status_parts import show_status
 from weave_cli.verbs import add_verb
 from weave_client import Node
 
+_SOCKETS_S = 30.0
+
+
+def _prime(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
+    # It often follows the start of the services.
+    needed, deadline = {"gossip", "ipam", "router", "cni"}, time.monotonic() + _SOCKETS_S
+    while needed - {*leftovers.running(arguments.run_dir)} and time.monotonic() < deadline:
+        time.sleep(0.1)
+    return commands.prime(node), 0
+
 
 def _reset(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
+    if launch.is_launched(arguments):
+        return launch.run(node, arguments)
     if arguments.files:
         return leftovers.remove(leftovers.Places(arguments.run_dir), force=arguments.force), 0
     return commands.reset(node, force=arguments.force), 0
@@ -19,6 +33,7 @@ def _reset(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
 
 def add_actions(verbs: Any) -> None:
     """Adds the commands that change the node or the mesh."""
+    launch.add_launch(verbs)
     connect = add_verb(
         verbs,
         "connect",
@@ -37,7 +52,7 @@ def add_actions(verbs: Any) -> None:
     add_verb(
         verbs,
         "prime",
-        lambda n, _: (commands.prime(n), 0),
+        _prime,
         "wait until pods can get addresses",
         is_long=True,
     )
@@ -75,7 +90,7 @@ def add_actions(verbs: Any) -> None:
     reset.add_argument(
         "--files",
         action="store_true",
-        help="second step, after the services have stopped: remove state, sockets and the plugin",
+        help="without `weave launch`, after the services have stopped: remove their files",
     )
     reset.add_argument("--force", action="store_true", help="continue after a step that fails")
     attach = add_verb(

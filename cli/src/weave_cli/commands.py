@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from weave.cni.v1 import cni_pb2
 from weave.gossip.v1 import gossip_pb2
@@ -92,7 +92,7 @@ def check_ipam(node: Node, *, repair: bool) -> tuple[str, int]:
     return "\n".join(lines), int(not all(finding.repaired for finding in findings))
 
 
-def reset(node: Node, *, force: bool) -> str:
+def reset(node: Node, *, force: bool, after_leave: Callable[[], None] = lambda: None) -> str:
     """Hands the addresses of this peer to others. Then removes the plugin from the host, and
     devices, routes and tables from the kernel.
 
@@ -116,6 +116,7 @@ def reset(node: Node, *, force: bool) -> str:
                 f"{failure}; --force removes the network configuration anyway"
             ) from failure
         lines.append(f"not removed from the cluster: {failure}")
+    after_leave()
     try:
         with errors_of("cni-shim"):
             withdrawn = node.cni.Withdraw(cni_pb2.WithdrawRequest(), timeout=ANSWER_TIMEOUT_S)

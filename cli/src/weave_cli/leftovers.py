@@ -38,8 +38,8 @@ def remove(places: Places, *, force: bool) -> str:
     Raises Failure while a service runs. Without `force` also while our devices exist, because
     the services need the state to remove them.
     """
-    if running := _running(places.run_dir):
-        raise Failure(f"still running: {', '.join(running)}; stop the services first")
+    if names := running(places.run_dir):
+        raise Failure(f"still running: {', '.join(names)}; stop the services first")
     if not force and (places.devices / _BRIDGE).exists():
         raise Failure(
             f"the device {_BRIDGE} still exists: start the services and run `weave reset` first,"
@@ -71,7 +71,8 @@ def remove(places: Places, *, force: bool) -> str:
     return "\n".join(lines)
 
 
-def _running(run_dir: Path) -> list[str]:
+def running(run_dir: Path) -> list[str]:
+    """The folders of the services that accept connections."""
     return [path.parent.name for path in sorted(run_dir.glob("*/api.sock")) if _accepts(path)]
 
 

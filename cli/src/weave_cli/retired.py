@@ -7,18 +7,16 @@ from collections.abc import Collection, Sequence
 from weave_cli.failure import Unusable
 
 _PAGE = "docs/from-weave-net.md"
-_SERVICES = f"the services are started by Kubernetes or by systemd; see {_PAGE}"
+_SERVICES = "`weave launch` and `weave stop` start and stop all services"
 _DOCKER = f"there is no Docker proxy; use `docker run --network weave`; see {_PAGE}"
 _DNS = "/etc/hosts is not changed; use `weave dns-add`; see docs/containers.md"
 _BRIDGE = f"pods are connected by routes, not by a bridge; see {_PAGE}"
 _COMMANDS = {
-    "launch": _SERVICES,
     "launch-router": _SERVICES,
     "launch-proxy": _DOCKER,
     "launch-plugin": _DOCKER,
     "start": f"start the container yourself, then `weave attach CONTAINER`; see {_PAGE}",
     "restart": f"restart the container yourself, then `weave attach CONTAINER`; see {_PAGE}",
-    "stop": _SERVICES,
     "stop-router": _SERVICES,
     "stop-proxy": _DOCKER,
     "stop-plugin": _DOCKER,

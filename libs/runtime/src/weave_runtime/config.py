@@ -30,6 +30,8 @@ C = TypeVar("C")
 REQUIRED: Any = dataclasses.MISSING
 REDACTED = "<redacted>"
 EXIT_STATUS = 2
+# With this flag a service only reads its options, and prints the warnings.
+_CHECK = "--check-options"
 
 
 class ConfigError(Exception):
@@ -91,10 +93,16 @@ def load_or_exit(
         sys.stdout.write(usage(config_class, prog))
         raise SystemExit(0)
     try:
-        return _with_warnings(load(config_class, argv, environ), environ)
+        words = [word for word in argv if word != _CHECK]
+        config = _with_warnings(load(config_class, words, environ), environ)
     except ConfigError as error:
         sys.stderr.write(f"{prog}: {error}\n")
         raise SystemExit(EXIT_STATUS) from None
+    if _CHECK in argv:
+        notes = getattr(config, "notes", ())
+        sys.stdout.writelines(f"WARNING: {text}\n" for level, text in notes if level > logging.INFO)
+        raise SystemExit(0)
+    return config
 
 
 def _with_warnings(config: C, environ: Mapping[str, str]) -> C:

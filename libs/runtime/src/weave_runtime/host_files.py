@@ -21,7 +21,7 @@ PLUGIN_COPIES = {"portmap": "weave-portmap", "bandwidth": "weave-bandwidth"}
 # Runtimes read only *.conf, *.conflist and *.json.
 ASIDE = ".disabled-by-weave-net"
 # The directories of our services in /var/lib/weave. Weave Net keeps weave-netdata.db there.
-STATE_FOLDERS = ("cni", "gossip", "ipam", "npc", "redis", "remote", "router")
+STATE_FOLDERS = ("cni", "gossip", "ipam", "npc", "redis", "remote", "router", "host", "launch")
 
 # Our executable contains this text, and no other does.
 _SOCKET = b"/run/weave/cni/exec.sock"

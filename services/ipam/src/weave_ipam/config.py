@@ -121,6 +121,9 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         timedelta(seconds=DEFAULT_QUARANTINE_S),
         help="how long a released address stays unused before another pod can get it",
     )
+    hold_file: Path | None = option(
+        None, help="while this file exists, addresses can only be claimed; for weave launch --adopt"
+    )
     gossip_socket: Path | None = option(
         None,
         parse=parse_socket,

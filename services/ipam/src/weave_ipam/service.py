@@ -12,7 +12,7 @@ from weave_ipam.audit import Finding
 from weave_ipam.codec import rpc
 from weave_ipam.core.results import Claimed, Left, Reclaimed, Released, Status
 from weave_ipam.driver import Owner
-from weave_model.errors import Absent, Invalid
+from weave_model.errors import Absent, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import RingView
@@ -69,8 +69,13 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
     """Converts messages and passes requests to the owner."""
 
     def __init__(
-        self, node: Node, clock: Callable[[], float] = time.monotonic, state_dir: Path | None = None
+        self,
+        node: Node,
+        clock: Callable[[], float] = time.monotonic,
+        state_dir: Path | None = None,
+        hold_file: Path | None = None,
     ) -> None:
+        self._hold_file = hold_file
         self._state_dir = state_dir
         self._node = node
         self._clock = clock
@@ -78,6 +83,8 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
     async def Allocate(
         self, request: ipam_pb2.AllocateRequest, context: Any
     ) -> ipam_pb2.AllocateResponse:
+        if self._hold_file and self._hold_file.exists():
+            raise NotReady("an adoption has not finished: `weave launch` continues it")
         key = read_key(request.key)
         workload = read_workload(request.workload)
         subnets = rpc.one_per_family(

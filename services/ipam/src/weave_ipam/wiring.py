@@ -24,7 +24,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         server = Server(
             config.socket_path, group=config.socket_group, ready=node.reason, has_open_calls=True
         )
-        server.add(add_IpamServicer_to_server, IpamService(node, state_dir=config.state_dir))
+        service = IpamService(node, state_dir=config.state_dir, hold_file=config.hold_file)
+        server.add(add_IpamServicer_to_server, service)
         await stack.enter_async_context(server)
         if config.http_addr:
             http = HttpServer(

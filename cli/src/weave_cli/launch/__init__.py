@@ -1,0 +1,1 @@
+"""`weave launch`, `stop` and `reset`: the services of a host without Kubernetes."""

@@ -1,0 +1,118 @@
+"""What must be true before a launch changes the host. Each check raises Failure."""
+
+from __future__ import annotations
+
+import ctypes
+import shutil
+import socket
+import subprocess
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from weave_cli import leftovers, terminal
+from weave_cli.failure import Failure, Unusable
+from weave_cli.launch import service, settings, units
+from weave_cli.launch.programs import listing
+from weave_client import RUN_DIR
+from weave_model.footprint import VARIABLE, Footprint
+from weave_model.prefix import Prefix, overlap
+from weave_model.usable import DEFAULT_RANGE
+from weave_runtime import compiled
+
+
+def installation(variables: Mapping[str, str]) -> None:
+    """Names all missing parts, with Debian's packages for them."""
+    libraries = {"libnftables.so.1": "libnftables1"}
+    parts = dict.fromkeys(("weave-net", "sleeve.so", "copier.so"), "gcc libc6-dev libssl-dev make")
+    if variables.get("WEAVE_FAST_PATH") == "auto":
+        libraries["libbpf.so.1"] = "libbpf1"
+        parts["flow_cache.o"] = "clang libbpf-dev make"
+    unbuilt = {name: tools for name, tools in parts.items() if not compiled.find(name).exists()}
+    if "copier.so" not in unbuilt:
+        libraries[str(compiled.find("copier.so"))] = "libssl3"
+    missing = {f"{name} was not compiled for this host": tools for name, tools in unbuilt.items()}
+    for library, package in libraries.items():
+        try:
+            ctypes.CDLL(library)
+        except OSError as error:
+            missing[str(error)] = package
+    if not shutil.which("ip"):
+        missing["the command ip is missing"] = "iproute2"
+    if missing:
+        packages = " ".join(sorted(set(" ".join(missing.values()).split())))
+        lines = [*missing, f"on Debian and Ubuntu, run: apt-get install {packages}"]
+        if unbuilt:
+            lines.append("then, in the sources: pip install --force-reinstall --no-deps .")
+        raise Failure("\n  ".join(["this install cannot run a node:", *lines]))
+
+
+def no_other_owner(*, ours_run: bool) -> None:
+    """Neither the chart nor units that were written by hand have this host."""
+    if enabled := sorted(path.name for path in units.FOLDER.glob("*.wants/weave-net[@-]*")):
+        raise Failure(
+            f"other units run weave-net here; first: systemctl disable --now {' '.join(enabled)}"
+        )
+    # Only the chart gives each service a user. This also finds an agent that is down.
+    if any(path.stat().st_uid for path in (settings.FOLDER.parent / "gossip").glob("*")):
+        raise Failure("the chart of weave-net has this node (/var/lib/weave): uninstall it first")
+    if not ours_run and (found := leftovers.running(Path(RUN_DIR))):
+        raise Failure(f"already running, but not by `weave launch`: {', '.join(found)}")
+
+
+def options(variables: Mapping[str, str]) -> None:
+    """Each service accepts the variables."""
+
+    def complaint(name: str) -> str:
+        argv = [*service.program(name), "--check-options"]
+        environment = settings.environment(variables, name)
+        done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
+        if name == "gossip" and done.stdout:
+            terminal.warn(done.stdout.rstrip())
+        said = done.stderr.strip() or f"{name} ended with status {done.returncode}"
+        return said.removeprefix(f"python -m {argv[-2]}: ") if done.returncode else ""
+
+    with ThreadPoolExecutor() as pool:
+        if text := next(filter(None, pool.map(complaint, (*service.FOLDERS, "http"))), ""):
+            raise Unusable(text)
+
+
+def change(kept: Mapping[str, str], variables: Mapping[str, str]) -> None:
+    """The state of a launched host fits the new variables."""
+    if _footprint(kept) != _footprint(variables):
+        raise Failure(f"this host uses port {_footprint(kept).port}; another needs `weave reset`")
+
+
+def free_ports(variables: Mapping[str, str]) -> None:
+    """No other program listens where the mesh will."""
+    port = int(variables.get("WEAVE_MESH_PORT") or _footprint(variables).port)
+    try:
+        socket.create_server(("", port)).close()
+    except OSError as error:
+        raise Failure(
+            f"TCP port {port}: {error.strerror}; if Weave Net runs here, add --adopt"
+        ) from error
+
+
+def free_range(variables: Mapping[str, str]) -> None:
+    """No other network of the host is in the range."""
+    for each in ranges(variables):
+        for route in listing("ip", "-j", f"-{int(each.family)}", "route"):
+            device = route.get("dev", "weave")
+            if route["dst"] == "default" or device.startswith(("weave", "vethwe", "vxlan")):
+                continue
+            if (other := Prefix.parse(route["dst"])).length > 1 and overlap([each], [other]):
+                raise Failure(
+                    f"the range {each} overlaps the route to {other} on {device}:"
+                    " choose another --ipalloc-range for all hosts"
+                )
+
+
+def ranges(variables: Mapping[str, str], name: str = "IPALLOC_RANGE") -> list[Prefix]:
+    """The prefixes in a checked variable."""
+    words = variables.get(name, "").replace(",", " ").split()
+    return [Prefix.parse(word) for word in words] or [DEFAULT_RANGE]
+
+
+def _footprint(variables: Mapping[str, str]) -> Footprint:
+    return Footprint.parse(variables.get(VARIABLE, ""))

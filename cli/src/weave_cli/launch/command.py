@@ -1,0 +1,64 @@
+"""The checks of `weave launch`, and `weave stop`. The module __main__ continues from here."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from typing import NoReturn
+
+from weave_cli.failure import Failure
+from weave_cli.launch import adoption, checks, lock, old_host, service, settings, units
+
+
+@contextlib.contextmanager
+def plain_errors() -> Iterator[None]:
+    """Turns an error of the system into one line."""
+    try:
+        yield
+    except OSError as error:
+        raise Failure(str(error)) from error
+
+
+def launch(variables: dict[str, str], *, adopts: bool, in_foreground: bool) -> NoReturn:
+    """Changes nothing until all checks have passed. Raises Failure."""
+    os.umask(0o022)
+    checks.installation(variables)
+    lock.take()
+    ours_run = bool(units.in_state())
+    checks.no_other_owner(ours_run=ours_run)
+    if in_foreground and ours_run:
+        raise Failure("the services already run as systemd units; `weave stop` ends them")
+    if not in_foreground and not units.has_systemd():
+        raise Failure("systemd does not run on this host: add --foreground")
+    replaces = adoption.is_before_start() or (adopts and not settings.FILE.exists())
+    report = old_host.ask("report") if replaces else None
+    if report:
+        variables = old_host.with_its_options(report, variables)
+    elif replaces and not adoption.is_before_start():
+        raise Failure(f"--adopt: Weave Net does not answer at {old_host.ADDRESS}; start it first")
+    checks.options(variables)
+    if not (ours_run or replaces):
+        checks.free_ports(variables)
+    if any((settings.FOLDER.parent / "router").glob("*")):
+        checks.change(settings.load() or variables, variables)
+    else:
+        checks.free_range(variables)
+    if report:
+        adoption.save(old_host.survey(report, variables))
+    settings.save(variables)
+    continue_with("start", *["--foreground"] * in_foreground)
+
+
+def continue_with(*words: str) -> NoReturn:
+    """Replaces this process by one that has the kept base port, and no secret in its arguments."""
+    argv = [*service.PYTHON, "weave_cli.launch", *words]
+    os.execve(argv[0], argv, settings.environment(settings.load()))  # noqa: S606
+
+
+def stop() -> None:
+    """Ends the services. Devices, routes and state stay. Idempotent."""
+    lock.take_over()
+    units.stop()
+    if not settings.FILE.exists():
+        checks.no_other_owner(ours_run=False)

@@ -1,0 +1,109 @@
+"""The words of `weave launch` and `weave stop`. The other modules need Linux, and load late."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from weave_cli.failure import Unusable
+from weave_cli.launch import settings
+from weave_cli.verbs import add_verb
+from weave_client import RUN_DIR, Node
+
+# Each option sets one variable of the services, which check its value.
+_OPTIONS = (
+    ("--password", "WEAVE_PASSWORD", "SECRET", "the secret of all hosts; it turns encryption on"),
+    ("--ipalloc-range", "IPALLOC_RANGE", "CIDR", "addresses of containers; default 10.32.0.0/12"),
+    ("--ipalloc-default-subnet", "IPALLOC_DEFAULT_SUBNET", "CIDR", "subnet of ordinary containers"),
+    ("--ipalloc-init", "IPALLOC_INIT", "MODE", "consensus=COUNT, seed=NAME,... or observer"),
+    ("--trusted-subnets", "WEAVE_TRUSTED_SUBNETS", "CIDR,...", "hosts that need no encryption"),
+    ("--name", "WEAVE_NAME", "MAC", "peer name"),
+    ("--nickname", "WEAVE_NICKNAME", "NAME", "readable name; default: that of the host"),
+    ("--host", "WEAVE_HOST", "ADDRESS", "address where the mesh listens"),
+    ("--port", "WEAVE_BASE_PORT", "PORT", "base port of all hosts; default 6783"),
+    ("--mtu", "WEAVE_MTU", "BYTES", "MTU of containers"),
+    ("--conn-limit", "CONN_LIMIT", "COUNT", "maximum number of mesh links"),
+    ("--dns-domain", "WEAVE_DNS_DOMAIN", "DOMAIN", "domain of containers; default weave.local"),
+    ("--status-addr", "WEAVE_STATUS_HTTP_ADDR", "HOST:PORT", "address of the read-only HTTP"),
+    ("--metrics-addr", "WEAVE_METRICS_ADDR", "HOST:PORT", "address for Prometheus"),
+    ("--log-level", "WEAVE_LOG_LEVEL", "LEVEL", "debug, info, warning or error"),
+)
+_SWITCHES = (
+    ("--no-dns", "WEAVE_DNS", "false", "serve no names"),
+    ("--no-docker", "WEAVE_DOCKER", "false", "create no network in Docker"),
+    ("--no-discovery", "WEAVE_NO_DISCOVERY", "true", "dial only the given peers"),
+    ("--resume", "WEAVE_RESUME", "true", "keep the peers of `weave connect` across restarts"),
+)
+
+
+def add_launch(verbs: Any) -> None:
+    """Adds both commands."""
+    add_verb(verbs, "stop", run, "stop the services that `weave launch` started", is_long=True)
+    parser = add_verb(verbs, "launch", run, "start the services on a host without Kubernetes")
+    parser.epilog = "Options, peers and variables of the services are kept for the next launch."
+    # The error about an ambiguous `--pass=SECRET` would show the secret.
+    parser.allow_abbrev = False
+    add = parser.add_argument
+    add("peers", nargs="*", metavar="PEER", help="another host, as HOST[:PORT]")
+    add("--foreground", action="store_true", help="run the services as children, without systemd")
+    add("--adopt", action="store_true", help="replace Weave Net; containers keep their addresses")
+    add("--password-file", type=Path, metavar="FILE", help="read the secret from this file")
+    for flag, variable, value, text in _OPTIONS:
+        add(flag, dest=variable, metavar=value, help=f"{text} ({variable})")
+    for flag, variable, value, text in _SWITCHES:
+        add(flag, dest=variable, action="store_const", const=value, help=f"{text} ({variable})")
+    add("--unset", action="append", default=[], metavar="VARIABLE", help="forget a kept value")
+
+
+def variables(
+    arguments: argparse.Namespace, environ: Mapping[str, str], kept: Mapping[str, str]
+) -> dict[str, str]:
+    """Options have priority over the environment, and that over kept values. Raises Unusable."""
+    given = {name: text for name, text in environ.items() if text and settings.is_option(name)}
+    for flag, name, *_ in (*_OPTIONS, *_SWITCHES):
+        if (text := getattr(arguments, name)) == "":
+            raise Unusable(f"{flag} is empty; `--unset {name}` removes a former value")
+        if text:
+            given[name] = text
+    if path := arguments.password_file:
+        given["WEAVE_PASSWORD"] = os.fsdecode(path.read_bytes()).rstrip("\r\n")
+        if not given["WEAVE_PASSWORD"]:
+            raise Unusable(f"--password-file: {path} is empty")
+    if arguments.peers:
+        given["KUBE_PEERS"] = " ".join(arguments.peers)
+    for name, text in given.items():
+        if "\0" in text or text.encode(errors="replace").decode() != text:
+            raise Unusable(f"{name} must be text in UTF-8")
+    peers = {"KUBE_PEERS", "WEAVE_RESUME"}
+    if peers & given.keys():
+        kept = {name: text for name, text in kept.items() if name not in peers}
+    return {name: text for name, text in {**kept, **given}.items() if name not in arguments.unset}
+
+
+def is_launched(arguments: argparse.Namespace) -> bool:
+    """Whether the command is about services that `weave launch` has set up."""
+    return arguments.run_dir == Path(RUN_DIR) and os.access(settings.FILE, os.F_OK)
+
+
+def run(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:
+    """Runs `launch`, `stop`, or the `reset` of a launched host."""
+    if not sys.platform.startswith("linux"):
+        raise Unusable(f"weave {arguments.command}: the services need Linux")
+    if arguments.run_dir != Path(RUN_DIR):
+        raise Unusable(f"weave {arguments.command} works only with the run directory {RUN_DIR}")
+    if os.geteuid():
+        raise Unusable(f"weave {arguments.command} needs root")
+    from weave_cli.launch import command
+
+    with command.plain_errors():
+        if arguments.command == "launch":
+            wanted = variables(arguments, os.environ, settings.load())
+            command.launch(wanted, adopts=arguments.adopt, in_foreground=arguments.foreground)
+        if arguments.command == "reset":
+            command.continue_with("reset", *["--force"] * arguments.force)
+        command.stop()
+    return "", 0

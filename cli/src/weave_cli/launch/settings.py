@@ -1,0 +1,60 @@
+"""The variables that `weave launch` keeps for the services. Only root can read them."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from weave_cli.failure import Failure
+from weave_runtime import compiled
+from weave_runtime.files import replace_file, sync_folder
+
+FOLDER = Path("/var/lib/weave/launch")
+FILE = FOLDER / "variables-1.json"
+# While it exists, ipam allocates nothing.
+HOLD = FOLDER / "hold"
+_ROUTER_HTTP = "127.0.0.1:6779"
+
+
+def is_option(name: str) -> bool:
+    """Whether a variable is meant for the services."""
+    others = ("KUBE_PEERS", "CONN_LIMIT", "NO_MASQ_LOCAL")
+    return name.startswith(("WEAVE_", "IPALLOC_", "OTEL_")) or name in others
+
+
+def load(path: Path = FILE) -> dict[str, Any]:
+    """The content of a file, empty if there is none. Raises Failure and OSError."""
+    try:
+        return {**json.loads(path.read_bytes())}
+    except FileNotFoundError:
+        return {}
+    except (ValueError, TypeError):
+        raise Failure(f"{path} is damaged: repair or delete it") from None
+
+
+def save(content: Mapping[str, Any], path: Path = FILE) -> None:
+    """Returns when the file is on the disk. Raises OSError."""
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    replace_file(path, json.dumps(content, indent=2, sort_keys=True).encode() + b"\n")
+    sync_folder(path.parent)
+
+
+def environment(variables: Mapping[str, str], service: str = "") -> dict[str, str]:
+    """The environment of a process. Only gossip and the router get the secret."""
+    router = variables.get("WEAVE_HTTP_ADDR", _ROUTER_HTTP)
+    others = "gossip=127.0.0.1:6786,ipam=127.0.0.1:6787,cni-shim=127.0.0.1:6788"
+    has_secret = service in ("gossip", "router")
+    return {
+        **{name: text for name, text in os.environ.items() if not is_option(name)},
+        "PYTHONUTF8": "1",
+        "WEAVE_EXECUTABLE": str(compiled.find("weave-net")),
+        "WEAVE_PROGRAMS": str(compiled.find("flow_cache.o")),
+        "WEAVE_SLEEVE_SOCKET": "/run/weave/sleeve.sock",
+        "WEAVE_HOLD_FILE": str(HOLD),
+        "WEAVE_HTTP_ADDR": router,
+        "WEAVE_METRICS_OF": f"{others},router={router}",
+        **{name: text for name, text in variables.items() if has_secret or "PASSWORD" not in name},
+    }

@@ -1,0 +1,76 @@
+"""The options and files of `weave launch`. tests/plain_host runs it."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from weave_cli.failure import Failure
+from weave_cli.launch import adoption, settings
+from weave_cli.launch.parser import variables
+from weave_cli.parser import make_parser
+
+SAMPLES = Path(__file__).parents[2] / "tests/formats/launch"
+KEPT = {"WEAVE_PASSWORD": "kept", "KUBE_PEERS": "a b"}
+
+
+def wanted(*words, **environ):
+    return variables(make_parser()[0].parse_args(["launch", *words]), environ, KEPT)
+
+
+def test_launch_keeps_what_is_not_given():
+    assert wanted(WEAVE_PASSWORD="", HOME="/root") == KEPT
+    assert wanted("--mtu=1", "c", WEAVE_MTU="2") == KEPT | {"KUBE_PEERS": "c", "WEAVE_MTU": "1"}
+    assert wanted("--resume", "--unset=WEAVE_PASSWORD") == {"WEAVE_RESUME": "true"}
+
+
+@pytest.mark.parametrize("word", ["--password=", "--password-file=/dev/null", "--password=\udcff"])
+def test_empty_or_binary_secret_is_refused(word):
+    with pytest.raises(Failure, match=r"is empty|UTF-8"):
+        wanted(word)
+
+
+def test_only_gossip_and_router_get_the_secret(monkeypatch):
+    monkeypatch.setenv("WEAVE_PASSWORD", "of the caller")
+
+    names = "gossip", "router", "ipam", ""
+    found = [settings.environment(KEPT, name).get("WEAVE_PASSWORD") for name in names]
+
+    assert found == ["kept", "kept", None, None]
+
+
+def test_recorded_files_are_read_and_written_alike(tmp_path):
+    for name, load in ((settings.FILE.name, settings.load), (adoption.FILE.name, adoption.load)):
+        settings.save(msgspec.to_builtins(load(SAMPLES / name)), tmp_path / name)
+
+        assert (tmp_path / name).read_bytes() == (SAMPLES / name).read_bytes()
+
+
+@pytest.mark.parametrize("text", ["", "[1]", '{"containers": 1}'])
+def test_damaged_file_is_named(tmp_path, text):
+    (tmp_path / "file").write_text(text)
+
+    with pytest.raises(Failure, match="file is damaged"):
+        adoption.load(tmp_path / "file")
+
+
+@pytest.mark.slow
+def test_commands_load_without_what_only_linux_has(tmp_path):
+    script = f"""
+import importlib, os, pkgutil, socket, sys, sysconfig
+sysconfig.get_config_vars()
+sys.modules.update(pyroute2=None, uvloop=None)
+del socket.AF_NETLINK, socket.AF_PACKET, socket.SO_PEERCRED, socket.SO_MARK, os.O_PATH
+import weave_cli.cluster, weave_cli.web.command, weave_cli.__main__
+for each in pkgutil.walk_packages(weave_cli.cluster.__path__, "weave_cli.cluster."):
+    importlib.import_module(each.name)
+sys.platform = "darwin"
+weave_cli.__main__.main(["--run-dir", "{tmp_path}", "launch"])"""
+
+    done = subprocess.run(
+        [sys.executable, "-c", script], capture_output=True, text=True, check=False
+    )
+
+    assert done.stderr == "ERROR: weave launch: the services need Linux\n"

@@ -1,0 +1,118 @@
+"""`weave launch`, `stop` and `reset`, in the foreground and with Debian's systemd."""
+
+import json
+
+import pytest
+
+from tests.plain_host.hosts import SECRET, connect, hosts
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+
+FOLDERS = "/var/lib/weave /run/weave /etc/systemd/system /etc/cni/net.d /opt/cni/bin"
+STATE = f"find {FOLDERS} ! -type d | sort; ip -br link; ip route; ip rule; nft list tables"
+PIDS = "systemctl show -p MainPID 'weave@*' | sort"
+# Other labs have processes with the same names.
+PGREP = "pgrep --ns $$ --nslist net"
+
+
+def assert_secret_is_hidden(host):
+    kept = json.loads(host.sh("cat /var/lib/weave/launch/variables-1.json"))
+    assert kept["WEAVE_PASSWORD"] == SECRET
+    assert f"WEAVE_PASSWORD={SECRET}\0" in host.sh(
+        f"cat /proc/$({PGREP} -f weave_gossi[p])/environ"
+    )
+    assert "$ecret" not in host.sh(f"{PGREP} -a") + host.log()
+    assert not host.run(f"find {FOLDERS} -type f -perm /044 | xargs grep -lF '$ecret'").stdout
+
+
+def test_refused_launch_changes_nothing():
+    with hosts("t-refused", 1) as (host,):
+        before = host.sh(STATE)
+        launch = "weave launch --foreground"
+        wanted = "/etc/systemd/system/multi-user.target.wants"
+
+        assert "add --foreground" in host.refused("weave launch")
+        assert "easy to guess" in host.refused(f"{launch} --password short")
+        assert "overlaps the route" in host.refused(
+            f"ip route add 10.40.0.0/24 dev lo; trap 'ip route del 10.40.0.0/24' EXIT; {launch}"
+        )
+        assert "Weave Net does not answer" in host.refused(f"{launch} --adopt")
+        assert "apt-get install libnftables1" in host.refused(
+            f"unshare -m sh -ec 'mount --bind /dev/null /usr/lib/*/libnftables.so.1; {launch}'"
+        )
+        assert host.sh(STATE) == before
+        host.sh("install -D -o 56780 /dev/null /var/lib/weave/gossip/state")
+        assert "the chart" in host.refused(launch)
+        host.sh(f"install -D /dev/null {wanted}/weave-net@router.service")
+        assert "disable --now weave-net@router.service" in host.refused(launch)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("port", [6783, 7000])
+def test_life_in_the_foreground(port):
+    with hosts(f"t-front{port}") as (one, other):
+        before = one.sh(STATE), other.sh(STATE)
+        one.launch(f'--port {port} --password "$SECRET" {other.address}')
+        other.launch(f'--port {port} --password-file <(echo "$SECRET") {one.address}')
+        ping = connect(one, other)
+        one.wait_for()
+
+        assert_secret_is_hidden(one)
+        assert "already running" in one.refused("weave launch --foreground")
+        one.sh(f"kill -9 $(pgrep -P {one.launched.pid} -f weave_ipam); weave prime")
+        one.sh("weave stop; weave stop")
+        assert one.launched.wait() == 0
+        assert not one.run(f"{PGREP} python").stdout
+        assert "needs `weave reset`" in one.refused("weave launch --foreground --port 7100")
+        assert "--force" in other.refused("weave reset")
+
+        one.launch()
+        one.until(ping)
+        one.launched.kill()
+        one.until(f"! {PGREP} python")
+        assert "handed over" in one.sh("weave reset")
+        other.sh("weave reset")
+        assert (one.sh(STATE), other.sh(STATE)) == before
+
+
+@pytest.mark.nightly
+def test_life_with_systemd():
+    with hosts("t-units") as (one, other):
+        before = one.sh(STATE)
+        for host, peer in ((one, other), (other, one)):
+            host.boot()
+            host.sh(f'weave launch --password "$SECRET" {peer.address}')
+        ping = connect(other, one)
+        assert_secret_is_hidden(one)
+
+        pids = one.sh(PIDS)
+        one.sh(f'weave launch --password "$SECRET" {other.address}')
+        assert "option mtu" in one.refused("weave launch --mtu 5")
+        assert "systemd units" in one.refused("weave launch --foreground")
+        assert one.sh(PIDS) == pids
+        one.sh("weave launch --nickname renamed")
+        other.until(f"weave status peers | grep renamed; {ping}")
+        # As after an upgrade.
+        one.sh("rm /run/weave/launch/applied.json; weave launch")
+        other.until(ping)
+        one.sh("systemctl kill -s KILL weave@ipam; weave prime; weave stop")
+        assert not one.run("pgrep python; find /etc/systemd/system -type l").stdout
+        one.sh("weave launch")
+        other.until(ping)
+
+        one.boot()
+        one.until("weave status connections | grep 'established encrypted'")
+        one.sh("weave reset")
+        assert one.sh(STATE) == before
+
+
+@pytest.mark.nightly
+def test_service_that_cannot_start_is_named():
+    with hosts("t-nostart", 1) as (host,):
+        host.boot()
+        host.spawn("exec python -m http.server -d /run/lock -b 127.0.0.1 6784", "/run/other.log")
+        host.until("ss -ltn | grep :6784")
+
+        assert "http did not start" in host.refused("weave launch --foreground")
+        assert "weave@http.service did not start" in host.refused("weave launch")
+        host.sh("weave reset --force; [ ! -e /var/lib/weave/launch ]")
