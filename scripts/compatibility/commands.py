@@ -20,8 +20,6 @@ def _of_commands(tree: Path) -> Iterator[str]:
     for path in (*tree.glob("pyproject.toml"), *tree.glob("*/pyproject.toml")):
         project = tomllib.loads(path.read_text()).get("project", {})
         for name, entry in project.get("scripts", {}).items():
-            if name == "kubectl-weave":
-                continue
             # Each release builds its parser in another function. All of them end here.
             stop = mock.patch.object(
                 argparse.ArgumentParser, "parse_known_args", autospec=True, side_effect=SystemExit

@@ -71,7 +71,7 @@ def test_life_in_the_foreground(port):
         one.launched.kill()
         one.until(f"! {PGREP} python")
         assert "handed over" in one.sh("weave reset")
-        other.sh("weave reset")
+        other.sh("weave reset --force")
         assert (one.sh(STATE), other.sh(STATE)) == before
 
 

@@ -27,7 +27,10 @@ _KEY_BYTES = 16
 def web(access: Access, port: int, *, idle_s: float | None = IDLE_S) -> tuple[str, int]:
     """Serves the page. Ends after `idle_s` without a browser."""
     if "lit-html.js" not in read_files():
-        raise Failure("the library of the page is missing. `make front-end` installs it")
+        raise Failure(
+            "the library of the page is missing: install weave-net again where the npm registry"
+            " can be reached, or run `make front-end` in a checkout"
+        )
     # The page itself shows that gossip is down.
     logging.getLogger("weave_runtime.client").setLevel(logging.ERROR)
     try:
