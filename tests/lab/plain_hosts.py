@@ -12,7 +12,7 @@ from tests.waiting import wait_until
 from weave.host.v1 import host_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_client import Node as Client
-from weave_lab import Node
+from weave_lab import Node, cgroups
 from weave_lab.command import run
 from weave_lab.engines import isolate, shell
 
@@ -60,8 +60,9 @@ class Container:
 
 def start(node, name, options="", engine="docker"):
     """Starts a container that says hello at port 80."""
-    dns = "--dns 169.254.1.1" if engine == "docker" else ""
-    common = f"-d --pull never --stop-signal KILL --network weave {dns} --name {name}"
+    parent = cgroups.parent(node.layout.lab)
+    own = "--dns 169.254.1.1" if engine == "docker" else f"--cgroup-parent {parent}"
+    common = f"-d --pull never --stop-signal KILL --network weave {own} --name {name}"
     shell(node, f"{engine} run {common} {options} {SERVER}")
     return Container(node, name, engine)
 

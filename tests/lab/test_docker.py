@@ -53,7 +53,7 @@ def hosts(daemons):
         succeeds_soon(node, "docker network inspect weave")
     yield nodes
     for node in nodes:
-        shell(node, "docker ps -aq | xargs -r docker rm -f")
+        shell(node, "all=$(docker ps -aq); echo $all | xargs -r docker rm -f")
     wait_until(lambda: not any(map(allocated, nodes)), 150)
     for node in nodes:
         succeeds_soon(
@@ -199,7 +199,7 @@ def test_containers_that_start_together_get_different_addresses(hosts):
     for address in lookup(n2, "all"):
         wait_for_hello(n2, address)
     succeeds_soon(n1, "weave verify")
-    succeeds_soon(n1, f"weave why {resolved(n1, 'c0')[0]} {resolved(n1, 'c1')[0]} --port 80")
+    succeeds_soon(n1, f"weave why {resolved(n1, 'c0')[0]} {resolved(n1, 'c1')[0]} 80")
 
 
 @nightly

@@ -43,7 +43,7 @@ echo nameserver 127.0.0.1 >/etc/resolv.conf
 """
 _PODMAN = """
 [containers]
-cgroups = "disabled"
+cgroups = "no-conmon"
 default_ulimits = []
 [engine]
 cgroup_manager = "cgroupfs"
@@ -53,6 +53,7 @@ conmon_path = ["{0}/bin/conmon"]
 helper_binaries_dir = ["{0}/bin", "{0}/lib/podman"]
 [network]
 network_backend = "netavark"
+network_config_dir = "/etc/containers/networks"
 """
 
 
@@ -105,7 +106,7 @@ class Docker:
             process.wait_gone(_TIMEOUT_S)
             process.reap()
             # The next dockerd would take a zombie for a running daemon.
-            shell(self.node, "rm -f /run/docker.pid")
+            shell(self.node, "rm -f /run/docker.pid /run/docker/containerd/containerd.pid")
 
     def _install(self) -> None:
         root = _fetch("unpack-debian-packages", self.release, "docker.io")
@@ -136,6 +137,8 @@ def install_podman(node: Machine) -> None:
         'graphroot = "/var/lib/containers/storage"',
     }.items():
         shell(node, f"cat >/etc/containers/{name}", content)
+    # This build reads its configuration below its own folder.
+    shell(node, f"mount --bind /etc/containers {root}/etc/containers")
     shell(node, f"ln -sf {root}/bin/podman /usr/local/sbin")
     _import_busybox(node, "podman")
 

@@ -33,10 +33,11 @@ class Jobs:
             try:
                 await work()
                 self._failures.pop(name, "")
-            except (DomainError, OSError) as error:
+            except Exception as error:
                 problem = f"{name}: {str(error) or 'no answer'}"
                 if problem != self._failures.get(name):
-                    log.warning("%s", problem)
+                    is_expected = isinstance(error, DomainError | OSError)
+                    log.warning("%s", problem, exc_info=not is_expected)
                 self._failures[name] = problem
             finally:
                 timer.cancel()

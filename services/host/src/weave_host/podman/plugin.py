@@ -26,6 +26,9 @@ def main(path: str, verb: str = "info", namespace: str = "") -> int:
     except ValueError as error:
         answer = {"Err": f"expected JSON: {error}"}
     except (OSError, http.client.HTTPException) as error:
+        # A container must be able to stop. Its address is released later.
+        if verb == "teardown":
+            return 0
         answer = {
             "Err": f"weave-net does not answer at {path}: {error}; run `weave launch` as root"
         }
