@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import subprocess
 import tempfile
 import threading
@@ -44,6 +45,8 @@ class Done(NamedTuple):
     def cause(self) -> str:
         """The last line of its errors. That of the API server names a missing right."""
         last = self.err.strip().rpartition("\n")[2].removeprefix("ERROR: ")
+        # The URL of an exec holds the whole program.
+        last = re.sub(r"\?command=[^\s\"]*", "", last)
         return printable(last) or f"exit status {self.status}"
 
 

@@ -128,6 +128,7 @@ def test_check_finds_faults_that_small_unicast_packets_miss(cluster):
         status, text = plugin(cluster, "check")
 
     assert (status, failed(text)) == (1, {"mtu", "dns", "multicast", "service"})
+    assert "why: The connection fails" in text.partition("FAIL  service")[0]
 
 
 def test_check_finds_a_policy_that_is_not_enforced(cluster):
@@ -151,6 +152,14 @@ def test_check_does_not_blame_the_network_for_a_foreign_policy(cluster):
     cluster.kubectl("delete", *SYSTEM, "networkpolicy", "all")
     assert (status, results(text)["policy"]) == (2, "?")
     assert "kube-system/all" in text
+
+
+def test_check_names_the_reason_why_a_pod_does_not_start(cluster):
+    with frozen_npc(cluster.nodes[1]):
+        status, text = plugin(cluster, "check", "--timeout=45", *only())
+
+    assert (status, failed(text), results(text)["pairs"]) == (1, {"agents", "pods"}, "?")
+    assert "node2: check: ContainerCreating" in text
 
 
 def test_page_has_connections_and_problems_of_all_nodes(cluster):

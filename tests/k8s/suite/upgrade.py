@@ -9,6 +9,7 @@ from tests.k8s import former_release
 from tests.k8s.agents import agents, log, report, tainted_nodes, wait_ready, weave
 from tests.k8s.cluster import HOST, ROOT, wait
 from tests.k8s.ordinary_hosts import OWNER, PLUGINS, give_folders
+from tests.k8s.plugin import plugin
 from tests.k8s.residue import clean_helm_uninstall
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.suite.policies import SPEC, put_policy
@@ -97,6 +98,7 @@ def _wait_for_version(cluster, version):
     wait(f"all agents have {version}", lambda: images() == {f"weave-net:{version}"}, 240)
     wait_ready(cluster)
     assert {report(cluster, node)["Version"] for node in cluster.nodes} == {version}
+    assert plugin(cluster, "status")[1].count(f" {version} ") == 3
 
 
 def _lasting(cluster):

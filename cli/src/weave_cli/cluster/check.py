@@ -167,8 +167,7 @@ class _Run:
         pairs, gaps = self._pairs_with("EXPECT_NPC")
         if gaps and not pairs:
             return Verdict(Result.SKIPPED, "it is off: policies are NOT enforced")
-        ports = probe.ALLOWED, probe.DENIED
-        results = self._try([each._replace(port=port) for each in pairs for port in ports])
+        results = self._try([each._replace(port=probe.DENIED) for each in pairs])
         if not results or any(fault for _, fault in results):
             return self._judge("connections that a NetworkPolicy allows", results, gaps)
         self._rig.deny()
@@ -178,7 +177,9 @@ class _Run:
             for line in self._agents.weave(leak.target, *words).out.splitlines():
                 if "ingress allowed by" in line and self._rig.name not in line:
                     raise Unusable(f"{line.strip()}: choose another namespace with -n")
-        return self._judge("connections that a NetworkPolicy allows, then denies", results, gaps)
+        # Silence proves nothing unless the allowed port still answers.
+        results += self._try(pairs)
+        return self._judge("connections that a NetworkPolicy allows or denies", results, gaps)
 
     def _pairs_with(self, switch: str) -> tuple[list[Probe], list[str]]:
         """The pairs whose agents have a feature, and the nodes without it."""
@@ -236,7 +237,7 @@ class _Run:
         address = fault.split()[-1] if each.kind == "dns" else each.address
         port = f"{each.port}/{'UDP' if each.kind in ('dns', 'udp') else 'TCP'}"
         done = self._agents.answer(_node(each.source), "why", full_name(each.source), address, port)
-        return done.out.rpartition("\n\n")[2]
+        return done.out.rpartition("\n\n")[2] if done.status else "it finds no cause"
 
 
 def _node(pod: Object) -> str:

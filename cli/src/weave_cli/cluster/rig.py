@@ -49,19 +49,15 @@ class Rig:
     def create(self, nodes: Sequence[str], group: str) -> list[str]:
         """Creates a pod for each of `nodes`. Returns the addresses of the Service."""
         own = [{"podSelector": {"matchLabels": self._labels}}]
-        rules: list[Object] = [
-            # kube-proxy may masquerade the source.
-            {"ports": [{"port": probe.OPEN}]},
-            {"from": own, "ports": [{"port": probe.ALLOWED}, {"protocol": "UDP"}]},
-        ]
         service = {
             "selector": self._labels,
             "ports": [{"port": probe.OPEN}],
             "ipFamilyPolicy": "PreferDualStack",
         }
         items = [
-            self._policy("", rules),
-            self._policy("-open", [{"ports": [{"port": probe.DENIED}]}]),
+            self._policy("", [{"from": own, "ports": [{"port": probe.OPEN}]}]),
+            # Everything, because `why` tests the MTU with pings.
+            self._policy("-open", [{}]),
             self._object("Service", "", service),
             *(self._pod(f"-{number}", node, group) for number, node in enumerate(nodes)),
         ]
