@@ -20,6 +20,7 @@ class Host:
         self._enter, self._init = node.enter(), None
         self.environment = {**node.environment(), "SECRET": SECRET}
         engines.isolate(node)
+        self.sh("mount --bind /dev/null /etc/hostname || true")
         self.sh("rm -rf /run/weave/* /var/lib/weave/*; mkdir -p /etc/systemd")
         self.sh(
             "mount -t tmpfs tmpfs /etc/systemd; mkdir /etc/systemd/system; touch /run/launch.log"

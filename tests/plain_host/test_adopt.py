@@ -114,3 +114,25 @@ def test_containers_of_docker_keep_addresses_names_and_subnets():
         host.until("ip netns exec a ping -c1 -W1 10.33.1.2")
         host.refused("docker exec db ping -c1 -W1 10.33.1.2")
         assert host.sh("docker inspect -f {{.HostConfig.RestartPolicy.Name}} weave") == "no"
+
+
+def test_nameless_namespace_is_told_from_one_with_the_same_interface_numbers():
+    with hosts("t-adopt2", 1) as (host,):
+        old_network(host, 1, [host], "10.32.0.0/12")
+        router = host.spawn("exec python -m http.server -d /run/old -b 127.0.0.1 6784")
+        host.boot()
+        plug(host, "a", "10.32.0.1/12")
+        (link,) = json.loads(host.sh("ip -n a -j link show ethwe"))
+        pid = host.sh("nsenter --net=/run/netns/a sleep 999 >/dev/null 2>&1 & echo $!")
+        host.until(f"grep sleep /proc/{pid}/comm; ss -ltn | grep :6784")
+        host.sh(f"""
+            ip netns del a; ip netns add alike
+            ip -n alike link add x index {link["ifindex"]} type veth \
+                peer name y index {link["link_index"]} netns $(ip netns add far; echo far)""")
+        assert "now stop Weave Net" in host.refused(f"weave launch {ADOPT}")
+        router.terminate()
+        router.wait()
+
+        host.sh("weave launch")
+
+        assert "10.32.0.1/32" in host.sh(f"nsenter -n -t {pid} ip -br address show ethwe")

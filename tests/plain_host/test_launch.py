@@ -88,6 +88,7 @@ def test_life_with_systemd():
         pids = one.sh(PIDS)
         one.sh(f'weave launch --password "$SECRET" {other.address}')
         assert "option mtu" in one.refused("weave launch --mtu 5")
+        assert "needs `weave reset`" in one.refused("weave launch --ipalloc-range 10.2.0.0/16")
         assert "systemd units" in one.refused("weave launch --foreground")
         assert one.sh(PIDS) == pids
         one.sh("weave launch --nickname renamed")
@@ -110,9 +111,8 @@ def test_life_with_systemd():
 def test_service_that_cannot_start_is_named():
     with hosts("t-nostart", 1) as (host,):
         host.boot()
-        host.spawn("exec python -m http.server -d /run/lock -b 127.0.0.1 6784", "/run/other.log")
-        host.until("ss -ltn | grep :6784")
+        host.sh("mkdir /run/weave/host; mount -t tmpfs -o nr_inodes=1 full /run/weave/host")
 
-        assert "http did not start" in host.refused("weave launch --foreground")
-        assert "weave@http.service did not start" in host.refused("weave launch")
-        host.sh("weave reset --force; [ ! -e /var/lib/weave/launch ]")
+        assert "host did not start" in host.refused("weave launch --foreground")
+        assert "weave@host.service did not start" in host.refused("weave launch")
+        host.sh("umount /run/weave/host; weave reset --force; [ ! -e /var/lib/weave/launch ]")

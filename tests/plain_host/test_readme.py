@@ -46,12 +46,14 @@ def test_container_pings_another_by_name_encrypted():
         one.spawn("exec tcpdump -Z root --immediate-mode -Uni eth0 -w /run/wire", "/run/dump.log")
         one.until("grep listening /run/dump.log")
 
-        for line, where in steps():
+        *others, (ping, _) = steps()
+        for line, where in others:
             if where != "both":
-                said = {"host1": one, "host2": two}[where].sh(line)
+                {"host1": one, "host2": two}[where].sh(line)
 
-        assert "bytes from 10." in said
-        two.sh(line.replace("ping", "ping -s 1000 -p 5a"))
+        # A test types faster than a name spreads.
+        two.until(ping)
+        two.sh(ping.replace("ping -c 3", "ping -c 2 -s 1000 -p 5a"))
         # Data messages of WireGuard have the type 4.
         for source in (one, two):
             wanted = f"src {source.address} and udp[8] = 4 and greater 1050 and less 1250"

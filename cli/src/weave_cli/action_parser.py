@@ -24,7 +24,7 @@ def _prime(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
 
 
 def _reset(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
-    if launch.is_launched(arguments):
+    if launch.is_launched(arguments) and not arguments.files:
         return launch.run(node, arguments)
     if arguments.files:
         return leftovers.remove(leftovers.Places(arguments.run_dir), force=arguments.force), 0

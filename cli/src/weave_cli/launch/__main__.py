@@ -26,8 +26,8 @@ _PEERS_S = 20.0
 def _start(node: Node, *, in_foreground: bool) -> None:
     adoption.remove_weave_net()
     if not in_foreground:
-        units.start()
-        _wait(lambda: units.in_state("auto-restart,failed"), "`journalctl -u 'weave@*'`")
+        log = "`journalctl -u 'weave@*'`"
+        units.start(lambda: _wait(lambda: units.in_state("auto-restart,failed"), log))
         _finish(node)
         terminal.say("weave-net is running; `weave status` shows its peers")
         return

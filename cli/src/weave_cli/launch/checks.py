@@ -81,6 +81,8 @@ def change(kept: Mapping[str, str], variables: Mapping[str, str]) -> None:
     """The state of a launched host fits the new variables."""
     if _footprint(kept) != _footprint(variables):
         raise Failure(f"this host uses port {_footprint(kept).port}; another needs `weave reset`")
+    if not overlap(ranges(kept), ranges(variables)):
+        raise Failure(f"this host uses the range {ranges(kept)[0]}; another needs `weave reset`")
 
 
 def free_ports(variables: Mapping[str, str]) -> None:

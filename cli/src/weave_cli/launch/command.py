@@ -41,7 +41,7 @@ def launch(variables: dict[str, str], *, adopts: bool, in_foreground: bool) -> N
     if not (ours_run or replaces):
         checks.free_ports(variables)
     if any((settings.FOLDER.parent / "router").glob("*")):
-        checks.change(settings.load() or variables, variables)
+        checks.change(settings.load() if settings.FILE.exists() else variables, variables)
     else:
         checks.free_range(variables)
     if report:

@@ -128,28 +128,39 @@ def _from_the_top(report: Any, subnet: IPv4Network) -> Iterator[IPv4Address]:
 
 def _on_the_bridge(owners: Mapping[IPv4Address, str]) -> Iterator[tuple[IPv4Interface, Container]]:
     """The kernel is asked, because Weave Net does not list each address that a user chose."""
-    ports = {
-        (port["ifindex"], port["link_index"]): port["ifname"]
-        for port in listing("ip", "-j", "link", "show", "master", "weave")
-        if "link_netnsid" in port
-    }
-    processes = sorted(sandboxes.PROC.glob("[0-9]*"), key=lambda path: -int(path.name))
-    paths = [path / "ns/net" for path in processes]
-    paths += [*sandboxes.DOCKER.glob("*"), *sandboxes.NAMED.glob("*")]
-    for known_as, path in {identity(str(path)): str(path) for path in paths}.items():
-        for link in listing("nsenter", f"--net={path}", "ip", "-j", "address"):
-            if not ports.pop((link.get("link_index"), link["ifindex"]), None):
-                continue
-            held = [each for each in link["addr_info"] if each["scope"] == "global"]
-            if [each["family"] for each in held] != ["inet"]:
-                raise Failure(
-                    f"--adopt: {link['ifname']} in {path} must have exactly one IPv4 address,"
-                    f" not {[each['local'] for each in held]}: detach it first"
-                )
-            address = IPv4Interface((held[0]["local"], held[0]["prefixlen"]))
-            owner = owners.get(address.ip)
-            pid = sandboxes.find(owner).process if owner else ""
-            target = owner if owner and identity(f"/proc/{pid}/ns/net") == known_as else path
-            yield address, Container(target, link["ifname"], path, known_as)
-    if ports:
-        raise Failure(f"--adopt: no container was found for {', '.join(ports.values())}")
+    links = listing("ip", "-j", "link", "show", "master", "weave")
+    ports = [each for each in links if "link_netnsid" in each]
+    paths = _namespaces({port["link_netnsid"] for port in ports})
+    for port in ports:
+        path = paths.get(port["link_netnsid"], "")
+        inside = listing("nsenter", f"--net={path}", "ip", "-j", "address") if path else ()
+        link = next((each for each in inside if each["ifindex"] == port["link_index"]), None)
+        if link is None:
+            raise Failure(f"--adopt: no container was found for the device {port['ifname']}")
+        held = [each for each in link["addr_info"] if each["scope"] == "global"]
+        if [each["family"] for each in held] != ["inet"]:
+            raise Failure(
+                f"--adopt: {link['ifname']} in {path} must have exactly one IPv4 address,"
+                f" not {[each['local'] for each in held]}: detach it first"
+            )
+        address = IPv4Interface((held[0]["local"], held[0]["prefixlen"]))
+        owner = owners.get(address.ip)
+        pid = sandboxes.find(owner).process if owner else ""
+        target = owner if owner and identity(f"/proc/{pid}/ns/net") == identity(path) else path
+        yield address, Container(target, link["ifname"], path, identity(path))
+
+
+def _namespaces(wanted: set[int]) -> dict[int, str]:
+    """Paths by the ids that namespaces have on this host. A name is better than a process."""
+    from pyroute2 import IPRoute, NetlinkError
+
+    processes = sorted(sandboxes.PROC.glob("[0-9]*"), key=lambda path: int(path.name))
+    named = *sandboxes.NAMED.glob("*"), *sandboxes.DOCKER.glob("*")
+    found: dict[int, str] = {}
+    with IPRoute() as kernel:
+        for path in (*named, *(each / "ns/net" for each in processes)):
+            if wanted <= found.keys():
+                break
+            with contextlib.suppress(OSError, NetlinkError), path.open("rb") as file:
+                found.setdefault(kernel.get_netnsid(fd=file.fileno())["nsid"], str(path))
+    return found

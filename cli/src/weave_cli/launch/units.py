@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 from weave_cli.launch import service, settings
@@ -51,7 +52,7 @@ def in_state(states: str = "active,activating") -> list[str]:
     return [line.split()[0] for line in found.splitlines()]
 
 
-def start() -> None:
+def start(wait: Callable[[], None]) -> None:
     """Starts the units, now and at each boot. Restarts them for new variables or a new version."""
     python, *arguments = service.COMMAND
     ours = {f"weave@{name}.service" for name in service.NAMES}
@@ -62,12 +63,15 @@ def start() -> None:
     replace_file(_SLEEVE / "launch.conf", _OF_SLEEVE, 0o644)
     run("systemctl", "enable", *ours)
     applied, wanted = settings.load(_APPLIED), {"unit": text, "variables": settings.load()}
-    # sleeve and the router keep the devices for each other, so they restart one after the other.
-    if applied.get("unit") != text:
-        run("systemctl", "restart", "weave@sleeve")
+    running, sleeve = in_state(), "weave@sleeve.service"
     if applied != wanted:
-        run("systemctl", "restart", *{*ours, *in_state()} - {"weave@sleeve.service"})
+        _APPLIED.unlink(missing_ok=True)
+        run("systemctl", "restart", *{*ours, *running} - {sleeve})
     run("systemctl", "start", *ours)
+    wait()
+    # sleeve and the router keep the devices for each other, so they restart one after the other.
+    if sleeve in running and applied.get("unit") != text:
+        run("systemctl", "restart", sleeve)
     settings.save(wanted, _APPLIED)
 
 
