@@ -5,7 +5,7 @@ import re
 import sys
 import tomllib
 from collections.abc import Iterator
-from importlib.metadata import packages_distributions
+from importlib.metadata import packages_distributions, version
 from pathlib import Path
 
 import pytest
@@ -83,3 +83,9 @@ def test_library_of_the_web_ui_must_have_the_pinned_hash(monkeypatch) -> None:
 
     with pytest.raises(ValueError, match="does not have the hash"):
         front_end.fetch()
+
+
+def test_locked_grpc_runs_without_its_event_engine() -> None:
+    source = (ROOT / "libs/runtime/src/weave_runtime/__init__.py").read_text()
+
+    assert f"grpcio-{version('grpcio')}.dist-info" in source, "check its experiments, and measure"

@@ -77,6 +77,7 @@ def assert_two_hosts_work(venv, clone):
         one.until("weave verify")
         one.until("weave fastpath status | grep -w on")
         assert "1.0.0" in one.sh("echo {} | CNI_COMMAND=VERSION /opt/cni/bin/weave-net")
+        assert one.run("weave status").stderr == ""
         one.sh("weave reset")
         assert "Traceback" not in one.log() + other.log(), one.log() + other.log()
 
@@ -96,7 +97,17 @@ def test_wheel_with_the_lowest_dependencies(clone, wheel, venv):
 @pytest.mark.parametrize("version", ["3.12", "3.13", "3.14"])
 def test_wheel_with_a_later_python(clone, wheel, venv, version):
     base = venv.with_name("python")
-    run("micromamba", "create", "-qy", "-p", base, "-c", "conda-forge", f"python={version}")
+    run(
+        "micromamba",
+        "create",
+        "-qy",
+        "-p",
+        base,
+        "-c",
+        "conda-forge",
+        "--override-channels",
+        f"python={version}",
+    )
     install(venv, wheel, python=base / "bin/python")
 
     assert_two_hosts_work(venv, clone)

@@ -1,7 +1,9 @@
 """What every service process needs: options, logs, traces, gRPC server and client, storage."""
 
 import os
+import sys
 
 # gRPC reads this when it is imported. Without its event engine, half as many threads wake up for a
-# call.
-os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
+# call. Later versions print an error for these names. importlib.metadata would cost megabytes.
+if any(os.access(f"{each}/grpcio-1.85.1.dist-info", os.F_OK) for each in sys.path):
+    os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")

@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, NamedTuple
 
+from weave_runtime import memory_files
+
 
 class Result(NamedTuple):
     """What an executable has returned."""
@@ -37,7 +39,7 @@ async def call(path: Path, request: bytes, environ: Mapping[str, str]) -> Result
 
 
 def _start(path: Path, request: bytes, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
-    with os.fdopen(os.memfd_create("request"), "w+b") as given:
+    with os.fdopen(memory_files.create("request"), "w+b") as given:
         given.write(request)
         given.seek(0)
         return subprocess.Popen(

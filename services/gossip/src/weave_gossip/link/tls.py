@@ -12,6 +12,7 @@ from weave_gossip.core.messages import Refusal, RefusalCode
 from weave_gossip.errors import LinkError
 from weave_gossip.link.credentials import Credentials
 from weave_gossip.link.framing import PlainStream
+from weave_runtime import memory_files
 from weave_runtime.tls import TlsSession
 
 
@@ -134,7 +135,7 @@ def _context(protocol: int, credentials: Credentials) -> ssl.SSLContext:
 
 def _load_chain(context: ssl.SSLContext, chain: bytes) -> None:
     """The ssl module reads keys only from files. This file exists only in memory."""
-    descriptor = os.memfd_create("weave-certificate", os.MFD_CLOEXEC)
+    descriptor = memory_files.create("weave-certificate")
     try:
         os.write(descriptor, chain)
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")

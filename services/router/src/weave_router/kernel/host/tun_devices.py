@@ -13,6 +13,7 @@ from weave_netlink.buffers import set_buffer
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
 from weave_router.kernel.netlink import links
+from weave_runtime import memory_files
 
 # The process may wait for a CPU while packets come in.
 _BUFFER_BYTES = 8 << 20
@@ -33,7 +34,7 @@ class TunDevices:
         except OSError:
             os.close(device)
             raise
-        return device, udp, os.memfd_create(name)
+        return device, udp, memory_files.create(name)
 
     def look(self, device: int) -> tuple[int, tuple[str, ...]]:
         """See Opener."""
