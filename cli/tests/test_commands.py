@@ -211,7 +211,7 @@ def test_version_flag_names_the_build(capsys):
         (("report", "-f", "{{.Versoin}}"), "-f: .Versoin: there is no field Versoin; there are Re"),
         (("expose", "10.2.1.132/24"), "weave expose: 10.2.1.132/24: no address is needed"),
         (("expose", "-h", "node.weave.local"), "weave expose: -h: use `weave dns-add"),
-        (("attach", "--add-host=a:10.0.0.1", "web"), "weave attach: --add-host: there is no"),
+        (("attach", "--add-host=a:10.0.0.1", "web"), "weave attach: --add-host: /etc/hosts is not"),
         (("detach", "10.2.1.1/24", "web"), "weave detach: web: give one container and no address"),
         (("--local", "status"), "weave --local: every command is about this node"),
         (("bridge-type",), "weave bridge-type: pods are connected by routes"),

@@ -30,7 +30,7 @@ def test_option_has_flag_variable_and_default(reference: dict[str, str]) -> None
     page = reference["reference/options.md"]
 
     assert "| `--conn-limit`<br>`CONN_LIMIT` | maximum number of links; 0: no limit |" in page
-    assert {"gossip", "ipam", "router", "npc", "cni-shim", "remote"} == set(
+    assert {"gossip", "ipam", "router", "npc", "cni-shim", "remote", "host"} == set(
         re.findall(r"^## (.+)", page, re.MULTILINE)
     )
 

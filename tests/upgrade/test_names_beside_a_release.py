@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.own_lab, pytest.mark.timeout(1200)]
 
 
 def test_names_pass_a_peer_of_a_former_release():
-    scenario = Scenario("vxlan", "sqlite", kubernetes=False, policies=False)
+    scenario = Scenario("vxlan", "redis", kubernetes=False, policies=False)
     with mixed_lab(f"up-{os.getpid()}-names", scenario) as mixed:
         n1, n2, n3 = mixed.nodes
         mixed.run(releases.WORKING_TREE, mixed.nodes)
