@@ -28,7 +28,7 @@ def script(weave: Weave, tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     ("line", "offered"),
     [
-        ("weave st", "status"),
+        ("weave st", "status stop"),
         ("weave status pe", "peers"),
         ("weave policy dr", "drops dry-run"),
         ("weave report --output w", "wide"),
