@@ -160,6 +160,7 @@ class _Run:
         pairs, gaps = self._pairs_with("WEAVE_MULTICAST")
         if gaps and not pairs:
             return Verdict(Result.SKIPPED, "it is off, or the agents are too old")
+        pairs = [each for each in pairs if (":" in each.address) == (":" in self._group)]
         probes = [each._replace(kind="udp", address=self._group) for each in pairs]
         return self._judge("datagrams to a member of a group", self._try(probes), gaps)
 
