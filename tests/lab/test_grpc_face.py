@@ -88,7 +88,7 @@ def test_a_client_without_interface_files_reads_addresses_as_text(n1: Node) -> N
 def test_reflection_has_the_comments(n1):
     with grpc.insecure_channel(f"unix://{n1.layout.run_dir}/router/api.sock") as channel:
         database = ProtoReflectionDescriptorDatabase(channel)
-        file = database.FindFileContainingSymbol("weave.router.v1.Router")
+        file = database.FindFileContainingSymbol("weave.router.v1.Router.Prepare")
 
     comments = {tuple(each.path): each.leading_comments for each in file.source_code_info.location}
     # The first method of the first service.
