@@ -20,7 +20,7 @@ jobs:
       options: --privileged --volume /var/lib/containers --volume /var/lib/containerd
     steps:
       # Without git, the next step gets files but no repository.
-      - run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git make
+      - run: apt-get update -q && apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl git make
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           # The upgrade tests run the code of former releases.
@@ -30,4 +30,11 @@ jobs:
         with:
           go-version: stable
           cache: false
+      # podman and the later versions of Python come from conda-forge.
+      - if: matrix.part == 'tests'
+        working-directory: /tmp
+        run: |
+          curl -fsSLo micromamba.tar.bz2 https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.3.3-0.tar.bz2
+          echo "e7274528ceb9c20d048a428d6c22d7e02e268f8ffb762c4c365422347c8b8ba2  micromamba.tar.bz2" | sha256sum --check
+          tar -xjf micromamba.tar.bz2 -C /usr/local bin/micromamba
       - run: make test-nightly PARTS=${{ matrix.part }}
