@@ -1,6 +1,8 @@
 """`kubectl weave` with recorded objects. tests/k8s/suite/laptop*.py use a real cluster."""
 
 import json
+import signal
+import socket
 import subprocess
 import sys
 import tarfile
@@ -10,8 +12,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from weave_cli import policy_files
 from weave_cli.cluster import __main__ as command
-from weave_cli.cluster import verdicts
+from weave_cli.cluster import probe, redaction, verdicts
 from weave_cli.cluster.agents import selector
 from weave_cli.cluster.status import Summary
 from weave_cli.failure import Unusable
@@ -247,3 +250,54 @@ def test_plugin_imports_nothing_that_needs_linux():
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
 
     assert not {"pyroute2", "weave_netlink", "weave_cli.sandboxes", "ctypes"} & set(modules)
+
+
+def test_report_hides_the_key_of_the_page_if_a_variable_holds_its_host():
+    log = "http://127.0.0.1:6792/planted-0123456789/ https://a:b@example.com/planted end"
+
+    text = redaction.scrubbed(log, ["https://a:b@example.com/planted", "127.0.0.1"])
+
+    assert text == "http://REDACTED:6792/REDACTED/ REDACTED end"
+
+
+def test_report_survives_an_event_about_an_object_without_a_name(cluster, monkeypatch, tmp_path):
+    cluster.objects.append(item("Event", "e", "net") | {"involvedObject": {"namespace": "net"}})
+    monkeypatch.setattr(Kubectl, "run", lambda *_, **__: "")
+
+    assert cluster.run("report", "-o", str(tmp_path / "report.tgz"))[0] == 0
+
+
+def test_open_port_of_a_silent_server_is_not_blocked():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        assert "passes" in probe._blocked(*server.getsockname(), "pod")
+
+
+def test_no_second_signal_interrupts_the_cleanup(cluster, monkeypatch):
+    handlers, during = {}, {}
+
+    def run(_, verb, *words, **options):
+        if verb == "create":
+            raise KeyboardInterrupt
+        during.update(handlers)
+
+    monkeypatch.setattr(signal, "signal", handlers.__setitem__)
+    monkeypatch.setattr(Kubectl, "run", run)
+
+    assert cluster.run("check")[0] == 130
+    assert during == dict.fromkeys((signal.SIGINT, signal.SIGTERM, signal.SIGHUP), signal.SIG_IGN)
+
+
+def test_dry_run_sends_any_character_so_that_an_agent_reads_it(cluster, monkeypatch, tmp_path):
+    policy = {"kind": "NetworkPolicy", "note": "\U0001f512 \xe4\x7f\x85\u2028 \\ud83d\\udd12"}
+    given, sent = tmp_path / "given", tmp_path / "sent"
+    given.write_text(json.dumps(policy))
+
+    def python(*_, stdin, **options):
+        sent.write_bytes(stdin.encode())
+        return Done(0, "", "")
+
+    monkeypatch.setattr(Kubectl, "python", python)
+
+    cluster.run("policy", "dry-run", "-n", "shop", "--node=n1", str(given))
+
+    assert [json.loads(each.object) for each in policy_files.read([str(sent)])] == [policy]

@@ -58,9 +58,9 @@ def _connect(address: str, port: int, name: str) -> str:
     return "" if is_right else f"the answer came from {found!r}"
 
 
-def _blocked(address: str, port: int, name: str) -> str:
+def _blocked(address: str, port: int, _name: str) -> str:
     try:
-        _connect(address, port, name)
+        socket.create_connection((address, port), _ANSWER_S).close()
     except OSError:
         return ""
     return "the connection passes, although the policy does not allow it"

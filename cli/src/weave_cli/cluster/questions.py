@@ -109,7 +109,7 @@ def _gather(
     documents: Sequence[policy_files.Document] = (),
 ) -> int:
     """Returns the highest exit status. That of a node without an answer is 2."""
-    stdin = "".join(f"---\n{each.object.decode()}\n" for each in documents)
+    stdin = "".join(map(_as_yaml, documents))
     status = 0
     missing: dict[str, list[str]] = {}
     for node, done in agents.each(lambda n: agents.answer(n, *words, stdin=stdin), agents.nodes):
@@ -127,6 +127,13 @@ def _gather(
     for cause, nodes in missing.items():
         warn(f"no answer from {', '.join(nodes)}: {cause}")
     return 2 if missing else status
+
+
+def _as_yaml(document: policy_files.Document) -> str:
+    """JSON escapes an emoji as a surrogate pair, which libyaml refuses."""
+    plain = json.dumps(json.loads(document.object), ensure_ascii=False)
+    escaped = re.sub(r"[^ -~]", lambda found: f"\\U{ord(found[0]):08x}", plain)
+    return f"---\n{escaped}\n"
 
 
 def _follow(agents: Agents, words: Sequence[str], show: Callable[[str, str], None]) -> int:

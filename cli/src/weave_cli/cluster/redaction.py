@@ -50,7 +50,7 @@ def reduced(item: Object) -> Object:
 
 
 def hidden_values(pods: Iterable[Object]) -> list[str]:
-    """The values of variables that `reduced` hides, longest first. A log may repeat them."""
+    """The values of variables that `reduced` hides. A log may repeat them."""
     values = {
         each["value"]
         for pod in pods
@@ -58,16 +58,20 @@ def hidden_values(pods: Iterable[Object]) -> list[str]:
         for each in container.get("env", ())
         if len(each.get("value", "")) >= _SHORTEST and not _HARMLESS.fullmatch(each["name"])
     }
-    return sorted(values, key=len, reverse=True)
+    return list(values)
 
 
 def scrubbed(text: str, values: Iterable[str]) -> str:
     """The text without these values, and without what looks like a credential."""
-    for value in values:
-        text = text.replace(value, HIDDEN)
-    for pattern in _PATTERNS:
-        text = re.sub(pattern, rf"\1{HIDDEN}", text)
-    return text
+    # All are found first, because one replacement can break the match of another.
+    spans = [found.span() for each in values for found in re.finditer(re.escape(each), text)]
+    spans += ((found.end(1), found.end()) for p in _PATTERNS for found in re.finditer(p, text))
+    kept, at = [], 0
+    for start, end in sorted(spans):
+        if start >= at:
+            kept.append(text[at:start])
+        at = max(at, end)
+    return HIDDEN.join([*kept, text[at:]])
 
 
 def _containers(item: Object) -> list[Object]:

@@ -81,7 +81,8 @@ def _of_cluster(agents: Agents) -> Iterator[Part]:
 
     def is_ours(event: Object) -> bool:
         about = event["involvedObject"]
-        if about.get("namespace") == agents.namespace and about["name"].startswith(agents.name):
+        name = about.get("name", "")
+        if about.get("namespace") == agents.namespace and name.startswith(agents.name):
             return True
         return str(event.get("reason")).startswith(("Weave", "FailedCreatePodSandBox"))
 

@@ -91,14 +91,16 @@ class Rig:
         kubectl = self._kubectl.another()
         words = "delete", ",".join(_KINDS), self._here, f"--selector={self._selector}"
         failures = []
-        former = signal.signal(signal.SIGINT, signal.SIG_IGN)
+        endings = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+        former = {each: signal.signal(each, signal.SIG_IGN) for each in endings}
         # Twice, because the API server may still work on an interrupted `create`.
         for _ in range(2):
             try:
                 kubectl.run(*words, "--wait=false", timeout_s=self._agents.timeout_s)
             except Unusable as error:
                 failures.append(error)
-        signal.signal(signal.SIGINT, former)
+        for each, handler in former.items():
+            signal.signal(each, handler)
         if len(failures) == 2:
             raise Unusable(f"{failures[-1]}. Clean up with: kubectl {' '.join(words)}")
 
