@@ -8,7 +8,8 @@ import msgspec
 import pytest
 
 from weave_cli.failure import Failure
-from weave_cli.launch import adoption, settings
+from weave_cli.launch import adoption, old_host, settings
+from weave_cli.launch.old_host import Container, Survey
 from weave_cli.launch.parser import variables
 from weave_cli.parser import make_parser
 
@@ -30,6 +31,39 @@ def test_launch_keeps_what_is_not_given():
 def test_empty_or_binary_secret_is_refused(word):
     with pytest.raises(Failure, match=r"is empty|UTF-8"):
         wanted(word)
+
+
+def test_misspelled_variable_to_unset_is_refused():
+    assert wanted("--unset=WEAVE_PASSWORD_OPTIONAL", "--unset=CONN_LIMIT") == KEPT
+    assert wanted("--unset=WEAVE_ODD", WEAVE_ODD="1") == KEPT
+    for name in ("WEAVE_PASSWORD_OPTINAL", "PASSWORD_OPTIONAL"):
+        with pytest.raises(Failure, match="--unset"):
+            wanted(f"--unset={name}")
+
+
+@pytest.mark.parametrize(("connected", "owners"), [("abc", "a"), ("a", "abca")])
+def test_adoption_must_count_all_hosts(connected, owners):
+    peers, entries = [{"Name": n} for n in connected], [{"Peer": n} for n in owners]
+    report = {
+        "Router": {"Name": "a", "Encryption": False, "Targets": None, "Peers": peers},
+        "IPAM": {"Range": "10.32.0.0/12", "DefaultSubnet": "10.32.0.0/12", "Entries": entries},
+    }
+
+    with pytest.raises(Failure, match="knows 3 hosts"):
+        old_host.with_its_options(report, {})
+    for given in ({"KUBE_PEERS": "b c"}, {"IPALLOC_INIT": "consensus=2"}):
+        assert old_host.with_its_options(report, given).items() >= given.items()
+
+
+def test_second_try_forgets_the_former_address_of_a_container(monkeypatch):
+    web, disconnected, written = Container("web"), Container("db"), []
+    earlier = Survey({"10.32.0.1": web, "10.32.0.2": disconnected}, [], "")
+    monkeypatch.setattr(adoption, "load", lambda: earlier)
+    monkeypatch.setattr(adoption, "_write", written.append)
+
+    adoption.save(Survey({"10.32.0.3": web}, [], ""))
+
+    assert written[0].containers == {"10.32.0.2": disconnected, "10.32.0.3": web}
 
 
 def test_only_gossip_and_router_get_the_secret(monkeypatch):

@@ -47,7 +47,10 @@ def is_before_start() -> bool:
 def save(survey: Survey) -> None:
     """Keeps the containers of an earlier try, which may have disconnected them."""
     if earlier := load():
-        survey.containers = earlier.containers | survey.containers
+        # One that was found again may have another address by now.
+        found = survey.containers.values()
+        absent = {key: each for key, each in earlier.containers.items() if each not in found}
+        survey.containers = absent | survey.containers
     _write(survey)
 
 

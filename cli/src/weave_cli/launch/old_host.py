@@ -69,7 +69,17 @@ def with_its_options(report: Any, variables: Mapping[str, str]) -> dict[str, str
         "KUBE_PEERS": " ".join(router["Targets"] or ()),
         "WEAVE_DNS_DOMAIN": (report.get("DNS") or {}).get("Domain", "").rstrip("."),
     }
-    return {**{name: text for name, text in found.items() if text}, **variables}
+    wanted = {**{name: text for name, text in found.items() if text}, **variables}
+    # A host that counts too few voters could divide the range without the others.
+    hosts = {router["Name"], *(each["Name"] for each in router.get("Peers") or ())}
+    hosts |= {each["Peer"] for each in ipam["Entries"] or ()}
+    peers = wanted.get("KUBE_PEERS", "").replace(",", " ").split()
+    if len(hosts) > len(peers) + 1 and "IPALLOC_INIT" not in wanted:
+        raise Failure(
+            f"--adopt: Weave Net knows {len(hosts)} hosts: name all the others as peers,"
+            " or give --ipalloc-init consensus=COUNT with the number of hosts that still exist"
+        )
+    return wanted
 
 
 def survey(report: Any, variables: Mapping[str, str]) -> Survey:

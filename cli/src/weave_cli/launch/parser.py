@@ -13,6 +13,7 @@ from weave_cli.failure import Unusable
 from weave_cli.launch import settings
 from weave_cli.verbs import add_verb
 from weave_client import RUN_DIR, Node
+from weave_runtime.variables import warnings
 
 # Each option sets one variable of the services, which check its value.
 _OPTIONS = (
@@ -78,6 +79,9 @@ def variables(
     for name, text in given.items():
         if "\0" in text or text.encode(errors="replace").decode() != text:
             raise Unusable(f"{name} must be text in UTF-8")
+    for name in {*arguments.unset} - {*kept, *given}:
+        if not settings.is_option(name) or any(warnings({name: ""})):
+            raise Unusable(f"--unset takes the name of a variable, as in {settings.FILE}")
     peers = {"KUBE_PEERS", "WEAVE_RESUME"}
     if peers & given.keys():
         kept = {name: text for name, text in kept.items() if name not in peers}
