@@ -314,3 +314,11 @@ _SWITCHES = (
 
 def _with_pods(wanted: Inputs) -> KernelState:
     return KernelState(links=frozenset(ports.link(port) for port in wanted.ports))
+
+
+def test_port_stays_isolated_while_its_link_is_gone() -> None:
+    isolated = replace(BASE, ports=(replace(PORT, subnets=(Prefix.parse("10.32.0.0/24"),)),))
+    with_link = plan.plan(isolated, KernelState(links=frozenset({ports.link(PORT)})))
+
+    assert "from_subnet" in with_link.ruleset
+    assert plan.plan(isolated, KernelState()).ruleset == with_link.ruleset

@@ -28,6 +28,8 @@ from weave_router.core.state import LEGACY_CHAIN, Blocker, KernelState, LinkKind
 
 def plan(inputs: Inputs, found: KernelState) -> KernelState:
     """The desired state. The same arguments always give the same result."""
+    # Also of links that are gone: a repair opens the new link without a round.
+    subnets = frozenset((p.link, net) for p in inputs.ports for net in p.subnets)
     # When a sandbox ends, its link disappears with everything on it.
     links_found = {link.name for link in found.links}
     alive = tuple(port for port in inputs.ports if port.link in links_found)
@@ -71,7 +73,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                 fast_path=options.fast_path,
                 multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
-                subnets=frozenset((p.link, net) for p in alive for net in p.subnets),
+                subnets=subnets,
             )
         ),
         sets=sets.elements(inputs, found),
