@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from weave_cli.failure import Failure
-from weave_cli.launch import adoption, old_host, settings
+from weave_cli.launch import adoption, checks, old_host, programs, settings
 from weave_cli.launch.old_host import Container, Survey
 from weave_cli.launch.parser import variables
 from weave_cli.parser import make_parser
@@ -108,3 +108,19 @@ weave_cli.__main__.main(["--run-dir", "{tmp_path}", "launch"])"""
     )
 
     assert done.stderr == "ERROR: weave launch: the services need Linux\n"
+
+
+@pytest.mark.parametrize(("given", "ran"), [({"WEAVE_PASSWORD_FILE": "x"}, False), ({}, True)])
+def test_a_secret_that_was_probably_meant_is_demanded(given, ran):
+    found = variables(make_parser()[0].parse_args(["launch"]), given, {})
+
+    with pytest.raises(Failure, match="--password-file"):
+        checks.no_forgotten_secret(found, has_other_state=ran)
+    for way_out in (KEPT, {"WEAVE_ENCRYPTION": "off"}):
+        checks.no_forgotten_secret(found | way_out, has_other_state=ran)
+
+
+def test_a_failed_program_is_not_taken_for_an_empty_list():
+    assert programs.listing("/no/docker") == []
+    with pytest.raises(Failure):
+        programs.listing("false")

@@ -118,3 +118,14 @@ def ranges(variables: Mapping[str, str], name: str = "IPALLOC_RANGE") -> list[Pr
 
 def _footprint(variables: Mapping[str, str]) -> Footprint:
     return Footprint.parse(variables.get(VARIABLE, ""))
+
+
+def no_forgotten_secret(variables: Mapping[str, str], *, has_other_state: bool) -> None:
+    """Refuses a start without a secret if one was probably meant."""
+    if "WEAVE_PASSWORD" in variables or variables.get("WEAVE_ENCRYPTION") == "off":
+        return
+    advice = "give --password-file, or set WEAVE_ENCRYPTION=off to run without a secret"
+    if names := sorted(name for name in variables if name.startswith("WEAVE_PASS")):
+        raise Failure(f"{names[0]} is set, but there is no secret: {advice}")
+    if has_other_state:
+        raise Failure(f"this host ran before, with options that were not kept: {advice}")

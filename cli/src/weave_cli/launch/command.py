@@ -40,7 +40,9 @@ def launch(variables: dict[str, str], *, adopts: bool, in_foreground: bool) -> N
     checks.options(variables)
     if not (ours_run or replaces):
         checks.free_ports(variables)
-    if any((settings.FOLDER.parent / "router").glob("*")):
+    has_state = any((settings.FOLDER.parent / "router").glob("*"))
+    checks.no_forgotten_secret(variables, has_other_state=has_state and not settings.FILE.exists())
+    if has_state:
         checks.change(settings.load() if settings.FILE.exists() else variables, variables)
     else:
         checks.free_range(variables)

@@ -10,6 +10,7 @@ from typing import Any
 from weave_cli.failure import Failure
 
 _TIMEOUT_S = 120
+_ABSENT = ("no such", "not found", "does not exist", "connect to the docker")
 # The user's context may be the daemon of another host.
 _LOCAL = {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "", "DOCKER_TLS_VERIFY": ""}
 
@@ -32,8 +33,10 @@ def run(*argv: str) -> str:
 
 
 def listing(*argv: str) -> list[Any]:
-    """The list that a program prints as JSON. Empty if it fails, as for an unknown object."""
+    """The list that a program prints as JSON. Empty if the object or Docker is not there."""
     try:
         return list(json.loads(run(*argv)))
-    except Failure:
-        return []
+    except Failure as failure:
+        if any(words in str(failure).lower() for words in _ABSENT):
+            return []
+        raise
