@@ -140,3 +140,11 @@ def test_dry_run_does_not_send_the_secrets_of_a_file(node, weave, file):
     weave("policy", "dry-run", str(file))
 
     assert b"hidden" not in node.requests[0][2].SerializeToString()
+
+
+def test_an_unfinished_dry_run_does_not_say_that_nothing_changes(node, weave, file):
+    node.answers["npc", "DryRun"] = npc_pb2.DryRunResponse(is_incomplete=True)
+
+    done = weave("policy", "dry-run", str(file))
+
+    assert (done.status, done.out) == (2, "")

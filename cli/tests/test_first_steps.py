@@ -10,7 +10,7 @@ import pytest
 
 from weave.cni.v1 import cni_pb2
 from weave.ipam.v1 import ipam_pb2
-from weave_cli import terminal
+from weave_cli import retired, terminal
 from weave_client import Node
 
 
@@ -78,3 +78,11 @@ def test_the_csv_example_writes_no_formula(node, monkeypatch, capsys):
     runpy.run_path(str(Path(__file__).parents[2] / "examples/allocations_to_csv.py"))
 
     assert capsys.readouterr().out.splitlines()[1].startswith("'=1+2/?,")
+
+
+def test_the_manual_answers_each_retired_command():
+    page = (
+        (Path(__file__).parents[2] / "docs/from-weave-net.md").read_text().replace("`weave ", "`")
+    )
+
+    assert [command for command in retired._COMMANDS if f"`{command}`" not in page] == []

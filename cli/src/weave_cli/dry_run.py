@@ -33,7 +33,10 @@ def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     )
     with _errors():
         answer = node.npc.DryRun(request, timeout=_TIMEOUT_S)
-    return "\n".join(_lines(answer)), int(bool(answer.differences or answer.connections))
+    has_changes = bool(answer.differences or answer.connections)
+    if answer.is_incomplete and not has_changes:
+        raise Unusable("there was too much to compare: give fewer policies at once")
+    return "\n".join(_lines(answer)), int(has_changes)
 
 
 @contextmanager
