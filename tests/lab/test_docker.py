@@ -253,11 +253,14 @@ def test_network_comes_back_until_a_reset(hosts):
     shell(n1, "docker network rm weave")
     succeeds_soon(n1, "docker network inspect weave")
     start(n1, "web", "-p 8080:80")
+    shell(n1, "docker create --name later --network bridge busybox true")
+    shell(n1, "docker network connect weave later && docker start -a later")
 
     with Client(n1.layout.run_dir) as client:
         host.reset(client)
 
     assert shell(n1, "docker ps --format {{.Names}}") == "web"
     assert "weave" not in shell(n1, "docker network ls")
+    shell(n1, "docker start -a later")
     n1.stop("host")
     n1.start("host")

@@ -108,14 +108,19 @@ def _forget_flows(forwards: Collection[Forward]) -> None:
     with IPRoute() as routes:
         own = {each.get("IFA_LOCAL") or each.get("IFA_ADDRESS") for each in routes.get_addr()}
     for version in {family(each.address) for each in forwards}:
-        targets = {f.host_port: f.address for f in forwards if family(f.address) == version}
+        targets = {
+            (local, f.host_port): f.address
+            for f in forwards
+            for local in own
+            if family(f.address) == version and f.host_address in (local, "", "0.0.0.0", "::")
+        }
         udp = NFCTAttrTuple(family=_FAMILIES[version], proto=socket.IPPROTO_UDP)
         with Conntrack(nfgen_family=_FAMILIES[version]) as table:
             stale = [
                 flow.tuple_orig
                 for flow in table.dump_entries(tuple_orig=udp)
-                if flow.tuple_orig.daddr in own
-                and targets.get(flow.tuple_orig.dport) not in (None, flow.tuple_reply.saddr)
+                if targets.get((flow.tuple_orig.daddr, flow.tuple_orig.dport))
+                not in (None, flow.tuple_reply.saddr)
             ]
             for each in stale:
                 with contextlib.suppress(NetlinkError):

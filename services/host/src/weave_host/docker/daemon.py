@@ -87,7 +87,16 @@ class Daemon:
                     for each in (await api.call("GET", path))["Containers"].values():
                         body = {"Container": each["Name"], "Force": True}
                         await api.call("POST", f"{path}/disconnect", body)
+                    await self._disconnect_stopped(network["Name"])
                     await api.call("DELETE", path)
+
+    async def _disconnect_stopped(self, name: str) -> None:
+        """They have no endpoint, but could not start without their network."""
+        for each in await api.call("GET", "/containers/json?all=1"):
+            if name in ((each["NetworkSettings"] or {}).get("Networks") or {}):
+                with contextlib.suppress(Absent):
+                    body = {"Container": each["Id"], "Force": True}
+                    await api.call("POST", f"/networks/{quote(name)}/disconnect", body)
 
     def _was_stopped(self) -> bool:
         """A connection would make systemd start a dockerd again that the user has stopped."""
