@@ -102,6 +102,7 @@ def test_folders_have_the_specified_owners_and_modes(node: Node) -> None:
     assert owners.splitlines() == [
         "/run/weave/cni 0 56788 750",
         "/run/weave/gossip 56786 56786 750",
+        "/run/weave/host 0 0 750",
         "/run/weave/ipam 56787 56787 750",
         "/run/weave/npc 56781 56781 750",
         "/run/weave/remote 56791 56791 750",
@@ -109,6 +110,7 @@ def test_folders_have_the_specified_owners_and_modes(node: Node) -> None:
         "/run/weave/sleeve 56784 56793 750",
         "/var/lib/weave/cni 0 56788 700",
         "/var/lib/weave/gossip 56786 56786 700",
+        "/var/lib/weave/host 0 0 700",
         "/var/lib/weave/ipam 56787 56787 700",
         "/var/lib/weave/npc 56781 56781 700",
         "/var/lib/weave/remote 56791 56791 700",
