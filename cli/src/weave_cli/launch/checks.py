@@ -19,6 +19,7 @@ from weave_model.footprint import VARIABLE, Footprint
 from weave_model.prefix import Prefix, overlap
 from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
+from weave_runtime.variables import PREFIX
 
 
 def installation(variables: Mapping[str, str]) -> None:
@@ -125,7 +126,7 @@ def no_forgotten_secret(variables: Mapping[str, str], *, has_other_state: bool) 
     if "WEAVE_PASSWORD" in variables or variables.get("WEAVE_ENCRYPTION") == "off":
         return
     advice = "give --password-file, or set WEAVE_ENCRYPTION=off to run without a secret"
-    if names := sorted(name for name in variables if name.startswith("WEAVE_PASS")):
+    if names := sorted(name for name in variables if name.startswith(f"{PREFIX}PASS")):
         raise Failure(f"{names[0]} is set, but there is no secret: {advice}")
     if has_other_state:
         raise Failure(f"this host ran before, with options that were not kept: {advice}")
