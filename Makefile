@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo bench bench-ipam bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -142,6 +142,10 @@ sim-paths: setup ## Simulate the paths of small clusters with firewalls, NAT, re
 
 sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/performance.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)
+
+bench-scale: setup build ## One real agent among 50, 500 and 5,000 simulated nodes; needs root, and Go or KUBE_BIN_DIR; ARGS='50 500'
+	scripts/install-debian-packages cluster
+	$(BIN)/python -m bench.scale $(ARGS)
 
 bench-pods: setup build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
 	$(BIN)/python -m bench.pod_sources $(ARGS)

@@ -1,4 +1,4 @@
-"""A real API server on loopback, without nodes and controllers."""
+"""A real API server, by default on loopback, without nodes and controllers."""
 
 import json
 import secrets
@@ -12,10 +12,11 @@ from tests.waiting import wait_until
 
 
 class LoneApiServer:
-    def __init__(self, folder, port):
-        self.folder, self.url = folder, f"https://127.0.0.1:{port}"
+    def __init__(self, folder, host, port, store):
+        self.store = store
+        self.folder, self.url = folder, f"https://{host}:{port}"
         self.token = secrets.token_hex(16)
-        certificates.write(folder, ["127.0.0.1"])
+        certificates.write(folder, [host])
         (folder / "tokens.csv").write_text(f"{self.token},admin,1,system:masters\n")
         cluster = {"server": self.url, "certificate-authority": "ca.crt"}
         config = {
@@ -33,19 +34,19 @@ class LoneApiServer:
 
 
 @contextmanager
-def running(folder):
+def running(folder, host="127.0.0.1"):
     with ExitStack() as stack:
         held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(3)]
         port, *others = (each.getsockname()[1] for each in held)
     store, peer = (f"http://127.0.0.1:{each}" for each in others)
-    server = LoneApiServer(folder, port)
+    server = LoneApiServer(folder, host, port, store)
     etcd = [
         *("etcd", "--data-dir=etcd", "--unsafe-no-fsync", f"--listen-peer-urls={peer}"),
         *(f"--listen-client-urls={store}", f"--advertise-client-urls={store}"),
     ]
     api = [
         *(find("kube-apiserver"), f"--etcd-servers={store}", f"--secure-port={port}"),
-        *("--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"),
+        *(f"--bind-address={host}", f"--advertise-address={host}"),
         *("--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16"),
         *("--tls-cert-file=api.crt", "--tls-private-key-file=api.key"),
         *("--token-auth-file=tokens.csv", "--service-account-issuer=lone"),

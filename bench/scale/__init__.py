@@ -1,0 +1,1 @@
+"""One real agent in a large cluster: `make bench-scale`."""
