@@ -145,3 +145,56 @@ async def test_authority_without_key_usage_is_accepted_with_strict_defaults(serv
 
     assert not made[0].verify_flags & ssl.VERIFY_X509_STRICT
     assert made[0].verify_mode is ssl.CERT_REQUIRED
+
+
+@pytest.mark.parametrize("may_be_stale", [False, True])
+async def test_packed_pages_and_later_requests_share_one_connection(server, may_be_stale):
+    for number in range(PAGE_ITEMS + 1):
+        await server.put(f"{NODES}/n{number}", {"spec": "x" * 1000})
+    client = server.client()
+
+    items, _ = await client.pages(
+        NODES, lambda text: api.page_of(text, bool), may_be_stale=may_be_stale
+    )
+    await client.request("PATCH", f"{NODES}/n0", {})
+
+    assert (len(items), server.connections) == (PAGE_ITEMS + 1, 1)
+    assert ("resourceVersion" in server.requests[0]) is may_be_stale
+
+
+async def test_limit_holds_for_the_unpacked_answer(server, monkeypatch):
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 100_000)
+    await server.put(f"{NODES}/a", {"spec": "x" * 200_000})
+
+    with pytest.raises(ApiAway, match="too long"):
+        await server.client().list(NODES)
+
+
+async def test_read_takes_a_new_connection_when_the_kept_one_is_broken(server):
+    client = server.client()
+    await client.list(NODES)
+
+    server.cut()
+
+    assert await client.list(NODES) == ([], "100")
+
+
+async def test_request_is_repeated_after_retry_after_but_not_for_ever(server):
+    server.retry_after = ["0"] * (api.MAX_RETRIES + 3)
+
+    with pytest.raises(ApiAway, match="429"):
+        await server.client().list(NODES)
+    assert await server.client().list(NODES) == ([], "100")
+
+
+async def test_retry_after_holds_back_only_requests_for_the_same_path(server):
+    client, server.retry_after = server.client(), ["500"]
+    with pytest.raises(ApiAway, match="429"):
+        await anext(client.watch(NODES, "100"))
+
+    held = asyncio.create_task(client.list(NODES))
+    for _ in range(5):
+        await client.list("/api/v1/pods")
+
+    assert sum(NODES in each for each in server.requests) == 1
+    assert held.cancel()

@@ -34,6 +34,9 @@ class Misbehaving(ApiClient):
         self.lists += 1
         return decode(json.dumps({"items": [{"metadata": {"name": "a"}}]}).encode()).items, "1"
 
+    async def newest_version(self, path: str) -> str:
+        return "1"
+
     async def watch(self, path: str, version: str) -> AsyncIterator[bytes]:
         self.watches += 1
         await asyncio.sleep(self._lasts_s)
@@ -85,3 +88,22 @@ async def test_follower_watches_on_without_a_pause_when_the_server_ends_a_long_w
     await follow_for_an_hour(api)
 
     assert (api.lists, api.watches) == (1, HOUR_S / 240)
+
+
+def lag() -> list[bytes]:
+    status = {"code": 504, "message": "Timeout: Too large resource version: 9, current: 1"}
+    return [json.dumps({"type": "ERROR", "object": status}).encode()]
+
+
+def garble() -> list[bytes]:
+    return [b"?"]
+
+
+@pytest.mark.parametrize("watched", [end, refuse, fail, forget, lag, garble])
+@in_virtual_time
+async def test_follower_lists_again_only_when_its_version_is_of_no_use(watched):
+    api = Misbehaving(watched, lasts_s=0.001)
+
+    await follow_for_an_hour(api)
+
+    assert api.lists == (api.watches if watched in (forget, lag, garble) else 1)

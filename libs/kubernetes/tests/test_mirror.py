@@ -162,3 +162,16 @@ async def test_mirror_lists_again_when_its_version_is_too_old(server: FakeApiSer
 
     await followed.until({"a", "b", "c"})
     await followed.end()
+
+
+async def test_mirror_resumes_without_a_list_after_a_cut_and_429(server):
+    followed = Followed(server)
+    await eventually(lambda: len(server.requests) == 2)
+
+    server.retry_after = ["0", "soon"]
+    server.cut()
+    await server.put(f"{NODES}/a", node("a"))
+
+    await followed.until({"a"})
+    await followed.end()
+    assert sum("limit=250" in each for each in server.requests) == 1

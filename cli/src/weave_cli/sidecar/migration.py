@@ -16,6 +16,7 @@ from weave_client.errors import ServiceError, errors_of
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.migration import ANNOTATION, LABEL, old_network, old_pods
 from weave_kubernetes.mirror import Mirror
+from weave_kubernetes.pauses import Pauses
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.logs import once_per
 from weave_runtime.waits import is_set_within
@@ -79,6 +80,7 @@ class Migration:
         path = f"{_NODES}?fieldSelector=metadata.name%3D{self._node}"
         mirror = Mirror(self._api, path, _marks, self._take, random.Random())
         following: asyncio.Task[None] | None = None
+        pauses = Pauses(PERIOD_S, 2 * PERIOD_S)
         try:
             while not self._is_uninstalled():
                 self._changed.clear()
@@ -93,6 +95,9 @@ class Migration:
                 except (ApiAway, ApiRefused, ServiceError) as error:
                     if following:
                         _failures.warning("the migration waits: %s", error)
+                        self._pause_s += pauses.next_s() - PERIOD_S
+                else:
+                    pauses.reset()
                 await is_set_within(self._changed, self._pause_s)
         finally:
             if following:

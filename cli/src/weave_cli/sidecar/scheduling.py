@@ -7,11 +7,12 @@ import logging
 
 from weave_cli.sidecar.migration import uses_old_network
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
+from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_runtime.logs import once_per
 from weave_runtime.waits import is_set_within
 
-RETRY_S = 3.0
+RETRY_S = 2.0
 # Other programs change taints, too, and a Node that is registered again has none.
 _RECHECK_S = {True: 30.0, False: 600.0}
 # The next agent waits for the end of this one.
@@ -50,6 +51,7 @@ class Scheduling:
     async def run(self) -> None:
         """Runs until cancelled."""
         await self._changed.wait()
+        pauses = Pauses(RETRY_S)
         while True:
             self._changed.clear()
             is_wanted = bool(self._is_wanted)
@@ -58,7 +60,9 @@ class Scheduling:
                 await self._set(is_wanted=is_wanted)
             except (ApiAway, ApiRefused) as error:
                 _failures.warning("could not update the taint %s: %s", NOT_READY, error)
-                pause_s = RETRY_S
+                pause_s = pauses.next_s()
+            else:
+                pauses.reset()
             await is_set_within(self._changed, pause_s)
 
     async def hand_over(self, *, is_uninstalled: bool) -> None:

@@ -1,17 +1,16 @@
 """A client of the Kubernetes API server: requests and watches with JSON over HTTPS.
 
-Each request opens a new connection. Requests are rare, and a new connection is never stale.
+Like client-go it keeps its connection, accepts gzip, and waits as long as `Retry-After` says.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-import socket
+import random
 import ssl
-from asyncio import sslproto
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 from urllib.parse import urlencode
@@ -26,6 +25,7 @@ from weave_kubernetes.answers import (
     page_of,
     parsed,
 )
+from weave_kubernetes.connections import Spare, connect
 from weave_model.target import format_endpoint, parse_target
 from weave_runtime.http_client import HttpError, Response, TooLong, send
 from weave_runtime.reasons import words_of
@@ -37,16 +37,17 @@ ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 DEFAULT_PORT = 443
 # An API server under load answers a small request within a second or two.
 TIMEOUT_S = 10.0
-# The server ends a watch after this time. The client then continues from the last version.
+# The server ends a watch after this time, or a quarter more. The client then continues.
 WATCH_S = 240
 # Lists are read in pages, because some Node objects have tens of kilobytes.
 MAX_OBJECT_BYTES = 8 << 20
 PAGE_ITEMS = 250
-# A watch may be silent for minutes. Keep-alive packets of the kernel detect a dead server.
-_KEEPALIVE = {socket.TCP_KEEPIDLE: 15, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 3}
-
-# Otherwise asyncio keeps 256 KiB for each watch. A record of TLS has at most 16 KiB.
-sslproto.SSLProtocol.max_size = 32 << 10
+# Lets the server answer a list from its cache, which may be behind. With the version 0 it would
+# ignore the size of a page.
+FROM_CACHE = {"resourceVersion": "1", "resourceVersionMatch": "NotOlderThan"}
+# How often a request is repeated after `Retry-After`, as in client-go, and the longest wait.
+MAX_RETRIES = 10
+MAX_RETRY_AFTER_S = 600.0
 
 T = TypeVar("T")
 # With the resource version to watch from.
@@ -61,6 +62,10 @@ class ApiClient:
         self._port = port
         self._account_dir = account_dir
         self._tls: tuple[bytes, ssl.SSLContext] | None = None
+        self._spare = Spare()
+        self._rng = random.Random()
+        # By path: the end of `Retry-After`. It also holds for a caller that gives up and asks anew.
+        self._not_before: dict[str, float] = {}
 
     @classmethod
     def in_cluster(cls, environ: Mapping[str, str], account_dir: Path = ACCOUNT_DIR) -> ApiClient:
@@ -99,11 +104,13 @@ class ApiClient:
         """Like `list`, but parses each object."""
         return await self.pages(path, lambda text: page_of(text, parse))
 
-    async def pages(self, path: str, decode: Callable[[bytes], Page[T]]) -> Listed[T]:
+    async def pages(
+        self, path: str, decode: Callable[[bytes], Page[T]], *, may_be_stale: bool = False
+    ) -> Listed[T]:
         """Like `list`, but decodes page by page, so that only one page is in memory."""
         items: list[T] = []
         limit = PAGE_ITEMS
-        query: dict[str, str] = {}
+        query = FROM_CACHE if may_be_stale else {}
         while True:
             try:
                 page = await self.get(with_query(path, query | {"limit": str(limit)}), decode)
@@ -116,7 +123,14 @@ class ApiClient:
             items += page.items
             if not page.following:
                 return items, page.version
-            query["continue"] = page.following
+            query = {"continue": page.following}
+
+    async def newest_version(self, path: str) -> str:
+        """The version that a list would have now. Reads at most one object."""
+        # RBAC may demand the name. Any other selector would make the server search.
+        folder = path if "metadata.name" in path else path.partition("?")[0]
+        first = with_query(folder, {"limit": "1"})
+        return (await self.get(first, lambda text: page_of(text, bool))).version
 
     async def watch(self, path: str, version: str) -> AsyncIterator[bytes]:
         """Events after a version, one per line, until the server ends the watch.
@@ -124,17 +138,21 @@ class ApiClient:
         Raises ApiAway if the server does not end it in time: a server that hangs may still keep its
         connections alive.
         """
-        latest = asyncio.get_running_loop().time() + WATCH_S + TIMEOUT_S
+        await self._wait_as_told(path)
+        lasts_s = round(WATCH_S * self._rng.uniform(1, 1.25))
+        latest = asyncio.get_running_loop().time() + lasts_s + TIMEOUT_S
         query = {
             "watch": "1",
             "resourceVersion": version,
             "allowWatchBookmarks": "true",
-            "timeoutSeconds": str(WATCH_S),
+            "timeoutSeconds": str(lasts_s),
         }
         try:
             async with self._exchange("GET", with_query(path, query), None, "") as response:
                 if response.status != 200:
-                    check(response, await response.read_all(MAX_OBJECT_BYTES))
+                    self._note_retry_after(path, response)
+                    async with asyncio.timeout(TIMEOUT_S):
+                        check(response, await response.read_all(MAX_OBJECT_BYTES))
                 lines = response.lines(MAX_OBJECT_BYTES)
                 while True:
                     async with asyncio.timeout_at(latest):
@@ -145,6 +163,10 @@ class ApiClient:
         except (OSError, TimeoutError, HttpError) as error:
             raise self.away(error) from error
 
+    def close(self) -> None:
+        """Closes the idle connection. A later request opens a new one."""
+        self._spare.close()
+
     def away(self, error: BaseException) -> ApiAway:
         """The error for a server that does not answer, or answers with invalid data."""
         place = format_endpoint(self._host, self._port)
@@ -153,36 +175,73 @@ class ApiClient:
     async def _request(
         self, method: str, path: str, body: Object | None, kind: str, decode: Callable[[bytes], T]
     ) -> T:
+        retries = MAX_RETRIES
         try:
-            async with (
-                asyncio.timeout(TIMEOUT_S),
-                self._exchange(method, path, body, kind) as response,
-            ):
-                answer = await response.read_all(MAX_OBJECT_BYTES)
-                check(response, answer)
-                return decode(answer)
+            while True:
+                await self._wait_as_told(path)
+                async with (
+                    asyncio.timeout(TIMEOUT_S),
+                    self._exchange(method, path, body, kind) as response,
+                ):
+                    answer = await response.read_all(MAX_OBJECT_BYTES)
+                # After another status, a write may have happened.
+                may_repeat = method == "GET" or response.status == 429
+                if not (self._note_retry_after(path, response) and may_repeat and retries):
+                    check(response, answer)
+                    return decode(answer)
+                retries -= 1
         except (OSError, TimeoutError, HttpError) as error:
             raise self.away(error) from error
+
+    def _note_retry_after(self, path: str, response: Response) -> bool:
+        """Returns whether the server has asked for a wait."""
+        seconds = response.headers.get(b"retry-after", b"")
+        if not seconds.isdigit() or (response.status != 429 and response.status < 500):
+            return False
+        now = asyncio.get_running_loop().time()
+        wait_s = min(float(seconds), MAX_RETRY_AFTER_S) * self._rng.uniform(1, 1.25)
+        self._not_before = {each: end for each, end in self._not_before.items() if end > now}
+        self._not_before[path.partition("?")[0]] = now + wait_s
+        return True
+
+    async def _wait_as_told(self, path: str) -> None:
+        if end := self._not_before.get(path.partition("?")[0]):
+            await asyncio.sleep(end - asyncio.get_running_loop().time())
 
     @asynccontextmanager
     async def _exchange(
         self, method: str, path: str, body: Object | None, kind: str
     ) -> AsyncIterator[Response]:
-        async with asyncio.timeout(TIMEOUT_S):
-            reader, writer = await asyncio.open_connection(
-                self._host, self._port, ssl=self._context(), server_hostname=self._host
-            )
+        context, headers, payload = self._context(), self._headers(), b""
+        if body is not None:
+            headers["Content-Type"] = kind
+            payload = json.dumps(body).encode()
+        if "watch=1" not in path:
+            headers["Accept-Encoding"] = "gzip"
+        connection, response = self._spare.take(), None
         try:
-            _keep_alive(writer)
             async with asyncio.timeout(TIMEOUT_S):
-                headers, payload = self._headers(), b""
-                if body is not None:
-                    headers["Content-Type"] = kind
-                    payload = json.dumps(body).encode()
-                response = await send(reader, writer, method, path, headers, payload)
+                if connection:
+                    try:
+                        response = await send(*connection, method, path, headers, payload)
+                    except (OSError, HttpError):
+                        # The server may have closed it just now. Only a read is safe to repeat.
+                        if method != "GET":
+                            raise
+                        connection[1].transport.abort()
+                if response is None:
+                    connection = await connect(self._host, self._port, context)
+                    response = await send(*connection, method, path, headers, payload)
             yield response
         finally:
-            writer.transport.abort()
+            # After a failure, a load balancer may know a better server.
+            is_good = (
+                response is not None and response.leaves_connection_usable and response.status < 500
+            )
+            if connection and is_good:
+                self._spare.keep(connection)
+            elif connection:
+                connection[1].transport.abort()
 
     def _headers(self) -> dict[str, str]:
         return {
@@ -190,6 +249,7 @@ class ApiClient:
             # Kubernetes replaces the token every hour, so the file is read each time.
             "Authorization": f"Bearer {self._read('token').decode().strip()}",
             "Accept": "application/json",
+            "Connection": "keep-alive",
             "User-Agent": "weave-net",
         }
 
@@ -216,11 +276,3 @@ class ApiClient:
 def with_query(path: str, query: Mapping[str, str]) -> str:
     """Adds fields to the query of a path."""
     return f"{path}{'&' if '?' in path else '?'}{urlencode(query)}"
-
-
-def _keep_alive(writer: asyncio.StreamWriter) -> None:
-    raw = writer.get_extra_info("socket")
-    with suppress(OSError):
-        raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, seconds in _KEEPALIVE.items():
-            raw.setsockopt(socket.IPPROTO_TCP, option, seconds)

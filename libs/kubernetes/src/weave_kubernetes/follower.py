@@ -1,4 +1,8 @@
-"""Follows all objects of a kind: reads the list, then watches for changes."""
+"""Follows all objects of a kind: reads the list, then watches for changes.
+
+A broken watch continues from its version. Lists are consistent reads, because an older state could
+bring back a deleted policy, or make a new Node look deleted.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from typing import Generic, Protocol, TypeVar
 
 from weave_kubernetes.answers import ApiAway, ApiRefused, Page, WatchEvent
 from weave_kubernetes.api import ApiClient
-from weave_runtime.backoff import Backoff
+from weave_kubernetes.pauses import Pauses
 from weave_runtime.http_client import HttpError
 from weave_runtime.logs import once_per
 
@@ -25,6 +29,8 @@ LONGEST_RETRY_S = 30.0
 # to a server that hangs takes 20 s.
 STEADY_S = 30.0
 _NOT_FOUND, _GONE = 404, 410
+# A server whose cache is behind says so, with the status 504.
+_TOO_LARGE = "Too large resource version"
 
 T = TypeVar("T")
 
@@ -69,10 +75,11 @@ class Follower(Generic[T]):
         self._path = path
         self._codec = codec
         self._listener = listener
-        self._rng = rng
         # The listener has seen all events up to this one.
         self._version = ""
-        self._backoff = Backoff(FIRST_RETRY_S, LONGEST_RETRY_S)
+        self._backoff = Pauses(FIRST_RETRY_S, LONGEST_RETRY_S, rng)
+        self._must_list = True
+        self._was_away = False
 
     def has_reached(self, version: str) -> bool:
         """Whether the listener has seen everything that happened up to a version."""
@@ -86,19 +93,33 @@ class Follower(Generic[T]):
         while True:
             try:
                 await self._follow()
-            except ApiRefused as error:
-                if while_defined and error.status == _NOT_FOUND:
+            except (ApiAway, ApiRefused) as error:
+                status = error.status if isinstance(error, ApiRefused) else None
+                if status in (_GONE, _NOT_FOUND) or _TOO_LARGE in str(error):
+                    self._must_list = True
+                if while_defined and status == _NOT_FOUND:
                     return
-                if error.status != _GONE:
+                if status is None:
+                    self._was_away = True
+                    self._listener.away()
+                if status != _GONE:
                     log.warning("%s", error)
-            except ApiAway as error:
-                self._listener.away()
-                log.warning("%s", error)
             await self._pause()
 
+    async def read_list(self) -> None:
+        """Gives all objects to the listener. `run` continues from there.
+
+        Raises ApiAway and ApiRefused.
+        """
+        items, self._version = await self._api.pages(self._path, self._codec.page)
+        self._must_list = False
+        self._listener.listed(items)
+
     async def _follow(self) -> None:
-        """Reads the list and watches until the list must be read again."""
-        await self._read_list()
+        """Watches until a request fails."""
+        if self._must_list or (self._was_away and await self._has_gone_back()):
+            await self.read_list()
+        self._was_away = False
         loop = asyncio.get_running_loop()
         while True:
             begun = loop.time()
@@ -118,15 +139,17 @@ class Follower(Generic[T]):
                 try:
                     event = self._codec.event(line)
                 except HttpError as error:
+                    # The next watch would begin with the same event.
+                    self._must_list = True
                     raise self._api.away(error) from error
                 self._version = event.version
                 if event.kind != "BOOKMARK":
                     self._listener.changed(event)
 
-    async def _read_list(self) -> None:
-        """Afterwards only the listener may keep the objects."""
-        items, self._version = await self._api.pages(self._path, self._codec.page)
-        self._listener.listed(items)
+    async def _has_gone_back(self) -> bool:
+        """After a restore of etcd, a watch from a future version gets no events and no error."""
+        newest = await self._api.newest_version(self._path)
+        return (len(newest), newest) < (len(self._version), self._version)
 
     async def _pause(self) -> None:
-        await asyncio.sleep(self._backoff.next_s() * (0.5 + self._rng.random()))
+        await asyncio.sleep(self._backoff.next_s())

@@ -17,7 +17,8 @@ class Mirror(Generic[T]):
     """The parsed objects by name.
 
     `changed` gets all of them after each change. `away` is called when the API server could not be
-    reached. `listing` is called before the objects of a new list count.
+    reached. `listing` is called before the objects of a new list count. `changed_one` takes the
+    events instead of `changed`: a name with its object, or with None after a deletion.
     """
 
     def __init__(
@@ -30,13 +31,19 @@ class Mirror(Generic[T]):
         away: Callable[[], None] = lambda: None,
         *,
         listing: Callable[[], None] = lambda: None,
+        changed_one: Callable[[str, T | None], None] | None = None,
     ) -> None:
+        self._changed_one = changed_one or (lambda *_: changed(self._objects))
         self._parse = parse
         self._changed = changed
         self._away = away
         self._listing = listing
         self._objects: dict[str, T] = {}
         self._follower: Follower[tuple[str, T]] = Follower(api, path, self, self, rng)
+
+    async def read_list(self) -> None:
+        """See `Follower`."""
+        await self._follower.read_list()
 
     async def run(self) -> None:
         """Follows until cancelled. Continues after outages of the API server."""
@@ -72,7 +79,7 @@ class Mirror(Generic[T]):
             return
         else:
             self._objects[name] = parsed
-        self._changed(self._objects)
+        self._changed_one(name, self._objects.get(name))
 
     def away(self) -> None:
         """See `Listener`."""

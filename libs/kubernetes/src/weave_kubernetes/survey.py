@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.api import FROM_CACHE, ApiClient, ApiRefused, Object, with_query
 from weave_model.prefix import Prefix
 from weave_runtime.logs import once_per
 
@@ -98,17 +98,19 @@ class Survey:
 async def read_survey(api: ApiClient, node: str, ranges: Iterable[Prefix] = ()) -> Survey:
     """Reads all Nodes only while no `ranges` are chosen. Raises ApiAway and ApiRefused."""
     survey = Survey()
+    # Later surveys are repeated, so an old answer does not last.
+    cache = FROM_CACHE if ranges else {}
     for item in await _page(api, SERVICE_CIDRS):
         survey.service_cidrs += prefixes(_at(item, "spec", "cidrs"))
     survey.add_proxy(await _get(api, f"{SYSTEM}/configmaps/kube-proxy"))
     for label in ("component", "k8s-app"):
         selector = f"{label} in (kube-controller-manager,kube-proxy)"
-        for pod in await _page(api, f"{SYSTEM}/pods", labelSelector=selector, limit=_FEW):
+        for pod in await _page(api, f"{SYSTEM}/pods", labelSelector=selector, limit=_FEW, **cache):
             survey.add_program(pod)
     survey.add_kubeadm(await _get(api, f"{SYSTEM}/configmaps/kubeadm-config"))
     if ranges:
         role = "node-role.kubernetes.io/control-plane"
-        servers = await _page(api, NODES, labelSelector=role, limit=_FEW)
+        servers = await _page(api, NODES, labelSelector=role, limit=_FEW, **cache)
         for item in filter(None, (*servers, await _get(api, f"{NODES}/{node}"))):
             survey.add_node(item)
     else:

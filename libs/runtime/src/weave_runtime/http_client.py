@@ -1,8 +1,9 @@
-"""One HTTP/1.1 request on a new connection, and its response. h11 implements the protocol."""
+"""One HTTP/1.1 request and its response. h11 implements the protocol."""
 
 from __future__ import annotations
 
 import asyncio
+import zlib
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
@@ -29,13 +30,28 @@ class Response:
     ) -> None:
         self.status = head.status_code
         self.reason = head.reason.decode("latin-1")
+        self.headers = dict(head.headers)
         self._connection = connection
         self._reader = reader
 
+    @property
+    def leaves_connection_usable(self) -> bool:
+        """Whether the body was read to its end, and both sides allow another request."""
+        return self._connection.their_state is h11.DONE and not any(self._connection.trailing_data)
+
     async def read_all(self, limit: int) -> bytes:
-        """The whole body. It may have `limit` bytes."""
+        """The whole body. It may have `limit` bytes, after gzip is unpacked."""
         parts = []
+        is_packed = self.headers.get(b"content-encoding") == b"gzip"
+        gzip = zlib.decompressobj(16 + zlib.MAX_WBITS) if is_packed else None
         while part := await self._part():
+            if gzip:
+                try:
+                    part = gzip.decompress(part, limit + 1)
+                except zlib.error as error:
+                    raise HttpError(f"the answer is not gzip: {error}") from error
+                if gzip.unused_data:
+                    raise HttpError("the answer goes on after the end of its gzip data")
             parts.append(part)
             if (limit := limit - len(part)) < 0:
                 raise TooLong("the answer is too long")
@@ -78,7 +94,7 @@ async def send(
 ) -> Response:
     """Sends a request and reads the head of its response. Raises HttpError."""
     connection = h11.Connection(h11.CLIENT)
-    fields = {**headers, "Connection": "close"}
+    fields = {"Connection": "close", **headers}
     if body:
         fields["Content-Length"] = str(len(body))
     try:

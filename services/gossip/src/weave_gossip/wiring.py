@@ -82,7 +82,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await stack.enter_async_context(store)
         await prepare(store, config.state_dir)
         port = sockets[0].getsockname()[1]
-        cluster = await _find_cluster(config, port, store)
+        cluster = await _find_cluster(config, port, store, stack)
         config = cluster.configured(config) if cluster else config
         loaded = await load_state(
             store,
@@ -226,12 +226,17 @@ async def _complete(driver: Driver, views: Views, network: TcpNetwork, *, wait: 
     views.complete()
 
 
-async def _find_cluster(config: Config, port: int, store: Store) -> Cluster | None:
+async def _find_cluster(
+    config: Config, port: int, store: Store, stack: contextlib.AsyncExitStack
+) -> Cluster | None:
     if not config.kube_node:
         return None
     from weave_gossip.kubernetes.cluster import Cluster
+    from weave_kubernetes.api import ApiClient
 
-    return await Cluster.find(config, port, store)
+    api = ApiClient.in_cluster(os.environ)
+    stack.callback(api.close)
+    return await Cluster.find(api, config, port, store)
 
 
 def _range_keeper(config: Config, coordination: Coordination) -> RangeKeeper:

@@ -105,6 +105,21 @@ async def test_membership_follows_the_nodes_while_the_disk_is_full(
         task.cancel()
 
 
+async def test_membership_lists_once_and_dials_only_the_new_node(server, store):
+    await server.put(f"{NODES}/b", node("b", "10.0.0.2"))
+    cluster, mesh = member(server, store), RecordingMesh()
+    await cluster.start()
+    tasks = [asyncio.create_task(work) for work in (cluster.follow(), cluster.apply(mesh, Views()))]
+
+    await server.put(f"{NODES}/c", node("c", "10.0.0.3"))
+
+    await eventually(lambda: mesh.targets)
+    for task in tasks:
+        task.cancel()
+    assert mesh.targets == ("10.0.0.3:6783",)
+    assert ["watch=1" in each for each in server.requests] == [False, True]
+
+
 async def test_membership_declares_a_peer_departed_after_a_while(
     server: FakeApiServer, store: Store
 ) -> None:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import random
+
 from weave_gossip.core.status import PeerView
 from weave_gossip.kubernetes import nodes
+from weave_gossip.kubernetes.node_index import NodeIndex
 from weave_gossip.kubernetes.nodes import parse_node
 from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.testing.api_server import node
@@ -24,6 +27,25 @@ def by_name(*items: NodeFacts) -> dict[str, NodeFacts]:
     return {item.name: item for item in items}
 
 
+def indexed(cluster):
+    index = NodeIndex("a", 6783)
+    for each in cluster:
+        index.put(each.name, each)
+    return index
+
+
+def test_changes_of_targets_add_up_to_those_of_a_new_list():
+    rng, index, dialled = random.Random(1), indexed([]), set()
+    for _ in range(2000):
+        for name in rng.choices("abcde", k=rng.randint(1, 2)):
+            hosts = tuple(f"10.0.0.{n}" for n in rng.sample(range(8), rng.randrange(4)))
+            index.put(name, rng.choice([None, NodeFacts(name, name, hosts)]))
+        wanted, unwanted = index.take_changes()
+        dialled = dialled.difference(unwanted).union(wanted)
+
+        assert dialled == set(indexed(index.nodes.values()).targets())
+
+
 def test_parse_node_prefers_internal_addresses_and_ignores_names() -> None:
     item = node("a", "10.0.0.1", "fd00::1")
     item["status"]["addresses"].insert(0, {"type": "ExternalIP", "address": "192.0.2.1"})
@@ -41,14 +63,14 @@ def test_parse_node_uses_external_addresses_without_internal_ones() -> None:
 def test_targets_are_all_other_nodes() -> None:
     cluster = [facts("a", "10.0.0.1"), facts("b", "10.0.0.2"), facts("c", "fd00::3"), facts("d")]
 
-    assert nodes.targets(cluster, "a", 6783) == ("10.0.0.2:6783", "[fd00::3]:6783")
+    assert indexed(cluster).targets() == ("10.0.0.2:6783", "[fd00::3]:6783")
 
 
 def test_targets_contain_a_node_that_shares_our_address() -> None:
     """Virtual addresses move between nodes. Weave Net took the node that had one for itself."""
     cluster = [facts("a", "10.0.0.9", "10.0.0.1"), facts("b", "10.0.0.9", "10.0.0.2")]
 
-    assert nodes.targets(cluster, "a", 6783) == ("10.0.0.2:6783",)
+    assert indexed(cluster).targets() == ("10.0.0.2:6783",)
 
 
 def test_underlay_addresses_are_only_those_of_this_machine() -> None:
@@ -57,7 +79,7 @@ def test_underlay_addresses_are_only_those_of_this_machine() -> None:
         facts("b", "10.0.0.9"),
     ]
 
-    found = nodes.underlay_addresses(cluster, "a", lambda address: address != "10.0.0.7")
+    found = indexed(cluster).underlay_addresses(lambda address: address != "10.0.0.7")
 
     assert found == (bytes([10, 0, 0, 1]), bytes([0xFD]) + bytes(14) + b"\x01")
 

@@ -43,7 +43,7 @@ CONFIGMAPS = "/api/v1/namespaces/ns/configmaps"
 
 
 class PlayedApi(ApiClient):
-    """Answers from memory, or not at all. Counts the lists."""
+    """Answers from memory, or not at all. Counts the tries. It comes back from a backup."""
 
     def __init__(self) -> None:
         super().__init__("api.example", 443, Path("/nowhere"))
@@ -74,6 +74,11 @@ class PlayedApi(ApiClient):
         self.lists.append((asyncio.get_running_loop().time(), path))
         await self._answers()
         return decode(json.dumps({"items": self.items[path]}).encode()).items, "1"
+
+    async def newest_version(self, path: str) -> str:
+        self.lists.append((asyncio.get_running_loop().time(), path))
+        await self._answers()
+        return "0"
 
     async def watch(self, path: str, version: str) -> AsyncIterator[bytes]:
         await self._answers()

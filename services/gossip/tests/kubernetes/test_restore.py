@@ -12,6 +12,7 @@ from weave_runtime.testing.waiting import eventually
 def hold(server, version, key):
     metadata = {"name": "weave-net", "resourceVersion": version}
     path = "/api/v1/namespaces/ns/configmaps/weave-net"
+    server._version = int(version)
     server.objects[path] = {"metadata": metadata, "data": {key: "1:"}}
 
 

@@ -79,7 +79,7 @@ class ServiceNames:
         codec = ObjectCodec(_Service, _found)
         try:
             async with asyncio.timeout(_LIST_S):
-                services, _ = await self._api.pages(SERVICES, codec.page)
+                services, _ = await self._api.pages(SERVICES, codec.page, may_be_stale=True)
         except TimeoutError:
             log.warning("names of Services are unknown: no answer within %d s", _LIST_S)
             return

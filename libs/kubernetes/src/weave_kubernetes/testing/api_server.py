@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import json
 import socket
 from collections.abc import AsyncIterator
@@ -34,6 +35,8 @@ class FakeApiServer(ObjectStore):
     """Serves its objects by HTTPS.
 
     `is_away`: it closes each connection at once. `hangs`: it answers no connection until `cut`.
+    `retry_after`: the next requests get 429, each with one of these values.
+    `forbidden`: the methods that RBAC does not allow.
     `listener` is a bound socket, for example one of another network namespace.
     """
 
@@ -49,6 +52,9 @@ class FakeApiServer(ObjectStore):
         self.hangs = False
         self.token = TOKEN
         self.requests: list[str] = []
+        self.connections = 0
+        self.retry_after: list[str] = []
+        self.forbidden: set[str] = set()
         self._folder = folder
         self._host = host
         self._port = port
@@ -97,27 +103,10 @@ class FakeApiServer(ObjectStore):
         assert task
         self._tasks.add(task)
         self._writers.add(writer)
+        self.connections += 1
         try:
-            if self.hangs:
-                await asyncio.Event().wait()
-            if self.is_away:
-                return
-            method, target, headers = await _read_head(reader)
-            body = await reader.readexactly(int(headers.get("content-length", "0")))
-            self.requests.append(f"{method} {target}")
-            url = urlsplit(target)
-            query = {key: values[0] for key, values in parse_qs(url.query).items()}
-            try:
-                if headers.get("authorization") != f"Bearer {self.token}":
-                    raise Refuse(401, "Unauthorized")
-                if query.get("watch"):
-                    await self._watch(writer, unquote(url.path), query)
-                else:
-                    answer = await self._answer(method, unquote(url.path), query, body)
-                    _respond(writer, 200, answer)
-            except Refuse as refusal:
-                _respond(writer, refusal.status, {"kind": "Status", "message": str(refusal)})
-            await writer.drain()
+            while not self.is_away and await self._serve_request(reader, writer):
+                await writer.drain()
         except (OSError, asyncio.IncompleteReadError):
             pass
         finally:
@@ -125,11 +114,43 @@ class FakeApiServer(ObjectStore):
             self._writers.discard(writer)
             writer.close()
 
+    async def _serve_request(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> bool:
+        """Returns whether the connection stays open."""
+        method, target, headers = await _read_head(reader)
+        body = await reader.readexactly(int(headers.get("content-length", "0")))
+        if self.hangs:
+            await asyncio.Event().wait()
+        if self.is_away:
+            return False
+        self.requests.append(f"{method} {target}")
+        url = urlsplit(target)
+        path = unquote(url.path)
+        query = {key: values[0] for key, values in parse_qs(url.query).items()}
+        try:
+            if headers.get("authorization") != f"Bearer {self.token}":
+                raise Refuse(401, "Unauthorized")
+            if method in self.forbidden:
+                raise Refuse(403, f"{method} is forbidden")
+            if self.retry_after:
+                _respond(writer, 429, {}, f"Retry-After: {self.retry_after.pop(0)}\r\n")
+            elif query.get("watch") and self._is_defined(path):
+                await self._watch(writer, path, query)
+            else:
+                answer = await self._answer(method, path, query, body)
+                _respond(writer, 200, answer, may_pack="gzip" in headers.get("accept-encoding", ""))
+        except Refuse as refusal:
+            _respond(writer, refusal.status, {"kind": "Status", "message": str(refusal)})
+        return headers.get("connection") != "close"
+
     async def _answer(self, method: str, path: str, query: dict[str, str], body: bytes) -> Object:
         match method:
             case "GET" if path in self.objects:
                 return self.objects[path]
             case "GET" if path.rpartition("/")[2] in _LISTS and self._is_defined(path):
+                if "continue" in query and "resourceVersionMatch" in query:
+                    raise Refuse(422, "resourceVersionMatch is forbidden when continue is provided")
                 return self.page(path, query)
             case "POST":
                 item = json.loads(body)
@@ -170,6 +191,7 @@ class FakeApiServer(ObjectStore):
                     _write_chunk(writer, line[:7])
                     _write_chunk(writer, line[7:])
                 await writer.drain()
+        _write_chunk(writer, b"")
 
 
 def node(name: str, *addresses: str, uid: str = "") -> Object:
@@ -189,9 +211,20 @@ async def _read_head(reader: asyncio.StreamReader) -> tuple[str, str, dict[str, 
     return method, target, {name.lower(): value.strip() for name, _, value in fields}
 
 
-def _respond(writer: asyncio.StreamWriter, status: int, item: Object) -> None:
+def _respond(
+    writer: asyncio.StreamWriter,
+    status: int,
+    item: Object,
+    fields: str = "",
+    *,
+    may_pack: bool = False,
+) -> None:
     body = json.dumps(item).encode()
-    writer.write(f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+    # The threshold of a real server.
+    if may_pack and len(body) > 128 << 10:
+        body, fields = gzip.compress(body, 1), f"{fields}Content-Encoding: gzip\r\n"
+    head = f"HTTP/1.1 {status} X\r\n{fields}Content-Length: {len(body)}\r\n\r\n"
+    writer.write(head.encode() + body)
 
 
 def _write_chunk(writer: asyncio.StreamWriter, part: bytes) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -38,12 +37,8 @@ class Cluster:
         self._joining = Joining()
 
     @classmethod
-    async def find(cls, config: Config, port: int, store: Store) -> Cluster:
-        """Reads the Nodes, or the stored ones if the API server does not answer soon.
-
-        Raises ApiAway outside a cluster.
-        """
-        api = ApiClient.in_cluster(os.environ)
+    async def find(cls, api: ApiClient, config: Config, port: int, store: Store) -> Cluster:
+        """Reads the Nodes, or the stored ones if the API server does not answer soon."""
         await unreadable.set_aside(store, config.state_dir, check_entry)
         membership = Membership(api, config.kube_node, port, store)
         taint = config.kube_startup_taint
@@ -90,7 +85,8 @@ class Cluster:
         """Starts the tasks that follow the cluster."""
         views.set_nodes(self._membership.all())
         supervisor.start("nodes", self._membership.follow())
-        supervisor.start("node targets", self._membership.apply(driver, views))
+        replaces = set(driver.ask(lambda mesh: mesh.queries.targets())) != set(self._start.targets)
+        supervisor.start("node targets", self._membership.apply(driver, views, replaces=replaces))
         supervisor.start("node status", self._status.run())
         supervisor.start("events", self._observer.run(views, driver))
         supervisor.start(

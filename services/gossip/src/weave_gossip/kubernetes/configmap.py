@@ -132,7 +132,8 @@ class ConfigMapCoordination:
             tasks.create_task(self._keep_in_step())
 
     async def close(self) -> None:
-        """See Coordination: nothing is held between calls."""
+        """See Coordination."""
+        self._api.close()
 
     async def _keep_in_step(self) -> None:
         while True:

@@ -30,9 +30,9 @@ class Confirmation:
         self._api = api
         self._deleted: dict[str, None] = {}
 
-    def changed(self, before: Mapping[str, NodeFacts], after: Mapping[str, NodeFacts]) -> None:
-        """The watch has changed the known Nodes."""
-        self._remember(node.uid for name, node in before.items() if name not in after)
+    def deleted(self, node: NodeFacts) -> None:
+        """The watch has reported the end of a Node."""
+        self._remember([node.uid])
 
     async def departed(
         self, peers: Collection[PeerView], known: Mapping[str, NodeFacts]
@@ -60,7 +60,9 @@ class Confirmation:
         return confirmed
 
     def _remember(self, uids: Iterable[str]) -> None:
-        self._deleted = dict.fromkeys([*self._deleted, *uids][-MAX_DELETED:])
+        self._deleted.update(dict.fromkeys(uids))
+        while len(self._deleted) > MAX_DELETED:
+            del self._deleted[next(iter(self._deleted))]
 
     async def _uid(self, name: str) -> str | None:
         """Returns the UID of a Node. None: it does not exist. Raises ApiAway and ApiRefused."""

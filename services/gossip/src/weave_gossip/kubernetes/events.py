@@ -13,7 +13,6 @@ from weave_gossip.driver import Driver
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.node_status import ROUTER_PORT, warnings_of, why_not_ready
 from weave_gossip.kubernetes.notices import Notice, Notices, Sight
-from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_model.prefix import Prefix
@@ -102,19 +101,23 @@ class Observer:
         peers = list(views.peers.items.values())
         unreached = self._membership.unreached(peers) if views.is_complete else []
         connections = driver.ask(lambda mesh: mesh.queries.connections()) if unreached else []
+        failures = _failures(connections)
         return Sight(
             why_not_ready=await why_not_ready(self._ready_port),
-            unreached={node.name: _failure(node, connections) for node in unreached},
+            unreached={
+                node.name: next(filter(None, map(failures.get, node.addresses)), "")
+                for node in unreached
+            },
             departed=dict(self._membership.departures),
             problems=await warnings_of(ROUTER_PORT),
         )
 
 
-def _failure(node: NodeFacts, connections: list[Connection]) -> str:
-    """The error of the last dial to this Node."""
+def _failures(connections: list[Connection]) -> dict[str, str]:
+    """The error of the last dial to each host."""
     wanted = (ConnectionState.RETRYING, ConnectionState.FAILED)
-    for connection in connections:
-        host = connection.address.rpartition(":")[0].strip("[]")
-        if connection.state in wanted and host in node.addresses and connection.last_error:
-            return f"{connection.address}: {connection.last_error}"
-    return ""
+    return {
+        each.address.rpartition(":")[0].strip("[]"): f"{each.address}: {each.last_error}"
+        for each in connections
+        if each.state in wanted and each.last_error
+    }

@@ -18,6 +18,7 @@ import sys
 from http import HTTPStatus
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.pauses import Pauses
 from weave_runtime import logs
 
 _RETRY_S = 2.0
@@ -52,12 +53,13 @@ async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool 
 async def _until_done(options: argparse.Namespace) -> None:
     """On a new cluster, kube-proxy may not lead to the API server yet."""
     api = ApiClient.in_cluster(os.environ)
+    pauses = Pauses(_RETRY_S)
     while True:
         try:
             told = await create(api, options.namespace, options.name, introduces=options.introduce)
         except (ApiAway, ApiRefused) as error:
             log.warning("%s, trying again", error)
-            await asyncio.sleep(_RETRY_S)
+            await asyncio.sleep(pauses.next_s())
         else:
             log.info("%s", told)
             return

@@ -10,7 +10,7 @@ import asyncio
 import json
 import logging
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from weave_gossip.address_changes import has_address
@@ -18,11 +18,13 @@ from weave_gossip.core.status import PeerView
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes import nodes
 from weave_gossip.kubernetes.confirmation import Confirmation
+from weave_gossip.kubernetes.node_index import NodeIndex
 from weave_gossip.kubernetes.nodes import NodeSeen
 from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.mirror import Mirror
+from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES
 from weave_model.peer import PeerName
 from weave_runtime.store import Store, StoreError
@@ -34,6 +36,8 @@ FIRST_LIST_S = 8.0
 _RETRY_S = 1.0
 # A cluster that is scaled up gets several Nodes at a time.
 _SETTLE_S = 0.5
+# All Nodes are stored as one entry. So the more there are, the more changes share a write.
+_KEEP_PER_NODE_S = 0.02
 # After a Node was deleted, its peer may still be shutting down. After it was registered again, its
 # peer may still be starting. Weave Net waited up to 5 s.
 DEPARTED_FOR_S = 15.0
@@ -58,13 +62,16 @@ class Membership:
     """The Nodes of the cluster as this agent knows them."""
 
     def __init__(self, api: ApiClient, own_node: str, port: int, store: Store) -> None:
-        self._api = api
         self._own_node = own_node
-        self._port = port
         self._store = store
-        self._nodes: dict[str, NodeFacts] = {}
+        self._index = NodeIndex(own_node, port)
+        self._nodes: Mapping[str, NodeFacts] = self._index.nodes
+        self._mirror = Mirror(
+            api, NODES, nodes.see, self._listed, random.Random(), changed_one=self._put
+        )
         self._confirmation = Confirmation(api)
-        self._serving: frozenset[str] = frozenset()
+        self._serving: set[str] = set()
+        self._unstored = asyncio.Event()
         self._changed = asyncio.Event()
         self._departed_since: dict[PeerName, float] = {}
         self._departures: dict[PeerName, str] = {}
@@ -89,9 +96,7 @@ class Membership:
 
     def underlay_addresses(self) -> tuple[bytes, ...]:
         """The addresses of this Node that a device here has."""
-        return nodes.underlay_addresses(
-            self._nodes.values(), self._own_node, lambda address: has_address((address,))
-        )
+        return self._index.underlay_addresses(lambda address: has_address((address,)))
 
     async def start(self) -> Start:
         """Reads the Nodes from the API server, or after FIRST_LIST_S from the store."""
@@ -100,39 +105,50 @@ class Membership:
                 await self._first_list()
             await self._keep()
         except TimeoutError:
-            self._nodes = await self._kept()
+            kept = await self._kept()
             # Until the list tells otherwise, the mesh should reach them.
-            self._serving = frozenset(self._nodes)
+            self._listed({name: NodeSeen(node, serves=True) for name, node in kept.items()})
             log.warning(
                 "the API server does not answer: starting with the stored nodes",
                 extra={"nodes": len(self._nodes)},
             )
+        self._index.take_changes()
+        self._changed.clear()
+        self._unstored.clear()
         return Start(
             node_uid=self.own_uid(),
-            targets=self._targets(),
+            targets=self._index.targets(),
             underlay_addresses=self.underlay_addresses(),
         )
 
     async def follow(self) -> None:
-        """Follows the Nodes until cancelled."""
-        await Mirror(self._api, NODES, nodes.see, self._mirrored, random.Random()).run()
+        """Follows and stores the Nodes until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._mirror.run())
+            while True:
+                await self._unstored.wait()
+                await asyncio.sleep(_KEEP_PER_NODE_S * len(self._nodes))
+                self._unstored.clear()
+                await self._keep()
 
-    async def apply(self, driver: Driver, views: Views) -> None:
-        """Updates the targets of the mesh after each change, until cancelled."""
-        present = self._targets(), self._external()
+    async def apply(self, driver: Driver, views: Views, *, replaces: bool = False) -> None:
+        """Updates the targets of the mesh after each change, until cancelled.
+
+        `replaces`: the mesh has not begun with the targets of `start`.
+        """
         while True:
             await self._changed.wait()
             await asyncio.sleep(_SETTLE_S)
             self._changed.clear()
             views.set_nodes(self.all())
-            await self._keep()
-            wanted = self._targets()
-            # A new ExternalIP ends the back-off, too.
-            if (wanted, self._external()) != present:
-                present = wanted, self._external()
-                log.info("peers are now the nodes at [%s]", " ".join(wanted))
-                # Does not wait until the targets are on the disk, which may be full.
-                _connect(driver, wanted)
+            # Each change of a Node ends its back-off, also a new ExternalIP.
+            wanted, unwanted = self._index.take_changes()
+            log.info("the nodes have changed", extra={"nodes": len(self._nodes)})
+            # Does not wait until the targets are on the disk, which may be full.
+            _connect(
+                driver, self._index.targets() if replaces else wanted, unwanted, replaces=replaces
+            )
+            replaces = False
 
     async def judge(
         self, views: Views, now: Callable[[], float], declare: Callable[[frozenset[PeerName]], None]
@@ -183,31 +199,34 @@ class Membership:
         # Without this Node the list is wrong: it is empty, or from another cluster.
         return self._own_node in self._nodes and views.is_complete
 
-    def _targets(self) -> tuple[str, ...]:
-        return nodes.targets(self._nodes.values(), self._own_node, self._port)
-
     def _external(self) -> list[list[str]]:
         return sorted([node.name, node.uid, *node.external] for node in self.all() if node.external)
 
     async def _first_list(self) -> None:
+        pauses = Pauses(_RETRY_S)
         while True:
             try:
-                found, _ = await self._api.list_as(NODES, nodes.see)
+                return await self._mirror.read_list()
             except (ApiAway, ApiRefused) as error:
                 log.warning("Failed to get peers: %s", error)
-                await asyncio.sleep(_RETRY_S)
-            else:
-                self._nodes = {node.facts.name: node.facts for node in found}
-                self._serving = frozenset(node.facts.name for node in found if node.serves)
-                return
+                await asyncio.sleep(pauses.next_s())
 
-    def _mirrored(self, seen: Mapping[str, NodeSeen]) -> None:
-        self._serving = frozenset(name for name, node in seen.items() if node.serves)
-        present = {name: node.facts for name, node in seen.items()}
-        if present != self._nodes:
-            self._confirmation.changed(self._nodes, present)
-            self._nodes = present
+    def _listed(self, seen: Mapping[str, NodeSeen]) -> None:
+        for name in [*(self._nodes.keys() - seen.keys()), *seen]:
+            self._put(name, seen.get(name))
+
+    def _put(self, name: str, seen: NodeSeen | None) -> None:
+        if seen and seen.serves:
+            self._serving.add(name)
+        else:
+            self._serving.discard(name)
+        node = seen.facts if seen else None
+        if node != self._nodes.get(name):
+            if node is None:
+                self._confirmation.deleted(self._nodes[name])
+            self._index.put(name, node)
             self._changed.set()
+            self._unstored.set()
 
     async def _keep(self) -> None:
         entry = [[node.name, node.uid, *node.addresses] for node in self._nodes.values()]
@@ -241,5 +260,10 @@ def _decode(value: bytes) -> dict[str, NodeFacts]:
     return {name: NodeFacts(name, uid, tuple(rest)) for name, uid, *rest in json.loads(value)}
 
 
-def _connect(driver: Driver, targets: tuple[str, ...]) -> None:
-    driver.call(lambda mesh, now: mesh.connect(targets, replace=True, now=now))
+def _connect(
+    driver: Driver, wanted: Sequence[str], unwanted: Sequence[str], *, replaces: bool
+) -> None:
+    if unwanted:
+        driver.call(lambda mesh, now: mesh.forget(unwanted, now))
+    if wanted or replaces:
+        driver.call(lambda mesh, now: mesh.connect(tuple(wanted), replace=replaces, now=now))

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
+from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import set_taint
 from weave_model.footprint import FOOTPRINT
@@ -24,7 +25,7 @@ ROUTER_PORT = FOOTPRINT.router_http_port
 _WARNING = "warning: "
 # Short, because operators wait for a new node to become ready.
 ASK_S = 1.0
-RETRY_S = 5.0
+RETRY_S = 2.0
 _TIMEOUT_S = 5.0
 _MAX_REASON_BYTES = 4096
 _MAX_WARNINGS_BYTES = 65536
@@ -56,6 +57,7 @@ class NodeStatus:
     async def run(self) -> None:
         """Runs until cancelled."""
         reported: str | None = None
+        pauses = Pauses(RETRY_S)
         while True:
             uid = self._node_uid()
             if uid == reported or await why_not_ready(self._ready_port):
@@ -65,9 +67,10 @@ class NodeStatus:
                 await self._report()
             except (ApiAway, ApiRefused) as error:
                 log.warning("could not report the node status, trying again: %s", error)
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(pauses.next_s())
             else:
                 reported = uid
+                pauses.reset()
                 log.info("node status reported", extra={"condition": "NetworkUnavailable=False"})
 
     async def _report(self) -> None:

@@ -1,4 +1,4 @@
-"""Derives targets, addresses and departed peers from the Nodes of the cluster. No I/O.
+"""Reads the Nodes of the cluster, and derives departed peers from them. No I/O.
 
 Name and UID identify a Node. Addresses do not, because several nodes may share a virtual one.
 """
@@ -6,8 +6,7 @@ Name and UID identify a Node. Addresses do not, because several nodes may share 
 from __future__ import annotations
 
 import ipaddress
-from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,7 +15,6 @@ from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import NOT_READY
 from weave_model.peer import PeerName
-from weave_model.target import format_endpoint
 
 
 def parse_node(item: Mapping[str, Any]) -> NodeFacts:
@@ -50,36 +48,6 @@ def see(item: Mapping[str, Any]) -> NodeSeen:
     return NodeSeen(parse_node(item), _serves(item))
 
 
-def targets(nodes: Iterable[NodeFacts], own_name: str, port: int) -> tuple[str, ...]:
-    """The addresses to dial: one of each other node, if possible one that no other node has."""
-    nodes = sorted(nodes, key=lambda node: node.name)
-    shared = _shared(nodes)
-    found = []
-    for node in nodes:
-        if node.name != own_name and node.addresses:
-            alone = [address for address in node.addresses if address not in shared]
-            found.append(format_endpoint((alone or list(node.addresses))[0], port))
-    return tuple(dict.fromkeys(found))
-
-
-def underlay_addresses(
-    nodes: Iterable[NodeFacts], own_name: str, is_local: Callable[[str], bool]
-) -> tuple[bytes, ...]:
-    """The addresses where this node gets packets from peers.
-
-    At most one per family, IPv4 first, and only addresses that no other node has.
-    """
-    nodes = list(nodes)
-    shared = _shared(nodes)
-    own = next((node for node in nodes if node.name == own_name), None)
-    found: dict[int, bytes] = {}
-    for text in own.addresses if own else ():
-        address = ipaddress.ip_address(text)
-        if text not in shared and address.version not in found and is_local(text):
-            found[address.version] = address.packed
-    return tuple(found[version] for version in sorted(found))
-
-
 def departed(nodes: Mapping[str, NodeFacts], peers: Iterable[PeerView]) -> frozenset[PeerName]:
     """Unreachable peers whose machine is no longer in the cluster.
 
@@ -88,6 +56,8 @@ def departed(nodes: Mapping[str, NodeFacts], peers: Iterable[PeerView]) -> froze
     came back without its state.
     """
     peers = list(peers)
+    if all(peer.reachable for peer in peers):
+        return frozenset()
     uids = {node.uid: node.name for node in nodes.values()}
     taken = {uids[peer.node_uid] for peer in peers if peer.node_uid in uids}
     present = {peer.node_uid for peer in peers if peer.reachable}
@@ -133,7 +103,11 @@ def unreached(
     """Nodes without a reachable peer."""
     reachable = [peer for peer in peers if peer.reachable]
     known = {peer.node_uid for peer in reachable} | {peer.nickname for peer in reachable}
-    return [node for node in nodes if node.name != own_name and not {node.uid, node.name} & known]
+    return [
+        node
+        for node in nodes
+        if node.name != own_name and node.uid not in known and node.name not in known
+    ]
 
 
 def _entries(item: Mapping[str, Any], name: str) -> list[Mapping[str, Any]]:
@@ -141,11 +115,6 @@ def _entries(item: Mapping[str, Any], name: str) -> list[Mapping[str, Any]]:
     status = item.get("status")
     entries = status.get(name) if isinstance(status, dict) else None
     return [each for each in entries if isinstance(each, dict)] if isinstance(entries, list) else []
-
-
-def _shared(nodes: Iterable[NodeFacts]) -> frozenset[str]:
-    counts = Counter(address for node in nodes for address in node.addresses)
-    return frozenset(address for address, count in counts.items() if count > 1)
 
 
 def _is_address(text: str) -> bool:

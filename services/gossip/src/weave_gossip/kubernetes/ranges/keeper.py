@@ -18,6 +18,7 @@ from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination, Entry
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError, StartError
 from weave_gossip.kubernetes.ranges.choice import compare, first_ranges, joined
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import (
     prefixes,
     read_agent_ranges,
@@ -88,11 +89,9 @@ class RangeKeeper:
 
     async def follow_settings(self, count_nodes: Callable[[], int]) -> None:
         """Compares the ranges with the settings of the cluster, until cancelled."""
-        pause_s = RETRY_S
+        pauses = Pauses(2 * RETRY_S, SURVEY_S + count_nodes())
         while True:
-            period_s = SURVEY_S + count_nodes()
-            pause_s = period_s if self._is_surveyed else min(2 * pause_s, period_s)
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(SURVEY_S + count_nodes() if self._is_surveyed else pauses.next_s())
             await self._survey()
 
     async def keep_record(self) -> None:
@@ -109,7 +108,8 @@ class RangeKeeper:
             await pulse(REPAIR_S)
 
     def close(self) -> None:
-        """Removes the file after an uninstall."""
+        """Closes the client, and removes the file after an uninstall."""
+        self._api.close()
         if removal.is_marked(self._config.run_dir):
             cluster_ranges.path(self._config.run_dir).unlink(missing_ok=True)
 
@@ -120,7 +120,7 @@ class RangeKeeper:
         self._may_replace = False
 
     async def _agree(self, last: Ranges) -> Ranges:
-        looks = 0
+        looks, pauses = 0, Pauses(RETRY_S)
         while True:
             try:
                 if entry := await self._coordination.get(KEY):
@@ -135,7 +135,9 @@ class RangeKeeper:
                 if last:
                     return last
                 log.warning("waiting for the address range of the cluster: %s", error)
-            await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(pauses.next_s())
+            else:
+                await asyncio.sleep(RETRY_S)
 
     async def _propose(self, last: Ranges, *, is_patient: bool) -> Ranges:
         """Empty: other nodes may have ranges, and get time to write them."""
