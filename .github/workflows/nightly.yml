@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, upgrades, machines, simulations, model, conformance, arm64, crash-loops, migration, laptop]
+        part: [tests, upgrades, machines, simulations, model, conformance, arm64, crash-loops, migration, laptop, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container:

@@ -1,0 +1,59 @@
+"""Reads what could grow without end on a node."""
+
+import json
+import re
+import shutil
+import sqlite3
+import tempfile
+from contextlib import closing, suppress
+from pathlib import Path
+
+# SQLite starts its write-ahead log anew after 1,000 pages of 4 KiB.
+_WAL_BYTES = 5 << 20
+
+
+def of_service(node, name):
+    process = Path(f"/proc/{node.service_process(name).pid}")
+    status = dict(re.findall(r"(\w+):\s+(\d+)", (process / "status").read_text()))
+    return {
+        f"{name} KiB of memory": int(status["RssAnon"]) + int(status["VmSwap"]),
+        f"{name} descriptors": len(list((process / "fd").iterdir())),
+        f"{name} threads": int(status["Threads"]),
+    }
+
+
+def of_node(node):
+    def listed(command):
+        return json.loads(node.exec(command.split()).stdout)
+
+    objects = [body for each in listed("nft -j list ruleset")["nftables"] for body in each.values()]
+    folders = node.layout.state_dir, node.layout.run_dir
+    files = [path for folder in folders for path in folder.rglob("*") if path.is_file()]
+    routes = "ip -j route show table all", "ip -j neighbour show nud permanent", "bridge -j fdb"
+    return {
+        "set elements and rules": sum(1 + len(body.get("elem", ())) for body in objects),
+        "neighbours, FDB entries and routes": sum(len(listed(each)) for each in routes),
+        "links": len(listed("ip -j link")),
+        "state files": len(files),
+        "state bytes": sum(map(_size, files)),
+    }
+
+
+def _size(path):
+    with suppress(FileNotFoundError):
+        if path.name.endswith(".db"):
+            return _size_after_checkpoint(path)
+        return max(0, path.stat().st_size - (_WAL_BYTES if path.name.endswith("-wal") else 0))
+    return 0
+
+
+def _size_after_checkpoint(path):
+    """Works on a copy, because the service has locked its database."""
+    with tempfile.TemporaryDirectory() as folder:
+        for each in (*path.parent.glob(f"{path.name}-wal"), path):
+            shutil.copy(each, folder)
+        copy = Path(folder, path.name)
+        # A copy from the middle of a checkpoint may not open. Its size still counts.
+        with closing(sqlite3.connect(copy)) as database, suppress(sqlite3.DatabaseError):
+            database.execute("pragma wal_checkpoint")
+        return copy.stat().st_size

@@ -1,0 +1,45 @@
+"""A soak run notices what it is there for."""
+
+import pytest
+
+from tests.lab.kubernetes import POLICIES
+from tests.soak.churn import churning
+from tests.soak.judge import Labels, Permissions, levels_off
+from tests.waiting import wait_until
+
+
+@pytest.mark.parametrize(
+    ("name", "values", "is_level"),
+    [
+        ("descriptors", [30 + step // 20 for step in range(300)], False),
+        ("descriptors", [30] * 299 + [90], True),
+        ("memory", [30_000 + 10 * step for step in range(300)], False),
+        ("memory", [30_000 + 100 * min(step, 90) for step in range(300)], True),
+    ],
+)
+def test_only_lasting_growth_is_a_leak(name, values, is_level):
+    assert levels_off(name, values) == is_level
+
+
+def test_former_policy_is_excused_only_until_the_cluster_has_settled():
+    permissions = Permissions()
+    permissions.label("a", Labels("other", 0))
+    permissions.label("b", Labels("db", 0))
+    permissions.open_only(0)
+    permissions.open_only(1)
+
+    assert permissions.may_pass("a", "b")
+    assert not permissions.must_pass("a", "b")
+    permissions.settle()
+    assert not permissions.may_pass("a", "b")
+
+
+@pytest.mark.lab
+@pytest.mark.nightly
+def test_lost_policy_fails_the_run():
+    with churning("t-soak", 1, {}) as churn:
+        churn.cluster.request("DELETE", f"{POLICIES}/only-web", {})
+        wait_until(lambda: churn.traffic.forbidden)
+
+        with pytest.raises(AssertionError, match="forbidden"):
+            churn.settle()
