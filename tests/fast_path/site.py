@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from tests.fast_path.frames import TCP, UDP, Connection, Way
 from tests.kernel.packets import frame, packet_socket, udp_packet
 from tests.lab.spaces import inside, mac
+from tests.lab.test_direct import kinds
 from tests.lab.test_fast_path import ON, SOON_S, fast_path, rule
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
@@ -101,9 +102,10 @@ def _arrived(receiver: socket.socket, senders: int) -> Iterator[bytes]:
 
 
 @contextlib.contextmanager
-def site() -> Iterator[Site]:
+def site(*, direct: bool = False) -> Iterator[Site]:
     """A lab whose firewall drops what connection tracking calls invalid, as kube-proxy does."""
-    spec = LabSpec(name="t-fast-same", nodes=2, address_range=_RANGE, environment=ON)
+    environment = ON | {"WEAVE_DIRECT": str(int(direct))}
+    spec = LabSpec(name="t-fast-same", nodes=2, address_range=_RANGE, environment=environment)
     with Lab.up(spec) as lab, contextlib.ExitStack() as stack:
         n1, n2 = lab.nodes()
         pods = [n1.add_pod("near"), n1.add_pod("beside"), n2.add_pod("far")]
@@ -113,6 +115,7 @@ def site() -> Iterator[Site]:
             _translate(n1, server, pods[server])
         sockets = [stack.enter_context(_deaf(pod)) for pod in pods]
         wait_until(lambda: not any(fast_path(node)["Reason"] for node in lab.nodes()), SOON_S)
+        wait_until(lambda: not direct or kinds(lab) == ["direct", "direct"])
         # Each processor has its own queue of packets, and could change their order.
         before = os.sched_getaffinity(0)
         stack.callback(os.sched_setaffinity, 0, before)

@@ -24,8 +24,9 @@ pytestmark = pytest.mark.kernel
         ("is_accepted = skb->mark & ACCEPTED", "is_accepted = 1", "to another node"),
         ("ip->check = header_sum(ip);", "", "to another node"),
         ("if (!(skb->mark & ACCEPTED))", "if (0)", "between pods of one node"),
+        ("from_device(skb, 1)", "TC_ACT_UNSPEC", "on a direct path"),
     ],
-    ids=["from_pod", "from_wire", "to_tunnel", "to_wire", "to_pod"],
+    ids=["from_pod", "from_wire", "to_tunnel", "to_wire", "to_pod", "direct"],
 )
 def test_self_test_finds_a_defect_in_each_program(
     tmp_path: Path, right: str, wrong: str, way: str

@@ -15,9 +15,9 @@ pytestmark = pytest.mark.lab
 PACKETS = 2000
 
 
-@pytest.fixture(scope="module")
-def made() -> Iterator[Site]:
-    with site() as found:
+@pytest.fixture(scope="module", params=["vxlan", pytest.param("direct", marks=pytest.mark.nightly)])
+def made(request: pytest.FixtureRequest) -> Iterator[Site]:
+    with site(direct=request.param == "direct") as found:
         yield found
 
 

@@ -13,6 +13,9 @@
  *     weave_from_wire    network device, in         known: removes the header and gives the packet to the pod
  *     weave_to_pod       host end of a pod, out     stores the connection
  *
+ * With `direct`, IPv4 has no tunnel. weave_to_wire then stores only the MAC addresses, and weave_from_wire treats a packet
+ * like one of a local pod.
+ *
  * docs/adr/0022 gives the reasons. Only IPv4 carries tunnels here. Inside, both families pass. */
 #include "state.h"
 
@@ -34,7 +37,16 @@ static __always_inline int is_known(struct key *key, struct flow *flow, struct c
 	return 0;
 }
 
-SEC("tc") int weave_from_pod(struct __sk_buff *skb)
+static __always_inline int to_peer(struct __sk_buff *skb, struct flow *flow)
+{
+	skb->priority = flow->priority;
+	skb->mark = flow->mark;
+	COUNT(sent);
+	return bpf_redirect(flow->device, 0);
+}
+
+/* Handles a packet without a tunnel header, from a pod or from a direct path. */
+static __always_inline int from_device(struct __sk_buff *skb, const int is_wire)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
 	struct ethhdr *ethernet = data;
@@ -69,17 +81,27 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 	/* The device cuts a large packet into segments of gso_size. Read once: the verifier loses the bounds otherwise. */
 	__u32 segments = skb->gso_segs, segment = skb->gso_size, length = skb->len - ETH_HLEN;
 	asm volatile("" : "+r"(segments), "+r"(segment), "+r"(length));
-	if ((segments && segment ? segment + headers : length) > flow.mtu || length > MAX_BYTES - OUTER_BYTES)
+	/* virtio does not count the segments that it receives. */
+	__u32 size = (segments || is_wire) && segment ? segment + headers : length;
+	if (size > flow.mtu || (flow.way == BY_TUNNEL && length > MAX_BYTES - OUTER_BYTES))
+		return TC_ACT_UNSPEC;
+	/* The wire may carry more than the pod can take. GRO may have chained datagrams that each keep their header. */
+	if (is_wire && (flow.way != TO_POD || size > config->direct_mtu || (is_udp(&key) && segment)))
 		return TC_ACT_UNSPEC;
 	int is_ipv6 = ethernet->h_proto == bpf_htons(ETH_P_IPV6);
 	/* As in Linux, a mark of congestion stays inside. */
 	__u8 ecn = (class & ECN_BITS) == ECN_BITS ? 2 : (class & ECN_BITS) >> 8;
-	if (flow.is_local) {
+	if (flow.way != BY_TUNNEL) {
 		forward(skb, ethernet);
 		__builtin_memcpy(ethernet, flow.macs, 12);
 		if (flow.translation.kind && translate(skb, 0, &flow.translation, &key, is_ipv6))
 			return TC_ACT_SHOT;
-		COUNT(local);
+		if (flow.way == DIRECT)
+			return to_peer(skb, &flow);
+		if (is_wire)
+			COUNT(received);
+		else
+			COUNT(local);
 		return bpf_redirect_peer(flow.device, 0);
 	}
 	__u32 hash = bpf_get_hash_recalc(skb);
@@ -111,10 +133,12 @@ SEC("tc") int weave_from_pod(struct __sk_buff *skb)
 	udp->check = 0;
 	if (flow.translation.kind && translate(skb, OUTER_BYTES, &flow.translation, &key, is_ipv6))
 		return TC_ACT_SHOT;
-	skb->priority = flow.priority;
-	skb->mark = flow.mark;
-	COUNT(sent);
-	return bpf_redirect(flow.device, 0);
+	return to_peer(skb, &flow);
+}
+
+SEC("tc") int weave_from_pod(struct __sk_buff *skb)
+{
+	return from_device(skb, 0);
 }
 
 SEC("tc") int weave_from_wire(struct __sk_buff *skb)
@@ -127,10 +151,13 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	struct ethhdr *inner = (void *)(vxlan + 2);
 	struct key key = {};
 	__u32 headers;
-	if (skb->pkt_type || (void *)(inner + 1) + 28 > end || ethernet->h_proto != bpf_htons(ETH_P_IP) || ip->protocol != IPPROTO_UDP)
-		return TC_ACT_UNSPEC;
 	struct config *config = only(&weave_config);
-	if (!config || !config->is_on || *(__u8 *)ip != 0x45 || udp->dest != config->tunnel_port || ip->frag_off & bpf_htons(0x3fff))
+	if (skb->pkt_type || !config || !config->is_on || (void *)(ip + 1) > end || ethernet->h_proto != bpf_htons(ETH_P_IP))
+		return TC_ACT_UNSPEC;
+	if (config->direct_mtu && ip->daddr != config->own_address)
+		return is_decrypted(skb) ? TC_ACT_UNSPEC : from_device(skb, 1);
+	if ((void *)(inner + 1) + 28 > end || ip->protocol != IPPROTO_UDP || *(__u8 *)ip != 0x45 || udp->dest != config->tunnel_port ||
+	    ip->frag_off & bpf_htons(0x3fff))
 		return TC_ACT_UNSPEC;
 	/* Between nodes in one kernel, it still has the number that its sender gave it. */
 	skb->tc_index = 0;
@@ -184,27 +211,45 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	return bpf_redirect_peer(flow.device, 0);
 }
 
-SEC("tc") int weave_to_tunnel(struct __sk_buff *skb)
+/* Whether this is the noted packet, and the rules have accepted it. Then the note also says how it leaves. */
+static __always_inline int leaves(struct __sk_buff *skb, struct note *note)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
-	struct note *note = only(&weave_note);
 	struct key key = {};
-	__u32 is_accepted = skb->mark & ACCEPTED, origin = skb->ingress_ifindex;
+	__u32 is_accepted = skb->mark & ACCEPTED, origin = skb->ingress_ifindex, stage = note->stage;
 	skb->mark &= ~ACCEPTED;
-	if (!note)
-		return TC_ACT_UNSPEC;
-	__u32 stage = note->stage;
 	note->stage = NOTHING_NOTED;
 	if (!is_accepted || stage != SENT_BY_POD || skb->tc_index != note->number || !is_whole(parse(data, end, skb->len, &key)) ||
 	    class_and_hops(data) != note->class_and_hops - 1)
-		return TC_ACT_UNSPEC;
+		return 0;
 	key.origin |= origin << 8;
 	/* A translated source is not stored. */
 	if (key.origin != note->sent.origin || differ(key.source, note->sent.source, 4) || key.source_port != note->sent.source_port)
-		return TC_ACT_UNSPEC;
+		return 0;
 	note->left = key;
-	note->stage = LEFT_BY_TUNNEL;
+	return 1;
+}
+
+SEC("tc") int weave_to_tunnel(struct __sk_buff *skb)
+{
+	struct note *note = only(&weave_note);
+	if (note && leaves(skb, note))
+		note->stage = LEFT_BY_TUNNEL;
 	return TC_ACT_UNSPEC;
+}
+
+/* Completes the flow of the noted packet, which leaves through this network device, and stores it. */
+static __always_inline void store_sent(struct __sk_buff *skb, struct note *note, struct config *config, struct flow *flow)
+{
+	flow->expires_ns = bpf_ktime_get_ns() + config->lease_ns;
+	flow->epoch = note->epoch;
+	flow->device = skb->ifindex;
+	flow->class_and_hops = note->class_and_hops & ~ECN_BITS;
+	flow->priority = skb->priority;
+	flow->mark = skb->mark;
+	__builtin_memcpy(flow->source_mac, note->source_mac, 6);
+	if (!compare(&note->sent, &note->left, &flow->translation))
+		store(&note->sent, flow);
 }
 
 SEC("tc") int weave_to_wire(struct __sk_buff *skb)
@@ -212,7 +257,15 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 	struct note *note = only(&weave_note);
 	struct config *config = only(&weave_config);
 	struct key key = {};
-	if (!note || !config || note->stage != LEFT_BY_TUNNEL)
+	if (!note || !config)
+		return TC_ACT_UNSPEC;
+	if (config->direct_mtu && skb->mark & ACCEPTED && skb->ingress_ifindex) {
+		struct flow flow = { .way = DIRECT, .mtu = config->direct_mtu };
+		if (leaves(skb, note) && !skb->vlan_present && !bpf_skb_load_bytes(skb, 0, flow.macs, 12))
+			store_sent(skb, note, config, &flow);
+		return TC_ACT_UNSPEC;
+	}
+	if (note->stage != LEFT_BY_TUNNEL)
 		return TC_ACT_UNSPEC;
 	note->stage = NOTHING_NOTED;
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
@@ -229,18 +282,13 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 	if (!peer || differ(&key, &note->left, sizeof(key) / 4))
 		return TC_ACT_UNSPEC;
 	peer->device = skb->ifindex;
-	struct flow flow = {
-		.expires_ns = bpf_ktime_get_ns() + config->lease_ns, .epoch = note->epoch, .device = skb->ifindex, .mtu = peer->mtu,
-		.class_and_hops = note->class_and_hops & ~ECN_BITS, .priority = skb->priority, .mark = skb->mark };
-	if (compare(&note->sent, &note->left, &flow.translation))
-		return TC_ACT_UNSPEC;
-	__builtin_memcpy(flow.source_mac, note->source_mac, 6);
+	struct flow flow = { .way = BY_TUNNEL, .mtu = peer->mtu };
 	__builtin_memcpy(flow.header, data, HEADER_BYTES);
 	ip = (void *)(flow.header + ETH_HLEN);
 	ip->tos &= ~3;
 	ip->tot_len = ip->check = ip->id = 0;
 	ip->check = header_sum(ip);
-	store(&note->sent, &flow);
+	store_sent(skb, note, config, &flow);
 	return TC_ACT_UNSPEC;
 }
 
@@ -267,7 +315,7 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 		    class != note->class_and_hops || compare(&note->sent, &key, &flow.translation))
 			return TC_ACT_UNSPEC;
 		note->stage = NOTHING_NOTED;
-		flow.is_local = 1;
+		flow.way = TO_POD;
 		__builtin_memcpy(flow.source_mac, note->source_mac, 6);
 		store(&note->sent, &flow);
 		return TC_ACT_UNSPEC;

@@ -17,6 +17,7 @@
 #define SEAL_FACTOR 0x9e3779b97f4a7c15ull
 
 enum stage { NOTHING_NOTED, SENT_BY_POD, LEFT_BY_TUNNEL };
+enum way { BY_TUNNEL, TO_POD, DIRECT };
 
 /* User space writes it (kernel/flow_cache/layout.py has the same layout). */
 struct config {
@@ -25,7 +26,9 @@ struct config {
 	__u16 tunnel_port;
 	__u8 tunnel_mac[6];
 	/* Linux 6.3 and later can remove an IPv4 header in front of IPv6. */
-	__u32 unwraps_ipv6;
+	__u16 unwraps_ipv6;
+	/* The smallest MTU of the paths without a tunnel. 0: there are none. */
+	__u16 direct_mtu;
 };
 
 struct peer {
@@ -38,7 +41,7 @@ struct flow {
 	__u64 expires_ns;
 	__u32 epoch, device;
 	/* The normal path has seen only packets with this class, without ECN, and this number of hops. */
-	__u16 is_local, class_and_hops;
+	__u16 way, class_and_hops;
 	__u8 source_mac[6];
 	union {
 		__u16 mtu;
@@ -82,7 +85,7 @@ struct digest {
 MAP(weave_config, BPF_MAP_TYPE_ARRAY, 1, __u32, struct config);
 MAP(weave_flows, BPF_MAP_TYPE_LRU_HASH, 16384, struct key, struct flow);
 /* By its address, each peer that gets packets by a clear tunnel. */
-MAP(weave_peers, BPF_MAP_TYPE_HASH, 4096, __u32, struct peer);
+MAP(weave_peers, BPF_MAP_TYPE_HASH, 16384, __u32, struct peer);
 MAP(weave_note, BPF_MAP_TYPE_PERCPU_ARRAY, 1, __u32, struct note);
 MAP(weave_counters, BPF_MAP_TYPE_PERCPU_ARRAY, 1, __u32, struct counters);
 /* Of the compiled file. Only the next router reads it (kernel/flow_cache/adoption.py). */

@@ -47,6 +47,8 @@ class FlowCache:
     new_pods: frozenset[str] = frozenset()
     # All packets take the normal path until this ends.
     is_paused: bool = False
+    # The smallest MTU of the direct paths. 0: there are none.
+    direct_mtu: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +94,7 @@ def wanted(inputs: Inputs, mtus: Mapping[str, int]) -> FlowCache | str:
         _peers(inputs),
         # The normal path sends an ICMP error for a packet that is too large for its pod.
         frozenset(link for link, mtu in mtus.items() if mtu == options.mtu),
+        direct_mtu=_direct_mtu(inputs),
     )
 
 
@@ -105,8 +108,14 @@ def with_other_mtus(found: Found, mtus: Mapping[str, int], node_mtu: int) -> Fou
     return replace(found, left_alone={**reasons, **found.left_alone})
 
 
+def _direct_mtu(inputs: Inputs) -> int:
+    of_pods, paths = inputs.options.mtu, (inputs.settled_paths or {}).values()
+    mtus = [path.route.mtu or of_pods for path in paths if path.transport is Transport.DIRECT]
+    return min(of_pods, *mtus) if mtus else 0
+
+
 def _peers(inputs: Inputs) -> dict[Prefix, int]:
-    """The peers that are reached by a tunnel of their own.
+    """The peers that are reached by a tunnel of their own. Beside a direct path, it carries IPv6.
 
     A relay is left out: the path behind it may have a smaller MTU. So is a peer at the spare port:
     the programs know only the port of the device. And a peer may accept only encrypted packets.
@@ -115,8 +124,9 @@ def _peers(inputs: Inputs) -> dict[Prefix, int]:
     relays = {path.route.via for path in paths.values()}
     device_mtu = min(options.mtu, options.tunnel_mtus.get(Family.IPV4, options.mtu))
     return {
-        hop.address: path.route.mtu or device_mtu
+        hop.address: (path.route.tunnel_mtu if path.route.link else path.route.mtu) or device_mtu
         for name, path in paths.items()
-        if path.transport is Transport.VXLAN and not path.on_fallback_port and name not in relays
+        if path.transport in (Transport.VXLAN, Transport.DIRECT)
+        if not path.on_fallback_port and name not in relays
         if (hop := path.hop) and hop.address.family is Family.IPV4
     }

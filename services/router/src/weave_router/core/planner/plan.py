@@ -71,6 +71,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                     trusts=bool(options.trusted_subnets),
                 ),
                 fast_path=options.fast_path,
+                direct=options.direct,
                 multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
                 subnets=subnets,

@@ -95,6 +95,11 @@ FOREIGN_COMMENT = "weave-net: forward overlay packets"
 MAX_PEER_ADDRESSES = 32_768
 # The groups of devices between which the fast path works.
 _OURS = f"{{ {naming.POD_GROUP}, {naming.TUNNEL_GROUP} }}"
+_BETWEEN_OURS = f"iifgroup {_OURS} oifgroup {_OURS}"
+_DIRECT = (
+    f"iifgroup {naming.POD_GROUP} ip daddr @direct4",
+    f"oifgroup {naming.POD_GROUP} ip saddr @direct4",
+)
 _ADDRESS_TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
 # The declaration of each set. Interval sets hold prefixes, the others single addresses.
 SETS: Mapping[str, str] = {
@@ -133,6 +138,7 @@ class RulesetOptions:
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
     # The link of a pod, and a subnet that isolates it.
     subnets: frozenset[tuple[str, Prefix]] = frozenset()
+    direct: bool = False
 
 
 def text(options: RulesetOptions) -> str:
@@ -204,7 +210,11 @@ def _chains(options: RulesetOptions) -> Chains:
     # Before the last rule, which drops.
     chains["from_pod"][1][-1:-1] = origins.from_gateways(options.gateways)
     if options.fast_path:
-        chains["guard_fwd"][1].extend([*_accepted(), *_patient()])
+        forward = chains["guard_fwd"][1]
+        for way in _DIRECT if options.direct else ():
+            # Before the last rule, which ends the chain for packets to the uplink.
+            forward[-1:-1] = _for_fast_path(way, [Family.IPV4])
+        forward.extend(_for_fast_path(_BETWEEN_OURS, Family))
     chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
     if options.multicast:
         chains = multicast.with_guards(chains, exposed=options.exposed)
@@ -256,20 +266,26 @@ def _marking(encryption: Encryption) -> Chains:
     }
 
 
-def _accepted() -> list[str]:
+def _for_fast_path(way: str, families: Iterable[Family]) -> list[str]:
+    return [*_accepted(way), *_patient(way, families)]
+
+
+def _accepted(way: str) -> list[str]:
     """Marks packets between pods whose connection has answers and no other treatment. A packet that
     another chain drops later does not reach the programs."""
     # linux/netfilter/nf_conntrack_common.h: assured, but no changed source, sequence or helper.
     status = "ct status & (assured | snat | 0x40 | 0x2000) == assured"
     mark = f"meta mark set meta mark or {ACCEPTED:#010x}"
     # The cheap tests come first. They end the rule for packets that the programs cannot store.
-    return [f"{status} ct state established iifgroup {_OURS} oifgroup {_OURS} {mark}"]
+    return [f"{status} ct state established {way} {mark}"]
 
 
-def _patient() -> list[str]:
+def _patient(way: str, families: Iterable[Family]) -> list[str]:
     """Gives new connections that may take the fast path the times of `PATIENCE`."""
-    ours = f"meta l4proto tcp iifgroup {_OURS} oifgroup {_OURS}"
-    return [f'ct state new meta nfproto ipv{f} {ours} ct timeout set "patient{f}"' for f in Family]
+    ours = f"meta l4proto tcp {way}"
+    return [
+        f'ct state new meta nfproto ipv{f} {ours} ct timeout set "patient{f}"' for f in families
+    ]
 
 
 def _bare(prefix: Prefix) -> str:

@@ -18,7 +18,7 @@ FIRST = bytes(4)
 PEER = struct.Struct("=II")
 # struct note: the bytes before and after the number of the packet. That is 0 in a test run.
 NOTE = struct.Struct("=94s2x8s")
-_CONFIG = struct.Struct("=QII4s4sI2s6sI")
+_CONFIG = struct.Struct("=QII4s4sI2s6sHH")
 CONFIG_BYTES = _CONFIG.size
 _KEY = struct.Struct("=16s16s2s2sI")
 _FLOW = struct.Struct("=QIIHH6sH12s64s20s8x")
@@ -42,11 +42,12 @@ class Config:
     mac: bytes = bytes(6)
     unwraps_ipv6: bool = True
     lease_ns: int = LEASE_NS
+    direct_mtu: int = 0
 
     @classmethod
     def after(cls, former: bytes) -> Config:
         """The first value of a router that adopts the map. Stored connections become invalid."""
-        _, _, epoch, *_, unwraps_ipv6 = _CONFIG.unpack(former)
+        _, _, epoch, *_, unwraps_ipv6, _ = _CONFIG.unpack(former)
         return cls(epoch=epoch, unwraps_ipv6=bool(unwraps_ipv6)).next_epoch()
 
     def next_epoch(self) -> Config:
@@ -57,7 +58,9 @@ class Config:
         """The value of the map."""
         vni, port = struct.pack(">I", VNI << 8), struct.pack(">H", TUNNEL_PORT)
         ends = self.address, vni, self.device, port, self.mac
-        return _CONFIG.pack(self.lease_ns, self.is_on, self.epoch, *ends, self.unwraps_ipv6)
+        return _CONFIG.pack(
+            self.lease_ns, self.is_on, self.epoch, *ends, self.unwraps_ipv6, self.direct_mtu
+        )
 
 
 @dataclass(frozen=True, slots=True)

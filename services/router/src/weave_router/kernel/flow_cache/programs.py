@@ -85,7 +85,13 @@ class Programs:
         device = indexes.get(_TUNNEL_DEVICE, 0)
         is_on = not missing and not wanted.is_paused
         address = wanted.address.to_bytes()
-        self._configure(is_on=is_on, address=address, device=device, mac=wanted.mac)
+        self._configure(
+            is_on=is_on,
+            address=address,
+            device=device,
+            mac=wanted.mac,
+            direct_mtu=wanted.direct_mtu,
+        )
         reason = PAUSED if wanted.is_paused else ""
         if missing:
             reason = f"the setting {missing[0].replace('/', '.')} is not 1"

@@ -49,6 +49,8 @@ def run(library: Library, loaded: Loaded) -> bool:
             _require(f"{family} between pods of one node", is_right=trial.reaches_pod())
             _require(f"{family} to another node", is_right=trial.enters_tunnel())
         _require("IPv4 from another node", is_right=ipv4.leaves_tunnel())
+        settings[FIRST] = replace(_CONFIG, direct_mtu=1450).to_bytes()
+        _require("IPv4 on a direct path", is_right=ipv4.goes_direct())
         return ipv6.leaves_tunnel()
     finally:
         settings[FIRST] = Config().to_bytes()
@@ -61,7 +63,7 @@ def _require(packets: str, *, is_right: bool) -> None:
 
 
 class _Trial:
-    """The three ways of one connection. Each method returns whether its packets are right."""
+    """The ways of one connection. Each method returns whether its packets are right."""
 
     def __init__(self, library: Library, loaded: Loaded, connection: Connection) -> None:
         self._library = library
@@ -78,6 +80,11 @@ class _Trial:
         fast = self._learn({"weave_to_tunnel": self._routed, "weave_to_wire": outer})
         return fast == tunnelled(self._routed, NODE, PEER, int.from_bytes(fast[SOURCE_PORT], "big"))
 
+    def goes_direct(self) -> bool:
+        sent = self._learn({"weave_to_wire": self._routed})
+        received = self._learn({"weave_to_pod": self._routed}, first="weave_from_wire")
+        return sent == received == self._routed
+
     def leaves_tunnel(self) -> bool:
         """This method stores the connection itself. The programs need `tc_index` for that, which a
         test run cannot set."""
@@ -88,14 +95,14 @@ class _Trial:
         del self._flows[key]
         return result == (_REDIRECT, self._routed)
 
-    def _learn(self, normal_path: dict[str, bytes]) -> bytes:
+    def _learn(self, normal_path: dict[str, bytes], first: str = "weave_from_pod") -> bytes:
         """Sends two packets along these programs, of which the rules accept only the second one.
         Returns the third packet as the fast path sends it. Empty: a program was wrong."""
         for mark in (0, ACCEPTED):
-            for program, packet in {"weave_from_pod": self._sent, **normal_path}.items():
+            for program, packet in {first: self._sent, **normal_path}.items():
                 if self._run(program, packet, mark) != (_CONTINUE, packet):
                     return b""
-        verdict, packet = self._run("weave_from_pod", self._sent)
+        verdict, packet = self._run(first, self._sent)
         if verdict != _REDIRECT:
             return b""
         del self._flows[self._connection.to_bytes()]
