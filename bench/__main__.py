@@ -22,6 +22,7 @@ from bench import (
     path_cost,
     processes,
     routes,
+    settings,
     steps,
     throughput,
 )
@@ -145,12 +146,15 @@ def main() -> int:
     parser.add_argument(
         "--idle", action="store_true", help="only memory and CPU time of an idle node with npc"
     )
+    parser.add_argument("--settings", action="store_true", help="only TCP with each setting")
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     arguments = parser.parse_args()
     try:
         if arguments.delays:
             return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
+        if arguments.settings:
+            return report(settings.rows(arguments.rounds, tell), check=arguments.check)
         if arguments.multicast:
             return report(multicast.rows(arguments.rounds, tell), check=arguments.check)
         if arguments.names:

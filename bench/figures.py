@@ -22,6 +22,8 @@ class Row:
     floor: float | None = None
     is_at_least: bool = False
     unit: str = ""
+    # The lower and the upper quartile of the ratios whose median is `figure`.
+    spread: tuple[float, float] | None = None
 
     @property
     def is_met(self) -> bool:
@@ -40,6 +42,11 @@ def percentile(values: Sequence[float], percent: float) -> float:
     """The value below which `percent` of the values lie (nearest rank)."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(len(ordered) * percent / 100))]
+
+
+def quartiles(values: Sequence[float]) -> tuple[float, float]:
+    """The bounds of the middle half."""
+    return percentile(values, 25), percentile(values, 75)
 
 
 def ms(seconds: float) -> str:
@@ -70,5 +77,6 @@ def markdown(rows: Sequence[Row], *, check: bool) -> str:
         sign = ">=" if row.is_at_least else "<="
         floor = "-" if row.floor is None else f"{sign} {row.floor:g}{row.unit}"
         figure = f"{row.figure:.3g}{row.unit}"
+        figure += " ({:.2f} to {:.2f})".format(*row.spread) if row.spread else ""
         lines.append([row.measure, row.ours, row.reference or "-", figure, floor, row.verdict])
     return "\n".join(f"| {' | '.join(cells if check else cells[:-2])} |" for cells in lines)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import subprocess
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from bench.throughput import Way
@@ -66,7 +67,17 @@ def vxlan(mtu: int = MTU) -> Iterator[Way]:
 
 
 @contextlib.contextmanager
-def underlay() -> Iterator[Way]:
+def routes(mtu: int) -> Iterator[Way]:
+    """The nodes of `vxlan`, with routes over the underlay in place of the tunnel."""
+    with vxlan(mtu) as way:
+        for number, other in ((1, 2), (2, 1)):
+            route = f"route add {PODS}.{other}.0/24 via {UNDERLAY}.{other}"
+            _batch(_node(number), "link del vx", route)
+        yield replace(way, name="routes without a tunnel, with one masquerade rule")
+
+
+@contextlib.contextmanager
+def underlay(mtu: int = MTU) -> Iterator[Way]:
     """Two hosts on the bridge of `vxlan`, which must exist. They have no pod, tunnel or rule. So
     their packets take only the part of the path that each pod network needs."""
     hosts = {number: _node(number) for number in (3, 4)}
@@ -74,7 +85,7 @@ def underlay() -> Iterator[Way]:
         for number, host in hosts.items():
             _ip("netns", "add", host)
             _plug(number)
-            _batch(host, f"link set eth0 mtu {MTU}")
+            _batch(host, f"link set eth0 mtu {mtu}")
         yield Way("the bare underlay", _enter(hosts[4]), _enter(hosts[3]), f"{UNDERLAY}.4")
     finally:
         for host in hosts.values():

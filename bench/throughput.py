@@ -1,8 +1,7 @@
 """TCP between pods compared with a kernel that is configured by hand, in alternating bursts.
 
-The connections of both paths share one sender and one receiver process. So the two bursts of a
-round run on the same processors. With separate processes, the scheduler's choice of processors
-matters more than the path: single rounds had ratios between 0.66 and 1.33.
+The connections of both paths share one sender and one receiver process, each pinned to a core.
+Otherwise the scheduler's choice of cores matters more than the path.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.ends import CONGESTION_CONTROL
-from bench.figures import Row
+from bench.figures import Row, quartiles
 from bench.plugin import BenchError
 
 FLOOR = 0.8
@@ -107,6 +106,7 @@ def compare(
             statistics.median(ratios),
             floor,
             is_at_least=True,
+            spread=quartiles(ratios),
         )
     ]
 
@@ -119,7 +119,11 @@ def compare_turns(
     ratios = [a / b for a, b in zip(mine, theirs, strict=True)]
     medians = [f"{statistics.median(t) * 1e6:.1f} us" for t in (mine, theirs)]
     name = f"{measure} against {reference.name}"
-    return [Row(name, medians[0], medians[1], statistics.median(ratios), floor)]
+    return [
+        Row(
+            name, medians[0], medians[1], statistics.median(ratios), floor, spread=quartiles(ratios)
+        )
+    ]
 
 
 def turn_times(
@@ -280,9 +284,13 @@ def _answering(role: str, amount: int, *ends: _Ends) -> Iterator[subprocess.Pope
         stdin=subprocess.PIPE,
         text=True,
     )
+    cores = os.sched_getaffinity(0)
     try:
+        os.sched_setaffinity(0, {min(cores)})
+        os.sched_setaffinity(process.pid, {max(cores)})
         yield process
     finally:
+        os.sched_setaffinity(0, cores)
         process.kill()
         process.communicate()
 

@@ -1,0 +1,60 @@
+"""TCP between nodes with each unencrypted setting of the chart, npc included."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+
+from bench import handmade, throughput
+from bench.figures import Row
+from bench.throughput import Way
+from tests.lab.kubernetes import cluster_with_npc, passes
+from tests.lab.test_fast_path import ON, fast_path
+from tests.lab.test_paths import paths
+from tests.waiting import wait_until
+
+_CHART = {"WEAVE_PASSWORD": "the secret of a benchmark, and no other", "WEAVE_ENCRYPTION": "off"}
+_DIRECT = {"WEAVE_DIRECT": "1"}
+SETTINGS = {
+    "default values": {"WEAVE_RESERVE_MTU": "true"},
+    "`fastPath`": ON,
+    "`direct`": _DIRECT,
+    "`direct` and `fastPath`": _DIRECT | ON,
+}
+
+
+def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
+    """Compares each setting with the same path made by hand, and with the bare underlay."""
+    found = []
+    for name, variables in SETTINGS.items():
+        tell(name)
+        by_hand = handmade.routes if "WEAVE_DIRECT" in variables else handmade.vxlan
+        with (
+            between_pods(variables) as (ours, mtu),
+            by_hand(mtu) as same,
+            handmade.underlay(mtu) as bare,
+        ):
+            found += throughput.compare(f"TCP with {name}", ours, same, rounds, tell)
+            (limit,) = throughput.compare(f"TCP with {name}", ours, bare, rounds, tell)
+            found.append(replace(limit, floor=None))
+    return found
+
+
+@contextlib.contextmanager
+def between_pods(variables: Mapping[str, str]) -> Iterator[tuple[Way, int]]:
+    """A connection that a policy allows, and the MTU of its pods."""
+    kind = "direct" if "WEAVE_DIRECT" in variables else "vxlan"
+    with cluster_with_npc("bench-set", 2, {**_CHART, **variables}) as cluster:
+        nodes = cluster.lab.nodes()
+        client, server = cluster.add_pod("n1", "web", "web"), cluster.add_pod("n2", "db", "db")
+        handmade.make_bare(cluster.lab.layout.wire_netns)
+        wait_until(
+            lambda: [path["Kind"] for n in nodes for path in paths(n).values()] == [kind] * 2
+        )
+        wait_until(lambda: passes(client, server))
+        if "WEAVE_FAST_PATH" in variables:
+            wait_until(lambda: not any(fast_path(node)["Reason"] for node in nodes))
+        (link,) = json.loads(client.exec(["ip", "-json", "link", "show", "eth0"]).stdout)
+        yield Way("weave-net", server.enter(), client.enter(), server.address), link["mtu"]
