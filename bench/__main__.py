@@ -16,6 +16,7 @@ from bench import (
     admitted_pods,
     attach,
     fast_path,
+    full_node,
     handmade,
     multicast,
     names,
@@ -149,16 +150,16 @@ def main() -> int:
     parser.add_argument("--settings", action="store_true", help="only TCP with each setting")
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
+    parser.add_argument("--full-node", action="store_true", help="only a node with 1,000 pods")
     arguments = parser.parse_args()
     try:
         if arguments.delays:
             return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
         if arguments.settings:
             return report(settings.rows(arguments.rounds, tell), check=arguments.check)
-        if arguments.multicast:
-            return report(multicast.rows(arguments.rounds, tell), check=arguments.check)
-        if arguments.names:
-            return report(names.rows(arguments.rounds, tell), check=arguments.check)
+        for option, part in (("multicast", multicast), ("names", names), ("full_node", full_node)):
+            if getattr(arguments, option):
+                return report(part.rows(arguments.rounds, tell), check=arguments.check)
         if arguments.idle:
             return report(admitted_pods.idle_rows(), check=arguments.check)
         tell("bringing up a lab")

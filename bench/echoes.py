@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import select
 import socket
 import struct
 import time
+from multiprocessing.connection import wait
 
 from tests.kernel.cluster import Pod
 
@@ -31,10 +31,7 @@ def delays(near: Pod, far: Pod, count: int, interval_s: float) -> list[float]:
             sent_at.append(time.monotonic())
             client.sendto(_ECHO.pack(_REQUEST, 0, 0, 0, number), (far.ip, 0))
             until = began + (number + 1) * interval_s + (_LATE_S if number + 1 == count else 0)
-            while (
-                len(answered) < count
-                and select.select([client], [], [], max(0.0, until - time.monotonic()))[0]
-            ):
+            while len(answered) < count and wait([client], max(0.0, until - time.monotonic())):
                 which = _ECHO.unpack(client.recv(_ECHO.size))[-1]
                 answered.setdefault(which, time.monotonic() - sent_at[which])
     return list(answered.values())

@@ -11,13 +11,13 @@ import contextlib
 import fcntl
 import os
 import random
-import select
 import struct
 import subprocess
 import sys
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence
+from multiprocessing.connection import wait
 
 _SET_DEVICE = 0x400454CA
 _TAP_WITHOUT_HEADER = 0x1002
@@ -42,11 +42,11 @@ def copy_frames(near: int, far: int, end: int, delay_s: float, loss: float) -> N
     draw = random.Random(1).random
     on_the_way: deque[tuple[float, int, bytes]] = deque()
     while True:
-        wait = max(0.0, on_the_way[0][0] - time.monotonic()) if on_the_way else None
-        ready, _, _ = select.select([near, far, end], [], [], wait)
+        wait_s = max(0.0, on_the_way[0][0] - time.monotonic()) if on_the_way else None
+        ready = wait([near, far, end], wait_s)
         if end in ready:
             return
-        for source in ready:
+        for source in {near, far}.intersection(ready):
             due, target = time.monotonic() + delay_s, far if source == near else near
             with contextlib.suppress(BlockingIOError):
                 for _ in range(_MOST_READS):

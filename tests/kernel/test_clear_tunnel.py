@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import select
 import socket
 from collections.abc import Iterator
+from multiprocessing.connection import wait
 
 import pytest
 
@@ -45,7 +45,7 @@ def _tunnel_reaches(near: Netns, far: Netns, family: socket.AddressFamily, port:
         near.run("ip", "link", "add", "old0", "up", *tunnel.split())
         near.run("ip", "addr", "add", "172.30.0.1/24", "dev", "old0")
         sender.sendto(b"clear", ("172.30.0.2", 9))
-        arrived, _, _ = select.select([listener], [], [], _WAIT_S)
+        arrived = wait([listener], _WAIT_S)
         near.run("ip", "link", "del", "old0")
     return bool(arrived)
 

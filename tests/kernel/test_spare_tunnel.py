@@ -5,10 +5,10 @@ from __future__ import annotations
 import array
 import contextlib
 import fcntl
-import select
 import socket
 import struct
 from collections.abc import Iterator
+from multiprocessing.connection import wait
 
 import pytest
 
@@ -75,7 +75,7 @@ def ask(sender: Node, peer: Node, port: int) -> list[Datagram]:
         )
         question = Datagram(peer.peer.underlay[0], port, b"8 bytes!")
         sender.netns.call(lambda: near.send(question, sender.peer.underlay[0]))
-        select.select([far], [], [], 0.5)
+        wait([far], 0.5)
         return list(far.received())
 
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import select
 import signal
 import time
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, dataclass
+from multiprocessing.connection import wait
 from pathlib import Path
 
 from weave_lab.errors import LabError
@@ -83,7 +83,7 @@ class ProcessRecord:
     def wait_gone(self, timeout_s: float) -> None:
         """Returns when the process is gone. Raises LabError if it stays."""
         with contextlib.suppress(ProcessLookupError, _Gone), self._descriptor() as descriptor:
-            if not select.select([descriptor], [], [], timeout_s)[0]:
+            if not wait([descriptor], timeout_s):
                 raise LabError(f"process {self.pid} still runs after {timeout_s:g} s")
 
     def reap(self) -> None:

@@ -138,3 +138,15 @@ async def test_comparison_that_the_kernel_refuses_is_repeated() -> None:
         await eventually(lambda: kernel.reads > reads + 2)
         isolate(enforcement, "a")
         await eventually(lambda: kernel.table == enforcement.table())
+
+
+async def test_comparison_that_fails_is_reported_and_repeated() -> None:
+    enforcement, kernel = Enforcement(), RefusingKernel()
+    async with running(enforcement, kernel, interval_s=0.0) as (writer, told):
+        await told.get()
+
+        kernel.counters = lambda: {}["odd"]
+        await eventually(lambda: writer.failure == "KeyError('odd')")
+        del kernel.counters
+
+        await eventually(lambda: not writer.failure)

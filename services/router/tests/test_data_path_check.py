@@ -176,3 +176,17 @@ async def test_node_stays_ready_when_the_host_has_the_address_of_a_test_pod(
     await look(bench)
 
     assert not bench.node.not_ready()
+
+
+async def test_check_reports_its_own_fault_until_it_works_again(bench: PlayedBench) -> None:
+    place = ProbePlace(bench.node, bench.kernel, bench, NamedLocks())
+    check = DataPathCheck(bench.node, place, bench.reconcile)
+    bench.error = ValueError("out of range")
+
+    await check.look()
+    during = [each.text for each in bench.node.problems], bench.node.not_ready()
+    bench.error = None
+    await check.look()
+
+    assert during == (["cannot test whether packets of pods pass: out of range"], "")
+    assert not list(bench.node.problems)

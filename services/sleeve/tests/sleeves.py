@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import select
 import socket
 import struct
 import subprocess
 import sys
 from collections.abc import Sequence
+from multiprocessing.connection import wait
 from pathlib import Path
 
 from services.sleeve.tests.library import CIPHERS
@@ -103,11 +103,11 @@ class Sleeve:
 
     def has_unread(self) -> bool:
         """Whether packets of pods still wait for the process."""
-        return bool(select.select([self._inner_tun], [], [], 0)[0])
+        return bool(wait([self._inner_tun], 0))
 
     def receive(self) -> tuple[bytes, bytes]:
         """The next frame for the kernel: its offload header, and the packet."""
-        ready, _, _ = select.select([self.tun], [], [], PATIENCE_S)
+        ready = wait([self.tun], PATIENCE_S)
         assert ready, "no packet has arrived"
         frame = self.tun.recv(1 << 17)
         return frame[:10], frame[10:]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import itertools
 import random
-import select
 import struct
 import subprocess
 import time
 from contextlib import closing
+from multiprocessing.connection import wait
 from pathlib import Path
 
 import pytest
@@ -54,7 +54,7 @@ def test_kill_loses_no_packet(tmp_path: Path, library: Path, victim: str, protoc
             killed.start([other.as_peer()])
 
             missing = set(payloads)
-            while missing and select.select([b.tun], [], [], LOST_AFTER_S)[0]:
+            while missing and wait([b.tun], LOST_AFTER_S):
                 arrived = payloads_of(b.receive()[1])
                 assert arrived <= sent
                 missing -= arrived

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import select
 import socket
 from collections.abc import Iterator
 from dataclasses import replace
+from multiprocessing.connection import wait
 from pathlib import Path
 
 import pytest
@@ -73,7 +73,7 @@ def test_router_can_move_a_peer_back(ends: tuple[Sleeve, Sleeve]) -> None:
 
         def arrives() -> bool:
             b.send(udp(B, A, b"back"))
-            return bool(select.select([first], [], [], 0)[0])
+            return bool(wait([first], 0))
 
         wait_until(arrives)
 

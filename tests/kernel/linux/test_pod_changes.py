@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import select
+from multiprocessing.connection import wait
 
 import pytest
 
@@ -135,7 +135,7 @@ def test_sandbox_events_report_changed_routing_rules(rig: Rig, pod: Netns, famil
     try:
         pod.run("ip", family, "rule", "add", "pref", "7", "table", "main")
 
-        assert select.select([source.fileno()], [], [], 5)[0]
+        assert wait([source.fileno()], 5)
         assert Concern.STATE in source.read()
     finally:
         source.close()

@@ -18,6 +18,7 @@ from weave_cni_shim.core.failure import CniError
 from weave_cni_shim.sources import AddressSources
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
 from weave_model.errors import DomainError
+from weave_runtime.self_check import SelfCheck
 
 # A sandbox that looked dead is checked again after this time.
 CONFIRM_S = 5.0
@@ -74,13 +75,15 @@ class Collector:
     async def run(self, interval: timedelta) -> None:
         """Removes dead attachments forever."""
         interval_s = interval.total_seconds()
+        check = SelfCheck("look for stale attachments")
         while True:
             await asyncio.sleep(min(interval_s, CONFIRM_S) if self._looks_soon else interval_s)
-            try:
-                for failure in await self.collect_dead():
-                    log.warning("could not remove a stale attachment: %s", failure)
-            except DomainError as error:
-                log.debug("could not look for stale attachments: %s", error)
+            with check.attempt():
+                try:
+                    for failure in await self.collect_dead():
+                        log.warning("could not remove a stale attachment: %s", failure)
+                except DomainError as error:
+                    log.debug("could not look for stale attachments: %s", error)
 
     async def _remove(
         self,

@@ -11,6 +11,7 @@ from weave_cni_shim.needs import Needs
 from weave_cni_shim.precedence import Precedence
 from weave_cni_shim.publication import Publication
 from weave_cni_shim.readiness_log import ReadinessLog
+from weave_runtime.self_check import SelfCheck
 from weave_runtime.waits import is_set_within
 
 # The interval of checks on this host while all is well.
@@ -52,6 +53,7 @@ class Readiness:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._needs = needs
+        self._check = SelfCheck("check whether an ADD would succeed")
         self._publication = Publication(conflist)
         self._on_ready = on_ready
         self._precedence = precedence or Precedence(conflist.path)
@@ -143,7 +145,10 @@ class Readiness:
         """The reasons why an ADD that reaches us would fail. `is_local`: asks no service."""
         if self._ended:
             return [self._ended]
-        return await self._needs.failures(is_local=is_local)
+        failures = []
+        with self._check.attempt():
+            failures = await self._needs.failures(is_local=is_local)
+        return [self._check.failure] if self._check.failure else failures
 
     def _concluded(self, failures: list[str]) -> list[str]:
         """All reasons: the failures, and those why runtimes do not use our conflist. Stores them

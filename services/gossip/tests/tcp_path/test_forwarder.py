@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import random
 import resource
-import select
 import socket
 import struct
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from multiprocessing.connection import wait
 
 import pytest
 
@@ -199,7 +199,7 @@ def test_slow_network_loses_whole_datagrams_only(devices: Devices) -> None:
         for datagram in sent:
             devices[0].sendto(datagram, place)
         while not found.endswith(as_stream([PONG])):
-            if not select.select([far], [], [], 0)[0]:
+            if not wait([far], 0):
                 # The socket of the path has room again.
                 devices[0].sendto(PONG, place)
             found += far.recv(1 << 20)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import select
 import socket
 import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from multiprocessing.connection import wait
 
 import pytest
 
@@ -42,7 +42,7 @@ class Listener:
 
     def assert_ended(self, failure: str) -> None:
         assert read_event(self.orders) == Report(1, Event.ENDED, failure)
-        assert not select.select([self.device], [], [], 0)[0]
+        assert not wait([self.device], 0)
 
 
 @pytest.fixture

@@ -6,30 +6,27 @@ The API is alpha, so its kinds and versions change. The discovery of the API ser
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator
 from http import HTTPStatus
 
-from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.api import ApiClient, ApiRefused
 from weave_npc.core.policies.cluster_policy import API_VERSION, KIND
-from weave_npc.core.policies.policy import MALFORMED, PolicyRef
+from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.objects import PolicyObject, any_objects
 from weave_npc.policies import Policies, Problem
+from weave_runtime.self_check import SelfCheck
 
 GROUP = "/apis/policy.networking.k8s.io"
 # A cluster without the group costs one request in this time.
 LOOK_S = 30.0
 
-log = logging.getLogger(__name__)
-
 
 async def report_unenforced(api: ApiClient, policies: Policies) -> None:
     """Looks until it is cancelled. After a failure the last answer stays."""
+    check = SelfCheck("look for policies that are not enforced")
     while True:
-        try:
+        with check.attempt():
             policies.put_unenforced([each async for each in _problems(api)])
-        except (ApiAway, ApiRefused, *MALFORMED) as error:
-            log.warning("cannot look for policies that are not enforced: %s", error)
         await asyncio.sleep(LOOK_S)
 
 

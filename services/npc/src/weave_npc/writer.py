@@ -99,8 +99,9 @@ class Writer:
             comparison, doubtful = self._comparison(), self._enforcement.take_doubtful()
             try:
                 differences = await self._table.run(comparison)
-            except OSError as error:
-                log.warning("the kernel refused a comparison: %s", error)
+            except Exception as error:
+                is_bug = not isinstance(error, OSError)
+                log.warning("cannot compare the table: %s", error, exc_info=is_bug)
                 differences = await self._repair_until_it_works()
             if differences:
                 self.repairs += 1
@@ -139,10 +140,11 @@ class Writer:
             self._enforcement.take_change()
             try:
                 differences = await self._table.run(self._comparison())
-            except OSError as error:
-                if self.failure != str(error):
-                    log.warning("the policies cannot be written: %s", error)
-                self.failure = str(error)
+            except Exception as error:  # noqa: BLE001 - npc is not ready, and says why
+                failure = str(error) if isinstance(error, OSError) else repr(error)
+                if self.failure != failure:
+                    log.warning("the policies cannot be written: %s", failure)
+                self.failure = failure
                 await asyncio.sleep(RETRY_S)
                 continue
             self.failure = ""

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from weave_router.core.rules import shares
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Kernel
+from weave_router.problems import Problems
 from weave_runtime.pulse import pulse
 
 # Two pods fill a quarter of a table of usual size in about 5 s.
@@ -34,11 +35,13 @@ class Crowding:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="crowding")
         self._is_crowded = False
 
-    async def run(self) -> None:
+    async def run(self, problems: Problems) -> None:
         """Checks the table every second forever."""
+        check = problems.self_check("check the load of connection tracking")
         while True:
             await pulse(_CHECK_S)
-            await self.check()
+            with check.attempt():
+                await self.check()
 
     async def check(self) -> None:
         """Checks the table once."""

@@ -94,17 +94,21 @@ class Host:
 
     async def follow(self) -> None:
         """Checks after each request forever."""
+        check = self._node.problems.self_check("check the devices and routes of the host")
         while True:
             await self._wake.wait()
             self._wake.clear()
             wanted, self._wanted = self._wanted, Concern.NOTHING
             # The kernel does not report all routes that disappear with their device.
             has_looked = Concern.OVERLAPS in wanted or bool(self._node.host.routes)
-            if has_looked:
-                await self._check_overlaps()
-            await self._check_old_weave()
-            if await self.find_uplinks() or has_looked:
-                self._on_change()
+            with check.attempt():
+                if has_looked:
+                    await self._check_overlaps()
+                await self._check_old_weave()
+                if await self.find_uplinks() or has_looked:
+                    self._on_change()
+            if check.failure:
+                self.look_again(wanted | Concern.OVERLAPS)
             await asyncio.sleep(PAUSE_S)
 
     async def find_uplinks(self) -> bool:

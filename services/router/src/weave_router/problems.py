@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
+from weave_runtime.self_check import SelfCheck
+
 # The metrics show each kind at all times, so that a query finds it before the first fault.
 Kind = Literal[
     "address-claimed-twice",
@@ -75,6 +77,12 @@ class Problems:
         for problem in now:
             if problem.text not in known:
                 log.warning("%s", problem.text)
+
+    def self_check(self, purpose: str) -> SelfCheck:
+        """A check whose own failure is a problem. It says nothing about the packets of pods."""
+        return SelfCheck(
+            purpose, lambda text: self.tell(purpose, [Problem("unchecked", text)] if text else [])
+        )
 
     def stopping(self) -> str:
         """The reason why packets of pods do not pass. Empty: they pass."""

@@ -115,7 +115,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await router.watch_kernel()
         supervisor.start("cluster", inputs.follow_cluster(router.node, config.run_dir))
         supervisor.start("sweeper", router.attacher.sweeper.run())
-        supervisor.start("crowding", crowding.run())
+        supervisor.start("crowding", crowding.run(router.node.problems))
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
         supervisor.start("reconcile", router.reconciler.run())

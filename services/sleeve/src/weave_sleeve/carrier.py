@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import select
+import selectors
 import socket
 import sys
 import time
@@ -56,7 +56,10 @@ class Carrier:
         while thread.is_alive():
             sources = [s for s in (self._link, self._events) if s is not None]
             wait = max(0.0, next_tick - time.monotonic())
-            ready, _, _ = select.select(sources, [], [], wait)
+            with selectors.PollSelector() as selector:
+                for source in sources:
+                    selector.register(source, selectors.EVENT_READ)
+                ready = [key.fileobj for key, _ in selector.select(wait)]
             if self._link is not None and self._link in ready:
                 self._listen(self._link)
             if self._events in ready:

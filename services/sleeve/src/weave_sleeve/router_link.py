@@ -77,7 +77,9 @@ class RouterLink:
 
     def wait(self) -> Iterator[WireGuardSetup]:
         """Like `read`, and waits for any time."""
-        select.select([self], [], [])
+        poll = select.poll()
+        poll.register(self, select.POLLIN)
+        poll.poll()
         return self.read()
 
     def read(self) -> Iterator[WireGuardSetup]:

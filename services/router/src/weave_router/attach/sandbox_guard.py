@@ -160,8 +160,9 @@ class SandboxGuard:
     async def _look_safely(self, record: Record) -> None:
         try:
             await self.look(record)
-        except DomainError as error:
-            log.warning("cannot check a sandbox: %s", error, extra={"key": str(record.key)})
+        except Exception as error:
+            fields, is_bug = {"key": str(record.key)}, not isinstance(error, DomainError)
+            log.warning("cannot check a sandbox: %s", error, extra=fields, exc_info=is_bug)
 
     async def look(self, record: Record) -> None:
         """Checks one sandbox. Repairs what is missing in two checks in a row."""

@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 
-from weave_model.errors import DomainError
 from weave_model.prefix import Prefix
 from weave_router.checks.outside_check import OutsideCheck
 from weave_router.checks.peer_check import PeerCheck
@@ -20,7 +19,6 @@ from weave_router.checks.tunnel_check import TunnelCheck
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.packet_trace import Journey, Place, culprit, names
 from weave_router.core.state import LEGACY_CHAINS, Accept
-from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.node import Node
 from weave_router.problems import Problem
 from weave_runtime.cancelling import in_thread
@@ -52,6 +50,9 @@ class DataPathCheck:
         self._tunnels = TunnelCheck(node, place.bench)
         self._peers = PeerCheck(node, place.bench, reconciled)
         self._outside = OutsideCheck(node, place.bench)
+        self._of_callers = node.problems.self_check("test the port of the mesh")
+        self._of_pods = node.problems.self_check("test whether packets of pods pass")
+        self._of_tunnels = node.problems.self_check("test the tunnels")
         self._wake = asyncio.Event()
         node.data_path.await_check()
 
@@ -77,19 +78,20 @@ class DataPathCheck:
         peers that are not due yet."""
         node = self._node
         if not node.idle:
-            await self._tunnels.look_for_callers(self._wake)
+            with self._of_callers.attempt():
+                await self._tunnels.look_for_callers(self._wake)
         if node.no_attach():
             return
-        try:
+        problems, is_done = [], True
+        with self._of_pods.attempt():
             problems = await self._judge() if await self._place.ensure() else []
             if self._place.pods and not problems:
                 await self._peers.look(at_once=at_once)
                 await self._outside.look(at_once=at_once)
-        except (DomainError, NftablesError, OSError) as error:
-            text = f"cannot test whether packets of pods pass: {error}"
-            problems = [Problem("unchecked", text)]
         node.problems.tell(_SOURCE, problems)
-        if await self._tunnels.look(at_once=at_once):
+        with self._of_tunnels.attempt():
+            is_done = await self._tunnels.look(at_once=at_once)
+        if is_done:
             node.data_path.pass_check()
 
     async def _judge(self) -> list[Problem]:

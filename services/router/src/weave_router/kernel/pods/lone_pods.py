@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from weave_router.kernel.pods.namespace import OpenedNamespace, run_inside
+from weave_runtime.self_check import SelfCheck
 
 # By then, an ADD in progress has succeeded or was undone.
 PAUSE_S = 90.0
@@ -29,16 +30,17 @@ async def warn_of_lone_pods(
     """Logs one line about the sandboxes without a network, if they still
     have none after a pause."""
     find = find or find_lone_pods
-    if not (before := await asyncio.to_thread(find)):
-        return
-    await asyncio.sleep(pause_s)
-    if alone := sorted(before & await asyncio.to_thread(find)):
-        some = ", ".join(map(str, alone[:_MAX_NAMED])) + (", ..." if alone[_MAX_NAMED:] else "")
-        log.warning(
-            "sandboxes without a network: %d (%s); restart pods that ran before this install",
-            len(alone),
-            some,
-        )
+    with SelfCheck("look for sandboxes without a network").attempt():
+        if not (before := await asyncio.to_thread(find)):
+            return
+        await asyncio.sleep(pause_s)
+        if alone := sorted(before & await asyncio.to_thread(find)):
+            some = ", ".join(map(str, alone[:_MAX_NAMED])) + (", ..." if alone[_MAX_NAMED:] else "")
+            log.warning(
+                "sandboxes without a network: %d (%s); restart pods that ran before this install",
+                len(alone),
+                some,
+            )
 
 
 def find_lone_pods(folder: Path = Path("/run/netns")) -> set[Path]:

@@ -218,11 +218,17 @@ def _send(source: socket.socket, target: tuple[object, ...]) -> None:
 def _hears(ear: socket.socket, mouth: socket.socket, deadline: float) -> bool:
     """Whether a datagram of this sender arrives in time. Datagrams of others are ignored."""
     sender = mouth.getsockname()[1]
-    while select.select([ear], [], [], max(0.0, deadline - time.monotonic()))[0]:
+    while _is_readable(ear, deadline):
         with contextlib.suppress(OSError):
             if ear.recvfrom(_TOKEN_BYTES)[1][1] == sender:
                 return True
     return False
+
+
+def _is_readable(source: socket.socket | EchoSocket, deadline: float) -> bool:
+    poll = select.poll()
+    poll.register(source, select.POLLIN)
+    return bool(poll.poll(max(0.0, deadline - time.monotonic()) * 1000))
 
 
 def _family(of: socket.socket) -> Family:
@@ -241,9 +247,7 @@ def _reach(targets: Collection[Prefix], timeout_s: float, proc_sys: Path) -> set
             for token, target in tokens.items():
                 with contextlib.suppress(OSError):
                     echo.send(Target("", target, 0, 0), SMALL_BYTES, token)
-            while (
-                tokens and select.select([echo], [], [], max(0.0, deadline - time.monotonic()))[0]
-            ):
+            while tokens and _is_readable(echo, deadline):
                 answered |= {tokens.pop(token) for token in echo.received() if token in tokens}
         finally:
             echo.close()
