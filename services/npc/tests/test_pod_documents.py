@@ -60,6 +60,14 @@ def test_pod_with_too_many_labels_is_left_out_alone(labels: int) -> None:
     assert [pod.key.name for pod in read] == ["pod-1", "pod-3"]
 
 
+def test_document_holds_the_pods_of_a_full_node() -> None:
+    pods = [replace(WEB, key=PodKey("shop", f"web-{number}")) for number in range(1100)]
+
+    document, _ = pod_documents.write("n1", pods)
+
+    assert len(pod_documents.Reader().read(PEER, document)[1]) == len(pods)
+
+
 def test_node_without_pods_has_a_document() -> None:
     document, _ = pod_documents.write("n1", [])
 

@@ -48,6 +48,15 @@ def test_peers_with_the_most_groups_lose_first() -> None:
     assert [end.peer for end in plan.remote[MANY[-1]]] == [PEERS[7]]
 
 
+def test_broadcasts_of_a_full_node_leave_room_for_groups() -> None:
+    pods = [groups.member(f"p{n}", n, OWN, MANY[2 * n : 2 * n + 2], None) for n in range(1100)]
+
+    plan = groups.plan(PEERS[0], OWN, pods, {}, RING)
+
+    assert [plan.local[group] for group in BROADCASTS] == [pods, pods]
+    assert (len(plan.local), plan.refused) == (groups.MAX_LOCAL, len(BROADCASTS))
+
+
 def test_pod_at_its_limit_keeps_its_groups() -> None:
     before = groups.member("a", 1, OWN, MANY[-1:], None)
 

@@ -19,8 +19,8 @@ TOPIC = "pods"
 # A node with 250 pods writes 11 KiB. Gossip has 64 MiB for the large documents of all peers.
 MAX_DOCUMENT_BYTES = 64 << 10
 MAX_TEXT_BYTES = 1 << 20
-# Kubernetes recommends at most 110 pods a node.
-MAX_PODS = 1024
+# Release 0.1.0 reads at most 1,024.
+MAX_PODS = 2048
 # One for each address family.
 _MAX_ADDRESSES = 2
 _MAX_PORT = 0xFFFF

@@ -117,7 +117,11 @@ def plan(
             while number in ends:
                 number += 1
             ends[number] = End(peer, address, number)
-    local, cut = _shared([(each, each.groups) for each in members], MAX_LOCAL)
+    # Broadcasts count once, or those of a full node would leave no room for any group.
+    pods = list(members)
+    joined = [(pod, [g for g in pod.groups if g not in BROADCASTS]) for pod in pods]
+    local, cut = _shared(joined, MAX_LOCAL - len(BROADCASTS))
+    local = {g: who for g in BROADCASTS if (who := [p for p in pods if g in p.groups])} | local
     remote, more = _shared([(e, documents[e.peer].groups) for e in ends.values()], MAX_REMOTE)
     return Plan(name, own, tuple(ends.values()), local, remote, cut + more)
 
