@@ -8,12 +8,14 @@ from dataclasses import replace
 
 import pytest
 
+from tests.descriptors import high_descriptors
 from tests.kernel.cluster import Cluster, Node, cluster
 from weave_model.prefix import Family, format_address
 from weave_router.core.attach import ports
 from weave_router.core.attach.probe_pods import ProbePod, probe_pods
 from weave_router.core.rules.packet_trace import Journey, Place, culprit
 from weave_router.core.state import Accept
+from weave_router.kernel.firewall.nftables import Nftables
 from weave_router.kernel.pod_link import PodLink
 from weave_router.kernel.probes.probe_pods import ProbePods
 
@@ -70,6 +72,17 @@ def bench(a: Node) -> Iterator[Bench]:
     made = Bench(a)
     yield made
     made.close()
+
+
+def test_probes_work_with_high_descriptors(shared: Cluster, bench: Bench) -> None:
+    targets = shared.nodes[1].inputs.overlay
+
+    with high_descriptors():
+        assert bench.exchange() == BOTH
+        assert bench.kernel.reach(targets, ANSWER_S) == set(targets)
+        assert bench.trace()
+        with pytest.raises(OSError, match="needs a descriptor below 1024"):
+            Nftables()
 
 
 def test_packets_pass_between_the_probe_pods_and_to_a_peer(shared: Cluster, bench: Bench) -> None:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import resource
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from tests.descriptors import file_limit, high_descriptors
 from tests.lab import encrypted_lab
 from tests.lab.encrypted_lab import until
 from tests.lab.kubernetes import FROM_WEB, Cluster, cluster_with_npc, passes
@@ -26,27 +25,19 @@ SETTINGS = {
 }
 
 
-@contextmanager
-def file_limit(soft: int) -> Iterator[None]:
-    before = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, before[1]))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, before)
-
-
 def test_services_work_with_high_descriptors() -> None:
-    with file_limit(4096), ExitStack() as stack:
-        for _ in range(PODS):
-            os.set_inheritable(stack.enter_context(Path(os.devnull).open()).fileno(), True)
-        cluster = stack.enter_context(cluster_with_npc("t-high", 1, {}))
+    """Not the router: libnftables needs low ones at its start. See `test_probe_pods`."""
+    with cluster_with_npc("t-high", 1, {}) as cluster, high_descriptors():
         node = cluster.lab.node("n1")
+        for name in ("gossip", "ipam", "npc", "cni-shim"):
+            node.kill(name)
+            node.start(name)
+        node.wait_ready()
 
         web, db = (cluster.add_pod("n1", name, name) for name in ("web", "db"))
 
         until(lambda: not passes(web, db))
-        assert len(list(Path(f"/proc/{node.service_process('router').pid}/fd").iterdir())) > PODS
+        assert len(list(Path(f"/proc/{node.service_process('npc').pid}/fd").iterdir())) > 1024
         assert_no_failure(node)
 
 

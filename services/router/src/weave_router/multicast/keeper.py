@@ -89,10 +89,12 @@ class Multicast:
         node, loop = self._node, asyncio.get_running_loop()
         try:
             self.addresses = copier.own_addresses()
+            # Also if multicast is off: later the pods may have all low descriptors.
+            nft = self._nft
             if not self._config.multicast:
                 return
-            copier.halt_without_policies(self._nft)
-            copier.try_out(self._nft, node.families if node.host.has_ipv6 else [Family.IPV4])
+            copier.halt_without_policies(nft)
+            copier.try_out(nft, node.families if node.host.has_ipv6 else [Family.IPV4])
             reports = self._opened.enter_context(members.Reports())
             reports.listen()
         except copier.REFUSALS as error:

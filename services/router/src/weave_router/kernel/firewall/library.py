@@ -6,6 +6,8 @@ It imports only the standard library, so that program starts fast and stays smal
 from __future__ import annotations
 
 import ctypes
+import errno
+import os
 import resource
 import sys
 import threading
@@ -20,6 +22,8 @@ TERSE = 1 << 11
 _MAX_ERROR = 300
 # By its file name: ctypes.util.find_library would run compilers and ldconfig to find it.
 _LIBRARY = "libnftables.so.1"
+# The library calls select(), and aborts the process if its socket has this number or more.
+_FD_SETSIZE = 1024
 # All contexts share global state, such as the cache of device names.
 _LOCK = threading.Lock()
 
@@ -32,7 +36,10 @@ class Context:
     """One context, in the network namespace of the creating thread. For one thread at a time."""
 
     def __init__(self) -> None:
-        """Raises OSError if the library is not installed."""
+        """Raises OSError if the library is not installed, or no low descriptor is free."""
+        os.close(lowest := os.open(os.devnull, os.O_RDONLY))
+        if lowest >= _FD_SETSIZE:
+            raise OSError(errno.EMFILE, f"libnftables needs a descriptor below {_FD_SETSIZE}")
         library = ctypes.CDLL(_LIBRARY)
         library.nft_ctx_new.restype = ctypes.c_void_p
         library.nft_ctx_new.argtypes = [ctypes.c_uint32]
