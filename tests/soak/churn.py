@@ -100,10 +100,12 @@ class Churn:
     @contextmanager
     def new_machine(self):
         node = self.nodes[-1]
+        # No pod sends after a power cut, and `power_off` removes the policies.
+        for name in self._names_on(node):
+            self.traffic.remove(name)
         node.kill("npc")
         power_off(node)
         for name in self._names_on(node):
-            self.traffic.remove(name)
             node.exec(["ip", "netns", "delete", name])
             self._forget(name)
         node.exec(["sh", "-c", "rm -rf /var/lib/weave/*/* /run/weave/*/*; conntrack -F"])
