@@ -15,7 +15,11 @@ from tests.lab.test_fast_path import ON, fast_path
 from tests.lab.test_paths import paths
 from tests.waiting import wait_until
 
-_CHART = {"WEAVE_PASSWORD": "the secret of a benchmark, and no other", "WEAVE_ENCRYPTION": "off"}
+_CHART = {
+    "WEAVE_PASSWORD": "the secret of a benchmark, and no other",
+    "WEAVE_ENCRYPTION": "off",
+    "WEAVE_RESERVE_MTU": "false",
+}
 _DIRECT = {"WEAVE_DIRECT": "1"}
 SETTINGS = {
     "default values": {"WEAVE_RESERVE_MTU": "true"},
