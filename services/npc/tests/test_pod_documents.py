@@ -68,6 +68,15 @@ def test_document_holds_the_pods_of_a_full_node() -> None:
     assert len(pod_documents.Reader().read(PEER, document)[1]) == len(pods)
 
 
+def test_encoded_pods_follow_changes() -> None:
+    encoded: pod_documents.Encoded = {}
+    pod_documents.write("n1", [WEB, labelled(1, 1), labelled(2, 1)], encoded)
+    pods = [WEB, labelled(1, 2)]
+
+    assert pod_documents.write("n1", pods, encoded) == pod_documents.write("n1", pods)
+    assert len(encoded) == len(pods)
+
+
 def test_node_without_pods_has_a_document() -> None:
     document, _ = pod_documents.write("n1", [])
 

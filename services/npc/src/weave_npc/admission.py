@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.prefix import Prefix
-from weave_npc.admitted import Admitted, boot_of, decode, encode, entry_name, key_of
+from weave_npc.admitted import Admitted, Interfaces, boot_of, decode, encode, entry_name, key_of
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.policies.policy import PodGroup, Policy, PolicyRef, Tier
@@ -34,7 +34,7 @@ class Admission:
         self._store = store
         self._node = node
         self._boot = boot
-        self._admitted: dict[AttachmentKey, Admitted] = {}
+        self._admitted = Interfaces()
         # Interfaces that went before `load`. None: it is done.
         self._gone_early: set[AttachmentKey] | None = set()
         # Pods whose interface is gone, but not their object.
@@ -58,7 +58,7 @@ class Admission:
             if pod is None or pod.uid != admitted.uid:
                 self._keep_without_object(key, admitted)
             else:
-                self._admitted[key] = admitted
+                self._admitted.put(key, admitted)
                 self._apply(admitted.pod)
         for pod in list(self._enforcement.world.pods.values()):
             self._find(pod)
@@ -81,17 +81,10 @@ class Admission:
         Returns the interfaces that had one of the addresses before. They are gone, although no
         removal came.
         """
-        replaced = [
-            other
-            for other, each in self._admitted.items()
-            if other != key
-            and (
-                not set(each.addresses).isdisjoint(addresses)
-                or (other.network == _FOUND and each.pod == pod.key)
-            )
-        ]
+        found = (other for other in self._admitted.of(pod.key) if other.network == _FOUND)
+        replaced = sorted({*self._admitted.of(*addresses), *found} - {key})
         former = self._admitted.get(key)
-        self._admitted[key] = Admitted(pod.key, pod.uid, addresses, dict(pod.labels))
+        self._admitted.put(key, Admitted(pod.key, pod.uid, addresses, dict(pod.labels)))
         for other in replaced:
             self.retire(other)
         if former is not None and former.pod != pod.key:
@@ -115,7 +108,7 @@ class Admission:
         """Ends the policies of an interface that is gone. False: it was unknown."""
         if self._gone_early is not None:
             self._gone_early.add(key)
-        admitted = self._admitted.pop(key, None)
+        admitted = self._admitted.pop(key)
         if admitted is None:
             return False
         self._apply(admitted.pod)
@@ -146,17 +139,15 @@ class Admission:
         if self._gone_early is None and pod.node == self._node:
             self._enforcement.expect(pod.key)
         if pod.uid and pod.node == self._node:
-            for key, admitted in list(self._admitted.items()):
+            for key, admitted in self._admitted.of(_without_object(pod.key, pod.uid)).items():
                 # Late events of an earlier pod with this name may have separated them. The uid
                 # alone proves nothing, because tenants can write the one of a static pod.
-                if admitted.pod == _without_object(pod.key, pod.uid):
-                    self.admit(key, pod, admitted.addresses)
+                self.admit(key, pod, admitted.addresses)
         for namespace in (_ISOLATED, _OPEN):
             stand_in = PodKey(namespace, str(pod.key))
             if stand_in in self._enforcement.world.pods:
-                for key, admitted in list(self._admitted.items()):
-                    if admitted.pod == stand_in:
-                        self.admit(key, pod, admitted.addresses)
+                for key, admitted in self._admitted.of(stand_in).items():
+                    self.admit(key, pod, admitted.addresses)
                 self._enforcement.remove_pod(stand_in)
         self._find(pod)
 
@@ -165,10 +156,7 @@ class Admission:
         lost."""
         if self._gone_early is not None or pod.node != self._node or not pod.addresses:
             return
-        if pod.key in self._retired or any(
-            each.pod == pod.key or not set(each.addresses).isdisjoint(pod.addresses)
-            for each in self._admitted.values()
-        ):
+        if pod.key in self._retired or self._admitted.of(pod.key, *pod.addresses):
             return
         log.info("pod %s is already running: its policies apply from now on", pod.key)
         name = ContainerId(f"{pod.key.namespace}.{pod.key.name}")
@@ -191,10 +179,10 @@ class Admission:
         Only those that no service has admitted lose them, because no removal would come.
         """
         self._retired.discard(key)
-        for each, admitted in list(self._admitted.items()):
-            if admitted.pod == key and each.network == _FOUND:
-                del self._admitted[each]
-            elif admitted.pod == key:
+        for each, admitted in self._admitted.of(key).items():
+            if each.network == _FOUND:
+                self._admitted.pop(each)
+            else:
                 self._keep_without_object(each, admitted)
         self._apply(key)
         self._enforcement.remove_pod(key)
@@ -203,13 +191,13 @@ class Admission:
         """Ties an interface to its pod as it was."""
         key = _without_object(admitted.pod, admitted.uid)
         self._enforcement.put_pod(Pod(key, admitted.labels, node=self._node, uid=admitted.uid))
-        self._admitted[interface] = replace(admitted, pod=key)
+        self._admitted.put(interface, replace(admitted, pod=key))
         self._apply(key)
         # No policy selects it as a peer any more.
         self._enforcement.remove_pod(key)
 
     def _apply(self, pod: PodKey) -> None:
-        of_pod = [each.addresses for each in self._admitted.values() if each.pod == pod]
+        of_pod = [each.addresses for each in self._admitted.of(pod).values()]
         addresses = tuple(address for listed in of_pod for address in listed)
         if addresses:
             self._enforcement.admit(pod, addresses)

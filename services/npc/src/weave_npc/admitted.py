@@ -1,4 +1,4 @@
-"""The admitted interfaces as they are stored, one entry each."""
+"""The admitted interfaces, and their entries in the store."""
 
 from __future__ import annotations
 
@@ -23,6 +23,47 @@ class Admitted:
     uid: str
     addresses: tuple[Prefix, ...]
     labels: dict[str, str]
+
+
+class Interfaces:
+    """The admitted interfaces. An index keeps the cost of a search independent of their number."""
+
+    def __init__(self) -> None:
+        self._by_key: dict[AttachmentKey, Admitted] = {}
+        self._index: dict[PodKey | Prefix, dict[AttachmentKey, Admitted]] = {}
+
+    def __len__(self) -> int:
+        return len(self._by_key)
+
+    def get(self, key: AttachmentKey) -> Admitted | None:
+        """One interface."""
+        return self._by_key.get(key)
+
+    def of(self, *items: PodKey | Prefix) -> dict[AttachmentKey, Admitted]:
+        """Those with one of these pods or addresses. Later changes do not affect the result."""
+        return {key: each for item in items for key, each in self._index.get(item, {}).items()}
+
+    def put(self, key: AttachmentKey, admitted: Admitted) -> None:
+        """Adds or replaces one. It keeps its place among those of its pod."""
+        self._unlist(key, _items(admitted))
+        self._by_key[key] = admitted
+        for item in _items(admitted):
+            self._index.setdefault(item, {})[key] = admitted
+
+    def pop(self, key: AttachmentKey) -> Admitted | None:
+        """Removes one and returns it."""
+        self._unlist(key, set())
+        return self._by_key.pop(key, None)
+
+    def _unlist(self, key: AttachmentKey, kept: set[PodKey | Prefix]) -> None:
+        for item in _items(self._by_key[key]) - kept if key in self._by_key else ():
+            del self._index[item][key]
+            if not self._index[item]:
+                del self._index[item]
+
+
+def _items(admitted: Admitted) -> set[PodKey | Prefix]:
+    return {admitted.pod, *admitted.addresses}
 
 
 async def prepare(store: Store, state_dir: Path) -> None:

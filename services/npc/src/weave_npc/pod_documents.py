@@ -26,20 +26,26 @@ _MAX_ADDRESSES = 2
 _MAX_PORT = 0xFFFF
 _SHARED = 16384
 
+# Each pod with its part of a document. Joined messages of protobuf are one message.
+Encoded = dict[PodKey, tuple[Pod, bytes]]
 
-def write(node: str, pods: Sequence[Pod]) -> tuple[bytes, list[Pod]]:
+
+def write(
+    node: str, pods: Sequence[Pod], encoded: Encoded | None = None
+) -> tuple[bytes, list[Pod]]:
     """The document, and the pods that are left out because it would be too large with them.
 
     The largest pods are left out first, so a pod with very many labels harms no other pod.
+    `encoded` saves the next call the work for pods that have not changed.
     """
-    messages = [_message(pod) for pod in pods]
+    parts = _parts(pods, {} if encoded is None else encoded)
     count = len(pods)
-    by_size = sorted(range(count), key=lambda index: messages[index].ByteSize())
+    by_size = sorted(range(count), key=lambda index: len(parts[index]))
     while True:
         kept = sorted(by_size[: min(count, MAX_PODS)])
-        text = pb.NodePods(node=node, pods=[messages[index] for index in kept])
-        if text.ByteSize() <= MAX_TEXT_BYTES:
-            document = zlib.compress(text.SerializeToString(deterministic=True))
+        text = pb.NodePods(node=node).SerializeToString() + b"".join(parts[i] for i in kept)
+        if len(text) <= MAX_TEXT_BYTES:
+            document = zlib.compress(text)
             if len(document) <= MAX_DOCUMENT_BYTES:
                 return document, [pods[index] for index in sorted(by_size[len(kept) :])]
         # A tenth less each time: this is rare, and each try costs milliseconds.
@@ -78,6 +84,17 @@ class Reader:
             tuple([self._port(each.name, each.protocol, each.number) for each in message.ports]),
             node,
         )
+
+
+def _parts(pods: Sequence[Pod], encoded: Encoded) -> list[bytes]:
+    before = encoded.copy()
+    encoded.clear()
+    for pod in pods:
+        entry = before.get(pod.key)
+        if entry is None or entry[0] is not pod:
+            entry = pod, pb.NodePods(pods=[_message(pod)]).SerializeToString()
+        encoded[pod.key] = entry
+    return [encoded[pod.key][1] for pod in pods]
 
 
 def _message(pod: Pod) -> pb.NodePods.Pod:

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 # Pods that start together are published together.
 PAUSE_S = 0.1
+# A larger document is more work for each node, so it comes less often.
+_PAUSE_PER_POD_S = 0.0005
 # The ADD of a new pod ends first, because it needs the CPU time.
 GATHER_S = 0.01
 _RETRY_S = 1.0
@@ -34,6 +36,7 @@ class Publisher:
         self._node = node
         self._pods = pods
         self._wanted = asyncio.Event()
+        self._encoded: pod_documents.Encoded = {}
         self._left_out: list[Pod] = []
 
     def request(self) -> None:
@@ -49,12 +52,13 @@ class Publisher:
             if (present := self._pods()) != pods:
                 pods, payload = present, self._write(present)
             is_published = await self._document.publish(payload)
-            await asyncio.sleep(PAUSE_S if is_published else _RETRY_S)
+            pause_s = max(PAUSE_S, _PAUSE_PER_POD_S * len(present))
+            await asyncio.sleep(pause_s if is_published else _RETRY_S)
             if await is_set_within(self._wanted, REPEAT_S if is_published else 0):
                 await asyncio.sleep(GATHER_S)
 
     def _write(self, pods: tuple[Pod, ...]) -> bytes:
-        payload, left_out = pod_documents.write(self._node, pods)
+        payload, left_out = pod_documents.write(self._node, pods, self._encoded)
         if left_out and left_out != self._left_out:
             names = ", ".join(str(pod.key) for pod in left_out[:5])
             log.warning("%d pods have too many labels to be published: %s", len(left_out), names)
