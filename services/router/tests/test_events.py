@@ -107,6 +107,7 @@ def test_is_in_doubt_until_a_pod_link_is_as_expected(
     if expected:
         known[expected.name] = expected
 
+    assert events.is_in_doubt(is_busy=lambda _: True) is False
     assert events.is_in_doubt() is in_doubt
     assert events.is_in_doubt() is False
 

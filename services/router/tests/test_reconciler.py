@@ -65,6 +65,24 @@ async def test_round_keeps_pods_that_appear_while_it_reads(
         assert router.node.data_path.drift.entries == []
 
 
+async def test_attaches_during_each_round_cause_no_endless_rounds(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with world.router() as router:
+        reconciler = router.reconciler
+        during_looks(world, monkeypatch, (attach(router, pod(world, n)) for n in range(1, 250)))
+        wants_more: list[bool] = []
+        monkeypatch.setattr(
+            reconciler.refusals, "note", lambda _: wants_more.append(reconciler._wake.is_set())
+        )
+
+        await reconciler.settled()
+        await eventually(lambda: True in wants_more and not wants_more[-1])
+
+        assert len(wants_more) < 10
+        monkeypatch.undo()
+
+
 async def test_round_removes_pods_that_disappear_while_it_reads(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

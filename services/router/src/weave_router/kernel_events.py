@@ -12,6 +12,7 @@ from weave_router.fast_path import FastPathKeeper
 from weave_router.host import Host
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.event_source import Concern
+from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
 from weave_router.reconciler import Reconciler
 from weave_router.settled import Settled
@@ -34,10 +35,12 @@ class KernelEvents:
         reconciler: Reconciler,
         host: Host,
         fast_path: FastPathKeeper,
+        locks: NamedLocks,
     ) -> None:
         self._node = node
         self._kernel = kernel
         self._reconciler = reconciler
+        self._locks = locks
         self._host = host
         self._fast_path = fast_path
         self._on_disturbed: Callable[[], None] = lambda: None
@@ -98,13 +101,23 @@ class KernelEvents:
             if Concern.OVERLAPS not in concern:
                 self._reconciler.request()
             self._on_disturbed()
-        if Concern.PORT in concern and self._later is None:
-            loop = asyncio.get_running_loop()
-            self._later = loop.call_later(PORT_SETTLE_S, self._look_again)
+        if Concern.PORT in concern:
+            self._look_later()
 
-    def _look_again(self) -> None:
+    def _look_later(self) -> None:
+        if self._later is None:
+            loop = asyncio.get_running_loop()
+            self._later = loop.call_later(PORT_SETTLE_S, self._look_again, self._locks.now)
+
+    def _look_again(self, since: int) -> None:
+        def is_busy(link: str) -> bool:
+            """The last events of its attach may be unread. A round would compare all pods."""
+            if has_changed := self._locks.has_changed(link, since):
+                self._look_later()
+            return has_changed
+
         self._later = None
         # All sources are asked, because each one forgets what it has reported.
-        doubts = [source.is_in_doubt() for source in self._sources]
+        doubts = [source.is_in_doubt(is_busy) for source in self._sources]
         if any(doubts):
             self._reconciler.request()

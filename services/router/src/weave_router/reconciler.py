@@ -87,9 +87,12 @@ class Reconciler:
         self._waiters: list[asyncio.Future[None]] = []
         # Links for which the list of devices and a single query differed the last time.
         self._doubted: set[str] = set()
+        # Ports that the last round left out. Empty if the next round has another reason, too.
+        self._owed: set[str] = set()
 
     def request(self) -> None:
         """Requests a round soon. Idempotent; never blocks."""
+        self._owed = set()
         self._wake.set()
 
     def when_standing(self, callback: Callable[[], None]) -> None:
@@ -156,10 +159,10 @@ class Reconciler:
 
     async def _reconcile(self) -> list[Failed]:
         inputs, is_whole = self._node.inputs(), not self._node.awaits()
-        moment = self._locks.now
+        moment, owed, self._owed = self._locks.now, self._owed, set()
         found, desired, operations = await run_in(self._executor, lambda: self._compare(inputs))
         shared, by_port = partition(operations, self._node.attachments.link_of)
-        by_port = self._settled_ports(by_port, moment)
+        by_port = self._settled_ports(by_port, moment, owed)
         drifted = self._drifted(shared, by_port, inputs, found)
         if not self._node.settings.repairs_drift:
             seen = set(map(id, drifted))
@@ -264,7 +267,7 @@ class Reconciler:
             log.info("ended connections that were not masqueraded", extra={"connections": bare})
 
     def _settled_ports(
-        self, by_port: dict[str, list[Operation]], moment: int
+        self, by_port: dict[str, list[Operation]], moment: int, owed: set[str]
     ) -> dict[str, list[Operation]]:
         """The ports on which no attach has worked since. The found state of
         the others is outdated."""
@@ -273,8 +276,11 @@ class Reconciler:
             for link, operations in by_port.items()
             if not self._locks.has_changed(self._lock_name(link), moment)
         }
-        if len(settled) < len(by_port):
+        # A round for `owed` ports cares for no others, or steady ADDs would cause endless rounds.
+        left = (owed or by_port.keys()) & (by_port.keys() - settled.keys())
+        if left and not self._wake.is_set():
             self.request()
+            self._owed = left
         return settled
 
     def _drifted(

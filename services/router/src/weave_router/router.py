@@ -61,7 +61,9 @@ class Router:
         )
         self.fast_path = FastPathKeeper(node, kernel, threads.reconcile, self.reconciler)
         self.host = Host(node, kernel, threads.reconcile, self._replan)
-        self.events = KernelEvents(node, kernel, self.reconciler, self.host, self.fast_path)
+        self.events = KernelEvents(
+            node, kernel, self.reconciler, self.host, self.fast_path, self.attacher.locks
+        )
         repairs = SandboxRepairs(node, kernel, threads.attach, records, self.attacher.locks)
         self.sandboxes = SandboxGuard(node, kernel, threads.attach, repairs)
         self.attacher.write_rules = self.reconciler.write_rules

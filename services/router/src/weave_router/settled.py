@@ -63,9 +63,9 @@ class Settled:
         self._next: asyncio.Handle | None = None
         self._listen()
 
-    def is_in_doubt(self) -> bool:
+    def is_in_doubt(self, is_busy: Callable[[str], bool]) -> bool:
         """See `EventSource`."""
-        return self._source.is_in_doubt()
+        return self._source.is_in_doubt(is_busy)
 
     def close(self) -> None:
         """Stops reading and closes the source."""

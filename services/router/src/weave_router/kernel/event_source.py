@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 from typing import Protocol
 
 
@@ -35,9 +36,9 @@ class EventSource(Protocol):
         """Reads events and returns what they require. Never blocks."""
         ...
 
-    def is_in_doubt(self) -> bool:
+    def is_in_doubt(self, is_busy: Callable[[str], bool] = ...) -> bool:
         """Whether a pod's link that was reported by `Concern.PORT` still differs from the expected
-        one. Call this after the events had time to settle."""
+        one. Call this after the events had time to settle. Busy links wait for the next call."""
         ...
 
     def close(self) -> None:

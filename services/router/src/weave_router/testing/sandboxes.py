@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 
 from weave_model.attachment import Route
@@ -124,7 +124,7 @@ class FakeEvents:
         """See `api.EventSource`."""
         return Concern.STATE if self._near.recv(4096) else Concern.NOTHING
 
-    def is_in_doubt(self) -> bool:
+    def is_in_doubt(self, is_busy: Callable[[str], bool] = lambda _: False) -> bool:  # noqa: ARG002
         """See `api.EventSource`."""
         return False
 

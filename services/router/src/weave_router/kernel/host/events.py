@@ -77,14 +77,15 @@ class RouteEvents:
     # Pods' links that had another event, such as a removed address.
     _touched: set[str] = field(default_factory=set)
 
-    def is_in_doubt(self) -> bool:
+    def is_in_doubt(self, is_busy: Callable[[str], bool] = lambda _: False) -> bool:
         """Whether a pod's link that was reported with PORT still differs from the expected one.
 
-        Forgets all of them. During an attach or detach a link has other states, but in the end it
-        is as expected.
+        Forgets all but the busy ones. During an attach or detach a link has other states, but in
+        the end it is as expected.
         """
-        suspects, self._suspects = self._suspects, {}
-        touched, self._touched = self._touched, set()
+        busy = set(filter(is_busy, {*self._suspects, *self._touched}))
+        suspects = {name: self._suspects.pop(name) for name in self._suspects.keys() - busy}
+        touched, self._touched = self._touched - busy, self._touched & busy
         return any(self.expected(name) != link for name, link in suspects.items()) or any(
             self.expected(name) is not None for name in touched
         )

@@ -18,7 +18,7 @@ class Watch:
         self,
         listener: Listener,
         judge: Callable[[Sequence[Message]], Concern],
-        is_in_doubt: Callable[[], bool] = lambda: False,
+        is_in_doubt: Callable[[Callable[[str], bool]], bool] = lambda _: False,
     ) -> None:
         self._listener = listener
         self._judge = judge
@@ -47,9 +47,9 @@ class Watch:
             concern |= _EVERYTHING
         return concern
 
-    def is_in_doubt(self) -> bool:
+    def is_in_doubt(self, is_busy: Callable[[str], bool] = lambda _: False) -> bool:
         """See `api.EventSource`."""
-        return self._is_in_doubt()
+        return self._is_in_doubt(is_busy)
 
     def close(self) -> None:
         """See `api.EventSource`."""
