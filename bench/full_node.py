@@ -28,28 +28,28 @@ _ALL = (*SERVICES, NPC)
 
 
 def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
-    """The two nodes are clusters of their own, and take turns. Background work counts, too."""
-    tell(f"{FULL} and {USUAL} pods")
-    with _filled(FULL) as full, _filled(USUAL) as usual:
-        used = Counter[str](), Counter[str]()
-        for number in range(rounds):
-            tell(f"round {number + 1} of {rounds}")
-            for (node, plugin), total in zip((full, usual), used, strict=True):
+    """One node after the other: some work of the kernel grows with all namespaces of a machine."""
+    adds, idle, memory = [], [], []
+    for count in (USUAL, FULL):
+        tell(f"{count} pods")
+        adds.append(Counter[str]())
+        idle.append(Counter[str]())
+        with _filled(count) as (node, plugin):
+            for _ in range(rounds):
                 with attach.sandboxes(plugin, ADDED, "added-") as names:
                     time.sleep(_REST_S)
-                    with _counting(node, total):
+                    with _counting(node, adds[-1]):
                         _call(plugin, "ADD", names)
                         time.sleep(_REST_S)
+                    memory = processes.memory(node, _ALL)
                     _call(plugin, "DEL", names)
-        found = _compared("for an ADD", used, rounds * ADDED)
-        tell("idle")
-        used = Counter[str](), Counter[str]()
-        with _counting(full[0], used[0]), _counting(usual[0], used[1]):
-            time.sleep(_IDLE_S)
-        # Otherwise shared memory pages would count only half.
-        usual[0].kill()
-        usual[0].kill(NPC.name)
-        return found + _compared("per idle second", used, _IDLE_S) + processes.memory(full[0], _ALL)
+            with _counting(node, idle[-1]):
+                time.sleep(_IDLE_S)
+    return [
+        *_compared("for an ADD", adds, rounds * ADDED),
+        *_compared("per second afterwards", idle, _IDLE_S),
+        *memory,
+    ]
 
 
 @contextlib.contextmanager
@@ -86,7 +86,7 @@ def _counting(node: Node, used_us: Counter[str]) -> Iterator[None]:
 
 
 def _compared(what: str, used_us: Sequence[Counter[str]], count: int) -> list[Row]:
-    full, usual = used_us
+    usual, full = used_us
     return [
         Row(
             f"CPU of {name} {what}, {FULL} pods against {USUAL}",
