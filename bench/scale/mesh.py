@@ -18,7 +18,7 @@ from weave_gossip.core.documents import Document, DocumentId, document_bytes, id
 from weave_gossip.core.facts import TAG_BYTES, Link
 from weave_gossip.core.keys.signatures import signed
 from weave_gossip.core.peering.overlay import DEGREE
-from weave_gossip.core.replica.store import Replica
+from weave_gossip.core.replica.store import Merged, Replica
 from weave_gossip.errors import LinkError
 from weave_gossip.greeting import Greeting
 from weave_gossip.link.certificate import authority_certificate, peer_certificate
@@ -114,9 +114,10 @@ class Mesh:
         match message:
             case messages.Ping(nonce):
                 yield messages.Pong(nonce, replica.state_digest)
-            case messages.Documents(documents):
-                for document in documents:
-                    replica.merge(document, must_fit=True)
+            case messages.Documents(documents, _, is_reply):
+                news = sum(replica.merge(each, must_fit=True) is Merged.NEWER for each in documents)
+                if 2 * news < len(documents) and not is_reply:
+                    yield messages.Prune()
             case messages.Announce(versions):
                 if ids := tuple(each.id for each in versions if replica.is_newer(each)):
                     yield messages.Want(ids)

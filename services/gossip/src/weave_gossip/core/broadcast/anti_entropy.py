@@ -30,6 +30,8 @@ QUIET_S = 1.0
 LASTING_S = 10.0
 # After this time without an answer another comparison may start.
 COMPARISON_S = 2.0
+# An answer that leaves so many documents to fetch does not shorten that time.
+MANY_MISSING = 1000
 # A request of 16 bytes may ask for the versions of all documents. Neighbours ask at most every
 # COMPARISON_S.
 ANSWER_INTERVAL_S = 1.0
@@ -63,6 +65,8 @@ class AntiEntropy:
             link.traffic.agrees()
             return
         differs_since = link.traffic.differs(now)
+        if self._fetcher.is_catching_up(now):
+            return
         is_settled = now - self._last_change >= QUIET_S or now - differs_since >= LASTING_S
         if (not link.traffic.has_agreed or is_settled) and now >= self._running_until:
             self._running = link.id
@@ -123,9 +127,9 @@ class AntiEntropy:
         )
 
     def _take_versions(self, link: LinkState, theirs: Digest, now: float) -> None:
-        if self._running == link.id:
-            self._running_until = now
         newer = [version for version in theirs.versions if self._replica.is_newer(version)]
+        if self._running == link.id and len(self._fetcher) + len(newer) < MANY_MISSING:
+            self._running_until = now
         self._fetcher.learn(link, newer, at_once=True, now=now)
         if not theirs.reply_wanted:
             return

@@ -131,6 +131,8 @@ class Exchange:
             if merged is Merged.OLDER:
                 self._plumtree.push(link, document.id, now)
             elif merged is Merged.NEWER:
+                if held is None and message.reply:
+                    self._fetcher.replica_grew(now)
                 self._anti_entropy.changed(now)
                 self._plumtree.spread(document, min(message.hops + 1, MAX_HOPS), link, now)
                 news.append(document)

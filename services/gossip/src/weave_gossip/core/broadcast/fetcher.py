@@ -30,6 +30,10 @@ MAX_SOURCES = 4
 # Missing documents remembered at a time. Enough for a new peer that learns of 10,000 peers at once.
 # The next comparison finds the others.
 MAX_MISSING = 65536
+# A new peer of a large mesh needs many seconds to check what it has asked for. Asking again would
+# multiply that work. So each fetched document adds this much patience, up to a limit.
+PATIENCE_S = 0.005
+MAX_PATIENCE_S = 4.0
 
 
 @dataclass(slots=True, eq=False)
@@ -42,6 +46,7 @@ class _Missing:
     # Neighbours not asked yet, in the order in which they announced the document.
     sources: list[LinkId]
     due: float
+    is_asked: bool = False
 
     def add(self, link: LinkId, version: DocumentVersion, due: float) -> None:
         """Another neighbour has a version that is newer than ours."""
@@ -53,7 +58,7 @@ class _Missing:
 
     def next_source(self, now: float) -> LinkId:
         """The neighbour to ask now. It has until `due` to answer."""
-        self.due = now + ANSWER_TIMEOUT_S
+        self.due, self.is_asked = now + ANSWER_TIMEOUT_S, True
         return self.sources.pop(0)
 
 
@@ -69,6 +74,7 @@ class Fetcher:
         # (due, sequence, id). Entries that no longer match `_missing` are skipped.
         self._queue: list[tuple[float, int, DocumentId]] = []
         self._sequence = 0
+        self._patient_until = float("-inf")
 
     def __len__(self) -> int:
         return len(self._missing)
@@ -97,6 +103,15 @@ class Fetcher:
         if missing is not None and missing.version <= document.stamp:
             self._forget(document.id)
 
+    def replica_grew(self, now: float) -> None:
+        """An answer had a document with a new name. The quota limits how many a member invents."""
+        patient_until = max(self._patient_until, now) + PATIENCE_S
+        self._patient_until = min(patient_until, now + MAX_PATIENCE_S)
+
+    def is_catching_up(self, now: float) -> bool:
+        """Whether answers bring hundreds of new documents a second."""
+        return self._patient_until > now + MAX_PATIENCE_S / 2
+
     def next_deadline(self) -> float:
         while self._queue and self._is_outdated(self._queue[0]):
             heappop(self._queue)
@@ -122,6 +137,10 @@ class Fetcher:
         self, document_id: DocumentId, wanted: dict[LinkId, list[DocumentId]], now: float
     ) -> None:
         missing = self._missing[document_id]
+        if missing.is_asked and self.is_catching_up(now):
+            missing.due = now + ANSWER_TIMEOUT_S
+            self._schedule(document_id, missing.due)
+            return
         while missing.sources:
             link = self._links.get(missing.next_source(now))
             if link is not None and not link.is_blocked:
