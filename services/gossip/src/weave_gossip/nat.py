@@ -50,12 +50,15 @@ class NatAddresses:
             return ()
         return self._by_node[node.name]
 
+    def external(self, peer: PeerView) -> tuple[str, ...]:
+        """The ExternalIPs of a peer's Node."""
+        return self._by_node.get(self._names.get(peer.node_uid, peer.nickname), ())
+
     def described(self, peer: PeerView) -> PeerView:
         """The peer with its external addresses and that of its link."""
-        node = self._names.get(peer.node_uid, peer.nickname)
         return replace(
             peer,
-            external_addresses=self._by_node.get(node, ()),
+            external_addresses=self.external(peer),
             link_address=self._linked.get(peer.name, ""),
         )
 

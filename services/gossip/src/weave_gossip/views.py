@@ -94,7 +94,8 @@ class Views:
         """The cluster has exactly these Nodes."""
         self.nat.set_nodes(nodes)
         for peer in list(self.peers.items.values()):
-            self.peer_changed(peer)
+            if peer.external_addresses != self.nat.external(peer):
+                self.peer_changed(peer)
 
     def linked(self, name: PeerName, host: str) -> None:
         """A link to a peer came up, with `host` at its far end."""
@@ -104,8 +105,8 @@ class Views:
 
     def declare_departed(self, names: frozenset[PeerName]) -> None:
         """The machines of exactly these peers were deleted from the cluster."""
-        self._departed = names
-        for peer in list(self.peers.items.values()):
+        changed, self._departed = names ^ self._departed, names
+        for peer in filter(None, map(self.peers.items.get, changed)):
             self.peer_changed(peer)
 
     def document_changed(self, document: Document) -> None:
