@@ -12,6 +12,7 @@ import logging
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any, TypeVar
 
 import msgspec
@@ -136,8 +137,8 @@ class NodeAddresses:
         for name, peer in (self._known | self._peers).items():
             before = self._known.get(name, peer).overlay
             overlay = []
-            for address in hosts(self._published.get(name) or before):
-                text, ring = write_address(address), rings.get(address.family)
+            for address, text in _parsed(self._published.get(name) or before):
+                ring = rings.get(address.family)
                 owner = ring.owner_of(address) if ring else None
                 if text in before if owner is None else str(owner) == name:
                     overlay.append(text)
@@ -148,12 +149,20 @@ class NodeAddresses:
         self._known = dict(known)
         # A node that was installed again may have two peers. The last one counts.
         peers = sorted(known.values(), key=lambda peer: peer.is_reachable)
+        before = self._of_node
         self._of_node = {
             key: peer for peer in peers for key in (peer.nickname, peer.node_uid) if key
         }
+        changed = {key for key, _ in before.items() ^ self._of_node.items()}
         for node in list(self._enforcement.world.nodes.values()):
-            self.put(node)
+            if node.uid in changed or node.name in changed or node.name == self._config.kube_node:
+                self.put(node)
         self._on_change()
+
+
+@lru_cache(maxsize=8192)
+def _parsed(texts: tuple[str, ...]) -> tuple[tuple[Prefix, str], ...]:
+    return tuple((address, write_address(address)) for address in hosts(texts))
 
 
 def _read_peer(peer: gossip_pb2.Peer) -> tuple[str, _Peer]:

@@ -237,7 +237,7 @@ class Enforcement:
 
     def _follow_node(self, before: Node | None, after: Node | None) -> None:
         if before != after:
-            self._note(self._sets.refresh_nodes())
+            self._note(self._sets.move_node(before, after))
         if known_as(before) != known_as(after):
             # Any set of blocks may have other addresses now.
             self._compiler = Compiler(self.world)

@@ -25,7 +25,7 @@ from weave_npc.core.enforcement.rules import (
     set_name,
 )
 from weave_npc.core.enforcement.table import Holds, SetContent, SetKind
-from weave_npc.core.facts import Pod
+from weave_npc.core.facts import Node, Pod
 from weave_npc.core.policies.policy import PodGroup
 
 _PodBased = PodSet | PortSet
@@ -83,11 +83,13 @@ class MemberSets:
                 new = () if group in move.left else _elements(named, move.after)
                 yield from self._exchange(named, Counter(old), Counter(new))
 
-    def refresh_nodes(self) -> Iterator[tuple[NamedSet, SetElement, bool]]:
-        """Follows a change of nodes, in the same form."""
+    def move_node(
+        self, before: Node | None, after: Node | None
+    ) -> Iterator[tuple[NamedSet, SetElement, bool]]:
+        """Follows a node, in the same form."""
         for named in [each for each in self._uses if isinstance(each, NodeSet)]:
-            now = Counter(self._all_elements(named))
-            yield from self._exchange(named, self._counts[named].copy(), now)
+            old, new = (Counter(_node_elements(named, node)) for node in (before, after))
+            yield from self._exchange(named, old, new)
 
     def _exchange(
         self, named: NamedSet, old: Counter[SetElement], new: Counter[SetElement]
@@ -112,11 +114,9 @@ class MemberSets:
                 yield from networks.blocks
             case ServiceSet(services):
                 yield from services
-            case NodeSet(selector, family):
+            case NodeSet():
                 for node in self._world.nodes.values():
-                    if selector.matches(node.labels):
-                        addresses = *node.addresses, *node.overlay
-                        yield from (each for each in addresses if each.family is family)
+                    yield from _node_elements(named, node)
 
     def _pods(self, group: PodGroup | None) -> Iterable[Pod]:
         if group is None:
@@ -136,6 +136,11 @@ def kind(named: NamedSet) -> SetKind:
         case ServiceSet():
             # The kernel's sets of this kind have no addresses; the family says nothing.
             return SetKind(Holds.SERVICES, Family.IPV4)
+
+
+def _node_elements(named: NodeSet, node: Node | None) -> Iterator[SetElement]:
+    if node is not None and named.selector.matches(node.labels):
+        yield from (a for a in (*node.addresses, *node.overlay) if a.family is named.family)
 
 
 def _elements(named: _PodBased, pod: Pod | None) -> Iterator[SetElement]:
