@@ -107,32 +107,36 @@ async def follow(
     nothing, so the last state stays valid. Errors of `decode` end it. Close it with
     `contextlib.aclosing` to end the RPC.
     """
-    items: dict[K, V] | None = None
+    items: Mapping[K, V] | None = None
     token = b""
     link = _Link(name, sleep)
     while True:
         draft = dict(items or {})
+        touched: set[K] = set()
         request.resume_token = token
         async with aclosing(link.events(call(request), decode)) as events:
             async for event in events:
                 match event:
                     case SnapshotStart():
-                        draft = {}
+                        draft, touched = {}, set(items or ())
                     case Upsert(key, item):
                         draft[key] = item
+                        touched.add(key)
                     case Removed(key):
                         draft.pop(key, None)
+                        touched.add(key)
                     case Synced(token):
-                        state = _compared(draft, items or {})
+                        state, touched = _compared(draft, items or {}, touched), set()
                         if items is None or state.changed or state.removed:
-                            items = dict(draft)
+                            items = state.items
                             yield state
         await link.pause()
 
 
-def _compared(items: Mapping[K, V], before: Mapping[K, V]) -> State[K, V]:
-    changed = (key for key, item in items.items() if key not in before or before[key] != item)
-    return State(dict(items), frozenset(changed), frozenset(before.keys() - items.keys()))
+def _compared(items: dict[K, V], before: Mapping[K, V], touched: set[K]) -> State[K, V]:
+    changed = (k for k in touched if k in items and (k not in before or before[k] != items[k]))
+    removed = (key for key in touched if key in before and key not in items)
+    return State(items.copy(), frozenset(changed), frozenset(removed))
 
 
 class _Link:

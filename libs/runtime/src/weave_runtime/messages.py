@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import TYPE_CHECKING, TypeVar
 
@@ -95,13 +96,16 @@ def write_route(route: Route) -> types_pb2.Route:
 def read_ring(message: ipam_pb2.RingView) -> RingView:
     """The address ring of one family, as ipam reports it."""
     try:
-        blocks = tuple(
-            OwnedBlock(read_prefix(block.prefix, "prefix"), PeerName.parse(block.owner))
-            for block in message.blocks
-        )
+        blocks = tuple([_owned_block(block.prefix, block.owner) for block in message.blocks])
     except ValueError as error:
         raise Invalid(f"owner: {error}") from error
     return RingView(read_prefix(message.universe, "universe"), blocks)
+
+
+# Each change sends the whole ring, and nearly all of its blocks are the same as before.
+@lru_cache(maxsize=16384)
+def _owned_block(prefix: str, owner: str) -> OwnedBlock:
+    return OwnedBlock(read_prefix(prefix, "prefix"), PeerName.parse(owner))
 
 
 def read_all(read: Callable[[str, str], T], texts: Iterable[str], field: str) -> tuple[T, ...]:
