@@ -108,10 +108,10 @@ def own_reach(verdicts: Mapping[PeerName, Verdict], present: Collection[PeerName
         return None
     exceptions = {
         peer: verdict.mtu if _is_good(verdict) else 0
-        for peer, verdict in sorted(verdicts.items())
+        for peer, verdict in verdicts.items()
         if peer in present and (not _is_good(verdict) or 0 < verdict.mtu < verdict.limit)
     }
-    listed = dict(list(exceptions.items())[:MAX_EXCEPTIONS])
+    listed = dict(sorted(exceptions.items())[:MAX_EXCEPTIONS])
     return Reach(listed, complete=len(listed) == len(exceptions))
 
 

@@ -46,6 +46,8 @@ from weave_router.core.unencrypted import Reason, why_not_with_peer
 
 # The kernel reports no handshake, so the devices are polled: during a change, and otherwise.
 _BUSY_S, _IDLE_S = 1.0, 10.0
+# A decision visits all peers. Without devices, a large cluster repeats it less often.
+_PER_PEER_S = 0.012
 # Each question for WireGuard makes the kernel look for the module.
 _ASK_S = 10.0
 # How long after its port probe a peer may move WireGuard to the fallback port.
@@ -307,7 +309,8 @@ class PeerPaths:
             self._effects.append(effects.Replan())
         self._arrange_devices()
         is_busy |= bool(self._ports.reopened) or now < self._busy_until
-        self._poll_at = min(self._poll_at, now + (_BUSY_S if is_busy else _IDLE_S))
+        idle_s = _IDLE_S if own.mode is not Mode.OFF else max(_IDLE_S, len(paths) * _PER_PEER_S)
+        self._poll_at = min(self._poll_at, now + (_BUSY_S if is_busy else idle_s))
 
     # Outputs
 
