@@ -20,6 +20,8 @@ _WARNING = "warning: "
 _TIMEOUT_S = 5.0
 _MAX_PAGE_BYTES = 65536
 _READY_S, _NOT_READY_S, _STORY_S = 2.0, 1.0, 10.0
+# The story reads the path to each peer, so a large cluster gets it less often.
+_PER_PEER_S = 0.012
 # A service that restarts at once does not change the Node.
 _PATIENCE_S = 3.0
 # The reasons of a usual start would fill the log.
@@ -64,11 +66,12 @@ class Observer:
 
     async def tell_story(self) -> None:
         """Runs until cancelled."""
-        story = Story()
+        story, peers, brief = Story(), 0, ("gossip", "ipam")
         while True:
-            await is_set_within(self._changed, _STORY_S)
+            await is_set_within(self._changed, max(_STORY_S, peers * _PER_PEER_S))
             self._changed.clear()
-            answers = await asyncio.to_thread(ask, self._node, "gossip", "ipam", "router")
+            answers = await asyncio.to_thread(ask, self._node, *brief, "router", brief=brief)
+            peers = len(answers.router.paths) if answers.router else 0
             for line in story.news(answers, self.why_not_ready):
                 log.log(logging.WARNING if line.is_warning else logging.INFO, "%s", line.text)
 

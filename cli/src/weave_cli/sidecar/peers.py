@@ -65,7 +65,9 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
     told, reword_at = problems.Published(VERSION, ()), 0.0
     with Node(run_dir) as node:
         while True:
-            found = problems.to_publish(await asyncio.to_thread(ask, node, "ipam", "router", "cni"))
+            brief = "ipam", "router"
+            answers = await asyncio.to_thread(ask, node, *brief, "cni", brief=brief)
+            found = problems.to_publish(answers)
             if now() >= reword_at or {p.part for p in found} != {p.part for p in told.problems}:
                 told, reword_at = problems.Published(VERSION, found), now() + _REWORD_S
             await document.publish(msgspec.json.encode(told))

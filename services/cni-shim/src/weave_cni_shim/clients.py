@@ -112,7 +112,7 @@ class IpamClient:
 
     async def why_not_ready(self) -> str:
         answer = await _answer(
-            "ipam", self._stub.GetStatus(ipam_pb2.GetStatusRequest(), timeout=STATUS_S)
+            "ipam", self._stub.GetStatus(ipam_pb2.GetStatusRequest(brief=True), timeout=STATUS_S)
         )
         self.shortage = answer.exhausted
         is_only_full = answer.exhausted and answer.reason == answer.exhausted
@@ -172,7 +172,8 @@ class RouterClient:
     async def why_not_ready(self) -> str:
         self.is_impaired = False
         answer = await _answer(
-            "router", self._stub.GetStatus(router_pb2.GetStatusRequest(), timeout=STATUS_S)
+            "router",
+            self._stub.GetStatus(router_pb2.GetStatusRequest(brief=True), timeout=STATUS_S),
         )
         is_whole = answer.ready and not answer.blocked_by
         self.is_impaired = bool(answer.attachments) and not is_whole

@@ -198,7 +198,8 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             targets=self._driver.ask(lambda mesh: mesh.queries.targets()),
             connections=connections,
             peers=map(
-                rpc.peer_links_to_proto, self._driver.ask(lambda mesh: mesh.queries.peer_links())
+                rpc.peer_links_to_proto,
+                self._driver.ask(lambda mesh: mesh.queries.peer_links(is_brief=request.brief)),
             ),
             quarantined=[
                 rpc.quarantined_to_proto(item, unix_offset_s=offset_s)

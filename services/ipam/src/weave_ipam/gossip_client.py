@@ -153,8 +153,9 @@ class GossipClient:
 
     async def identity(self, timeout_s: float = CALL_TIMEOUT_S) -> Identity:
         """This peer, as gossip knows it. Raises DomainError."""
+        request = gossip_pb2.GetStatusRequest(brief=True)
         with domain_errors():
-            status = await self._gossip.GetStatus(gossip_pb2.GetStatusRequest(), timeout=timeout_s)
+            status = await self._gossip.GetStatus(request, timeout=timeout_s)
         try:
             return Identity(PeerName.parse(status.name), status.nickname, len(status.targets))
         except ValueError as error:

@@ -208,14 +208,17 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
         )
 
     async def GetStatus(
-        self, _request: ipam_pb2.GetStatusRequest, _context: Any
+        self, request: ipam_pb2.GetStatusRequest, _context: Any
     ) -> ipam_pb2.GetStatusResponse:
         status = self._node.status()
         exhausted = status.exhausted if status else ""
         reason = self._node.reason() or exhausted
         return ipam_pb2.GetStatusResponse(
             name=str(self._node.name or ""),
-            families=map(rpc.family_to_proto, status.families if status else ()),
+            families=[
+                rpc.family_to_proto(each, is_brief=request.brief)
+                for each in (status.families if status else ())
+            ],
             ready=not reason,
             reason=reason,
             store=self._node.store_name,

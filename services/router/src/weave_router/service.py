@@ -207,13 +207,14 @@ class RouterService(RouterServicer):
         reason = router.not_ready()
         # The next answer will have newer counters.
         router.fast_path.refresh()
+        paths = {} if request.brief else node.peer_paths()
         return pb.GetStatusResponse(
             ready=not reason,
             reason=reason,
             overlay_addresses=map(str, node.own.overlay or ()),
             exposed=node.own.exposed,
             mtu=node.mtu,
-            paths=[write_path(node, *each) for each in node.peer_paths().items()],
+            paths=[write_path(node, *each) for each in paths.items()],
             attachments=len(node.attachments),
             repairs=router.node.data_path.drift.repairs,
             drift=[

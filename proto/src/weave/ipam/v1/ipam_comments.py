@@ -36,6 +36,7 @@ COMMENTS = {
     (4, 22, 3, 0, 2, 2): ' "10.32.4.2/32".\n',
     (4, 22, 3, 0, 2, 4): ' The same as RFC 3339 text, or empty.\n',
     (4, 22, 3, 0, 2, 5): ' The finding, and the command to run.\n',
+    (4, 23, 2, 0): ' Leaves out `shares` and `ring`, which grow with the cluster.\n',
     (4, 24, 3, 0, 2, 4): ' Text, see ReclaimResponse.\n',
     (4, 24, 3, 1, 2, 0): ' 4 or 6.\n',
     (4, 24, 3, 1, 2, 1): ' "10.32.0.0/12".\n',

@@ -112,6 +112,7 @@ COMMENTS = {
     (5, 3, 2, 2): ' Probes pass now.\n',
     (5, 3, 2, 3): ' No packet passes now.\n',
     (5, 3, 2, 4): ' Unknown, because a firewall refuses the probes. Packets of pods may pass.\n',
+    (4, 36, 2, 0): ' Leaves out `paths`, which grow with the cluster.\n',
     (4, 37, 3, 0, 2, 2): ' The relay. Empty for other paths.\n',
     (4, 37, 3, 0, 2, 3): ' "192.0.2.7". Empty: unknown.\n',
     (4, 37, 3, 0, 2, 6): ' The current fault of the path. Empty: there is none.\n',

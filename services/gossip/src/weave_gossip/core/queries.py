@@ -8,6 +8,7 @@ from weave_gossip.core.assembly import Parts
 from weave_gossip.core.documents import Document
 from weave_gossip.core.links.admission import SELF_REASON
 from weave_gossip.core.links.target import NEVER, Target
+from weave_gossip.core.peering.overlay import FULL_MESH_PEERS
 from weave_gossip.core.status import (
     Connection,
     ConnectionState,
@@ -59,14 +60,14 @@ class Queries:
             found.append(view)
         return found
 
-    def peer_links(self) -> list[PeerLinks]:
-        """All known peers with the links that their documents list."""
+    def peer_links(self, *, is_brief: bool = False) -> list[PeerLinks]:
+        """All known peers with the links that their documents list. `is_brief`: without them."""
         return [
             PeerLinks(
                 view,
                 tuple(
                     self._peer_link(view.name, link.peer, outbound=link.outbound)
-                    for link in self._membership.listed_links(view.name)
+                    for link in (() if is_brief else self._membership.listed_links(view.name))
                 ),
             )
             for view in self.peers()
@@ -87,12 +88,16 @@ class Queries:
         ]
         linked = {link.peer for link in self._links.table}
         dialler = self._links.dialler
+        is_large = len(dialler.direct) >= FULL_MESH_PEERS
         for target in dialler.targets():
             known = self._directory.at(target.address)
             peer = target.peer if target.peer is not None else known
             # An address that the operator has removed is shown only while a known peer uses it.
             has_failed = known is not None and target.last_error
-            is_wanted = target.is_dialling or has_failed or target.address in dialler.direct
+            # In a large mesh most targets need no link, because other peers lead to them.
+            is_served = is_large and known is not None and self._topology.is_reachable(known)
+            is_awaited = target.address in dialler.direct and not is_served
+            is_wanted = target.is_dialling or has_failed or is_awaited
             if is_wanted and peer not in linked:
                 found.append(self._wanted(target, peer))
         return found

@@ -48,7 +48,9 @@ def owned_to_proto(block: OwnedBlock) -> ipam_pb2.OwnedBlock:
     return ipam_pb2.OwnedBlock(prefix=str(block.prefix), owner=str(block.owner))
 
 
-def family_to_proto(status: FamilyStatus) -> ipam_pb2.GetStatusResponse.Family:
+def family_to_proto(
+    status: FamilyStatus, *, is_brief: bool = False
+) -> ipam_pb2.GetStatusResponse.Family:
     """Converts the status of one family to its message."""
     return ipam_pb2.GetStatusResponse.Family(
         family=status.universe.family,
@@ -56,8 +58,8 @@ def family_to_proto(status: FamilyStatus) -> ipam_pb2.GetStatusResponse.Family:
         default_subnet=str(status.default_subnet),
         status=(status.exhausted if status.ready else "") or status.status,
         ready=status.ready and not status.exhausted,
-        shares=[_share(share) for share in status.shares],
-        ring=view_to_proto(status.ring) if status.ring else None,
+        shares=() if is_brief else map(_share, status.shares),
+        ring=view_to_proto(status.ring) if status.ring and not is_brief else None,
         active=status.active,
         quarantined=status.quarantined,
         conflicting=len(status.conflicting),
