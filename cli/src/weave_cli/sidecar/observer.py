@@ -12,6 +12,7 @@ from weave_cli.sidecar.story import Story
 from weave_client import Node
 from weave_runtime import removal
 from weave_runtime.http_client import HttpError, fetch
+from weave_runtime.self_check import SelfCheck
 from weave_runtime.waits import is_set_within
 
 # The pages that the kubelet's probes read. cni-shim includes ipam, the router and npc.
@@ -67,13 +68,15 @@ class Observer:
     async def tell_story(self) -> None:
         """Runs until cancelled."""
         story, peers, brief = Story(), 0, ("gossip", "ipam")
+        check = SelfCheck("read the status of this node")
         while True:
             await is_set_within(self._changed, max(_STORY_S, peers * _PER_PEER_S))
             self._changed.clear()
-            answers = await asyncio.to_thread(ask, self._node, *brief, "router", brief=brief)
-            peers = len(answers.router.paths) if answers.router else 0
-            for line in story.news(answers, self.why_not_ready):
-                log.log(logging.WARNING if line.is_warning else logging.INFO, "%s", line.text)
+            with check.attempt():
+                answers = await asyncio.to_thread(ask, self._node, *brief, "router", brief=brief)
+                peers = len(answers.router.paths) if answers.router else 0
+                for line in story.news(answers, self.why_not_ready):
+                    log.log(logging.WARNING if line.is_warning else logging.INFO, "%s", line.text)
 
 
 async def _readiness(service: str, port: int) -> tuple[str, str]:

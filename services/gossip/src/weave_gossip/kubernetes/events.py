@@ -17,6 +17,7 @@ from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_model.prefix import Prefix
 from weave_runtime.logs import once_per
+from weave_runtime.self_check import SelfCheck
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -92,9 +93,11 @@ class Observer:
     async def run(self, views: Views, driver: Driver) -> None:
         """Runs until cancelled."""
         notices = Notices(self._trusted_subnets)
+        check = SelfCheck("look for problems of this node")
         while True:
-            for notice in notices.look(await self._see(views, driver), driver.now()):
-                await self._writer.tell(notice)
+            with check.attempt():
+                for notice in notices.look(await self._see(views, driver), driver.now()):
+                    await self._writer.tell(notice)
             await asyncio.sleep(_PERIOD_S)
 
     async def _see(self, views: Views, driver: Driver) -> Sight:

@@ -13,7 +13,6 @@ from weave_ipam.core.effects import Effect, Persist, ProposeGenesis, Publish
 from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Seeded
 from weave_ipam.core.peers import Peers
 from weave_ipam.core.records import AcceptorRecord, GenesisRecord
-from weave_ipam.core.ring.genesis import MAX_SEEDS
 from weave_ipam.core.ring.limits import incompatible
 from weave_ipam.core.ring.paxos import Election
 from weave_model.peer import PeerName
@@ -34,6 +33,9 @@ PATIENT_LOOKS = 30
 # create a second ring. So the peers write the first ring again. On average, one of them looks after
 # this time.
 CHECK_S = 10.0
+# The document of each peer repeats all seeds, so their memory would grow with the square of the
+# peers. The others ask the seeds for blocks.
+PROPOSED_SEEDS = 32
 
 
 class Initial:
@@ -188,7 +190,7 @@ class Initial:
             self._looks += 1
             self._ask_at = now + LOOK_AGAIN_S
         elif known is None:
-            proposed = Genesis(tuple(sorted({self._me, *reachable})[:MAX_SEEDS]))
+            proposed = Genesis(tuple(sorted({self._me, *reachable})[:PROPOSED_SEEDS]))
         self._effects.append(ProposeGenesis(self._universe.family, proposed))
 
     def _vote(
