@@ -21,7 +21,7 @@ from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
 from weave_runtime.store import unreadable
-from weave_runtime.watch import Upsert
+from weave_runtime.watch import Removed, Upsert
 
 # Messages are for small questions and answers. Larger data belongs in documents.
 MAX_MESSAGE_BYTES = 64 << 10
@@ -237,9 +237,16 @@ class CoordinationService(gossip_pb2_grpc.CoordinationServicer):
     async def Watch(
         self, request: gossip_pb2.WatchRequest, context: Context
     ) -> AsyncIterator[gossip_pb2.WatchResponse]:
-        async for event in self._coordination.entries.subscribe(request.resume_token):
-            if not isinstance(event, Upsert) or event.key.startswith(request.prefix):
-                yield watches.entry_event(event)
+        token = request.resume_token
+        while True:
+            async with aclosing(self._coordination.entries.subscribe(token)) as events:
+                async for event in events:
+                    if isinstance(event, Removed):
+                        break
+                    if not isinstance(event, Upsert) or event.key.startswith(request.prefix):
+                        yield watches.entry_event(event)
+            # Only a snapshot can tell that the store has lost a key.
+            token = b""
 
 
 @contextmanager
