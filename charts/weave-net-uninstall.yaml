@@ -31,10 +31,11 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [weave-net]
-    verbs: [get, update, delete]
+    verbs: [get, update, patch, delete]
+  # In a large cluster, each node confirms with a ConfigMap of its own.
   - apiGroups: [""]
     resources: [configmaps]
-    verbs: [create]
+    verbs: [create, list]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

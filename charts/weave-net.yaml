@@ -141,7 +141,7 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [weave-net]
-    verbs: [get, list, watch, update]
+    verbs: [get, list, watch, update, patch]
   # An agent that stops looks whether another one follows.
   - apiGroups: [apps]
     resources: [daemonsets]

@@ -34,7 +34,7 @@ class LoneApiServer:
 
 
 @contextmanager
-def running(folder, host="127.0.0.1"):
+def running(folder, host="127.0.0.1", options=()):
     with ExitStack() as stack:
         held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(3)]
         port, *others = (each.getsockname()[1] for each in held)
@@ -51,6 +51,7 @@ def running(folder, host="127.0.0.1"):
         *("--tls-cert-file=api.crt", "--tls-private-key-file=api.key"),
         *("--token-auth-file=tokens.csv", "--service-account-issuer=lone"),
         *("--service-account-key-file=sa.pub", "--service-account-signing-key-file=sa.key"),
+        *options,
     ]
     with ExitStack() as stack, (folder / "log").open("wb") as log:
         for argv in (etcd, api):

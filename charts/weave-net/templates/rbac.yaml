@@ -69,7 +69,7 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ .Values.name }}]
-    verbs: [get, list, watch, update]
+    verbs: [get, list, watch, update, patch]
   # An agent that stops looks whether another one follows.
   - apiGroups: [apps]
     resources: [daemonsets]

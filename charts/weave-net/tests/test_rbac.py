@@ -47,7 +47,7 @@ def test_right_to_taint_concerns_only_nodes():
 
 def test_account_can_change_only_one_configmap() -> None:
     assert rights(one(render(), "Role")) == {
-        "configmaps weave-net": "get list watch update",
+        "configmaps weave-net": "get list watch update patch",
         "configmaps": "create",
         "daemonsets weave-net": "get",
     }

@@ -49,8 +49,8 @@ def test_job_has_only_the_necessary_verbs() -> None:
     }
 
     assert verbs == {
-        ("configmaps", "weave-net"): ["get", "update", "delete"],
-        ("configmaps",): ["create"],
+        ("configmaps", "weave-net"): ["get", "update", "patch", "delete"],
+        ("configmaps",): ["create", "list"],
         ("pods",): ["list"],
         ("jobs", NAME): ["get"],
     }

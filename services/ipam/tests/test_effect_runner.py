@@ -17,6 +17,7 @@ from weave_ipam.testing.mesh import Coordinated
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis, RingView
+from weave_runtime.testing.waiting import eventually
 from weave_runtime.watch import Table
 
 ME = PeerName(b"\x02\0\0\0\0\x01")
@@ -128,4 +129,18 @@ async def test_each_read_of_a_fence_gets_an_answer_while_a_registration_is_dropp
         async with asyncio.timeout(5.0):
             await inputs.has_read.wait()
 
+    await runner.close()
+
+
+async def test_fence_drops_a_registration_from_both_of_its_keys():
+    gossip, keys = Gossip(), (fence_book.RETURNS, fence_book.overflow_of(OTHER))
+    for key in keys:
+        gossip.shared.compare_and_swap(
+            key, 0, fence_book.register(b"", [Registration(OTHER, FIRST)])
+        )
+    runner = EffectRunner(Inputs(), gossip, Table())
+
+    runner.perform(WriteFence(Fence(OTHER, Epoch(1), ME), FIRST))
+
+    await eventually(lambda: all(gossip.shared.get(key) == (2, b"") for key in keys))
     await runner.close()

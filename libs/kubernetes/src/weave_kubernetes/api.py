@@ -42,6 +42,8 @@ WATCH_S = 240
 # Lists are read in pages, because some Node objects have tens of kilobytes.
 MAX_OBJECT_BYTES = 8 << 20
 PAGE_ITEMS = 250
+# Each page of a long list costs the server much, so later ones grow up to this size.
+MAX_PAGE_ITEMS = 1000
 # Lets the server answer a list from its cache, which may be behind. With the version 0 it would
 # ignore the size of a page.
 FROM_CACHE = {"resourceVersion": "1", "resourceVersionMatch": "NotOlderThan"}
@@ -50,6 +52,7 @@ MAX_RETRIES = 10
 MAX_RETRY_AFTER_S = 600.0
 
 T = TypeVar("T")
+Body: TypeAlias = Object | list[Object] | None
 # With the resource version to watch from.
 Listed: TypeAlias = tuple[list[T], str]
 
@@ -87,7 +90,7 @@ class ApiClient:
         return cls(host, int(port), account_dir)
 
     async def request(
-        self, method: str, path: str, body: Object | None = None, *, kind: str = "application/json"
+        self, method: str, path: str, body: Body = None, *, kind: str = "application/json"
     ) -> Object:
         """Sends a request and returns the object of the answer. `kind`: media type of the body."""
         return await self._request(method, path, body, kind, parsed)
@@ -109,16 +112,17 @@ class ApiClient:
     ) -> Listed[T]:
         """Like `list`, but decodes page by page, so that only one page is in memory."""
         items: list[T] = []
-        limit = PAGE_ITEMS
+        most = MAX_PAGE_ITEMS
         query = FROM_CACHE if may_be_stale else {}
         while True:
+            limit = min(most, max(PAGE_ITEMS, len(items) // 10))
             try:
                 page = await self.get(with_query(path, query | {"limit": str(limit)}), decode)
             except ApiAway as error:
                 # A tenant can write objects of a megabyte.
                 if limit == 1 or not isinstance(error.__cause__, TooLong):
                     raise
-                limit = max(1, limit // 4)
+                most = max(1, limit // 4)
                 continue
             items += page.items
             if not page.following:
@@ -173,7 +177,7 @@ class ApiClient:
         return ApiAway(f"the API server at {place} is unreachable: {words_of(error)}")
 
     async def _request(
-        self, method: str, path: str, body: Object | None, kind: str, decode: Callable[[bytes], T]
+        self, method: str, path: str, body: Body, kind: str, decode: Callable[[bytes], T]
     ) -> T:
         retries = MAX_RETRIES
         try:
@@ -210,7 +214,7 @@ class ApiClient:
 
     @asynccontextmanager
     async def _exchange(
-        self, method: str, path: str, body: Object | None, kind: str
+        self, method: str, path: str, body: Body, kind: str
     ) -> AsyncIterator[Response]:
         context, headers, payload = self._context(), self._headers(), b""
         if body is not None:

@@ -11,6 +11,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from weave_ipam import fence_book, message_traces
@@ -41,6 +42,7 @@ from weave_model.errors import Conflict, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, RingView
+from weave_runtime.backoff import Backoff
 from weave_runtime.logs import once_per
 from weave_runtime.watch import Table
 
@@ -52,9 +54,17 @@ RETRY_S = 5.0
 MAX_SWAPS = 8
 # The pause after the second failed attempt, at most. It grows with each attempt.
 SWAP_AGAIN_S = 0.1
+# The first and the longest pause of a registration that other peers have outrun, at most.
+CROWDED_S = 1.0, 30.0
+# The more peers write, the longer an attempt takes. This multiple of its time adds to the pause.
+CROWDED_FACTOR = 10
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
+
+
+class _Crowded(NotReady):
+    """Other peers were faster at each attempt."""
 
 
 def genesis_key(family: Family) -> str:
@@ -82,6 +92,7 @@ class EffectRunner:
         self._gossip = gossip
         # It spreads attempts in time. Not for secrets.
         self._rng = random.Random()
+        self._crowded = Backoff(*CROWDED_S)
         self._ring = ring
         self._running: dict[object, asyncio.Task[None]] = {}
 
@@ -173,7 +184,7 @@ class EffectRunner:
             _, value = await self._gossip.get(fence_book.key_of(peer))
             fence = fence_book.find(value, peer) or await self._migrate_fence(value, peer)
             if fence is not None or peer == self._name:
-                _, returns = await self._gossip.get(fence_book.RETURNS)
+                returns = await self._returns_of(peer)
             registered = fence_book.life_of(returns, peer)
             if fence is not None:
                 fence = fence._replace(is_back=fence_book.is_back(returns, fence))
@@ -185,12 +196,18 @@ class EffectRunner:
             # A peer that did not know of the removal yet has registered the old life again.
             self._drop(fence)
 
+    async def _returns_of(self, peer: PeerName) -> bytes:
+        return await self._joined(fence_book.RETURNS, fence_book.overflow_of(peer))
+
+    async def _joined(self, *keys: str) -> bytes:
+        return b"".join([(await self._gossip.get(key))[1] for key in keys])
+
     async def _migrate_fence(self, value: bytes, peer: PeerName) -> Fence | None:
         """Writes a fence of format 1 in format 2 if it still counts, and returns the result."""
         fence = self._old_removals.fence(value, peer, self._name)
         if fence is None:
             return None
-        _, returns = await self._gossip.get(fence_book.RETURNS)
+        returns = await self._returns_of(peer)
         if peer != self._name and any(each.peer == peer for each in decode_returns(returns)):
             return None  # It has run since, and decides for itself.
         key = fence_book.key_of(peer)
@@ -221,24 +238,43 @@ class EffectRunner:
 
     async def _register(self, effect: RegisterReturn) -> None:
         own = Registration(self._name, effect.epoch, effect.nickname)
+        own_key = fence_book.overflow_of(self._name)
         found = FIRST
+        rest: dict[str, list[Registration]] = {}
 
         def with_own(value: bytes) -> bytes:
-            nonlocal found
-            found = fence_book.life_of(value, self._name)
-            return fence_book.register(value, (*effect.others, own))
+            nonlocal found, rest
+            found = fence_book.life_of(value + overflow, self._name)
+            value, rest = fence_book.fill(value, (*effect.others, own))
+            return value
 
+        clock = asyncio.get_running_loop().time
+        begun = clock()
         try:
+            _, overflow = await self._gossip.get(own_key)
             # After a conflict the core asks again, and then it knows more of the others.
-            await self._change_returns(with_own, attempts=2)
+            await self._change_returns(fence_book.RETURNS, with_own, attempts=2)
+            if own_key in rest:
+                await self._overflow({own_key: rest.pop(own_key)})
         except (DomainError, ValueError) as error:
             log.warning("this peer could not register in Coordination yet: %s", error)
+            if isinstance(error, _Crowded):
+                pause_s = self._crowded.next_s() + CROWDED_FACTOR * (clock() - begun)
+                await asyncio.sleep(pause_s * self._rng.random())
             self._fence_failed(self._name, error)
         else:
             self._owner.post(lambda now: self._inputs.return_registered(effect.epoch, now, found))
+            self._crowded.reset()
+            if rest:
+                self._begin("overflow", self._overflow(rest))
+
+    async def _overflow(self, lives: dict[str, list[Registration]]) -> None:
+        for key, wanted in lives.items():
+            await self._change_returns(key, partial(fence_book.register, wanted=wanted), attempts=2)
 
     async def _read_returns(self, claim: int) -> None:
-        """Writes the current value again, because a read may return an older one."""
+        """Writes the current value again, because a read may return an older one. Later reads are
+        at least as new as that write."""
         seen = b""
 
         def same(value: bytes) -> bytes:
@@ -247,17 +283,19 @@ class EffectRunner:
             return value
 
         await self._change(fence_book.RETURNS, same)
-        lives = tuple(Ended(each.peer, each.epoch) for each in decode_returns(seen))
+        found = decode_returns(seen + await self._joined(*fence_book.OVERFLOW))
+        lives = tuple(Ended(each.peer, each.epoch) for each in fence_book.latest(found).values())
         self._owner.post(lambda now: self._inputs.returns_read(claim, lives, now))
 
     def _drop(self, fence: Fence) -> None:
         """Drops the registration of a life that is over. This is an action of its own, because an
         action must end when the core has its answer."""
-        work = self._change_returns(lambda value: fence_book.drop(value, fence))
-        self._begin(("drop", fence), work)
+        for key in (fence_book.RETURNS, fence_book.overflow_of(fence.peer)):
+            work = self._change_returns(key, lambda value: fence_book.drop(value, fence))
+            self._begin(("drop", key, fence), work)
 
     async def _change_returns(
-        self, change: Callable[[bytes], bytes], attempts: int = MAX_SWAPS
+        self, key: str, change: Callable[[bytes], bytes], attempts: int = MAX_SWAPS
     ) -> None:
         """Writes the registered lives only if they change."""
 
@@ -265,7 +303,7 @@ class EffectRunner:
             wanted = change(value)
             return wanted if wanted != value else None
 
-        await self._change(fence_book.RETURNS, changed, attempts)
+        await self._change(key, changed, attempts)
 
     async def _change(
         self, key: str, change: Callable[[bytes], bytes | None], attempts: int = MAX_SWAPS
@@ -283,7 +321,7 @@ class EffectRunner:
                 return True
             # Many peers may have started together.
             await asyncio.sleep(SWAP_AGAIN_S * attempt * self._rng.random())
-        raise NotReady(f"{key} is being written by other peers all the time")
+        raise _Crowded(f"{key} is being written by other peers all the time")
 
     def _fence_failed(self, peer: PeerName, error: Exception) -> None:
         reason = f"fence of {peer} in Coordination: {error}"

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 import grpc
 
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
+from weave_ipam.fence_book import OVERFLOW
 from weave_ipam.publisher import Publisher
 from weave_model.errors import Aborted, NotReady
 from weave_model.peer import PeerName
@@ -228,6 +229,9 @@ class GossipClient:
         )
         async with contextlib.aclosing(states):
             async for state in states:
+                for key in state.removed.intersection(OVERFLOW):
+                    # Coordination has lost it, so its peers must be registered again.
+                    listener.on_entry(key, 0, b"")
                 for key in sorted(state.changed):
                     listener.on_entry(key, *state.items[key])
 

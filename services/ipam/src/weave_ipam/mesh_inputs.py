@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
 from weave_ipam import fence_book, message_traces
@@ -22,6 +23,7 @@ from weave_ipam.core.documents import (
     UNVERSIONED,
     DocumentValue,
     DocumentVersion,
+    Registration,
     Unreadable,
     family_of_key,
 )
@@ -89,6 +91,9 @@ class MeshInputs:
         self.peers: dict[PeerName, Peer] = {}
         # The nicknames of all peers that have registered in Coordination.
         self.registered: dict[PeerName, str] = {}
+        self._returns: dict[str, tuple[Registration, ...]] = dict.fromkeys(
+            (fence_book.RETURNS, *fence_book.OVERFLOW), ()
+        )
 
     def replay(self, seen: Mapping[DocumentKey, bytes], ended: Mapping[PeerName, Epoch]) -> None:
         """Passes the documents from before the restart to the core, and deletes those of `ended`
@@ -166,8 +171,8 @@ class MeshInputs:
                 self._post_fence(value)
             elif key.startswith(fence_book.PREFIX):
                 fence_book.find(value, self._name)  # This finds a damaged value.
-            if key == fence_book.RETURNS:
-                self._post_registrations(value)
+            if key in self._returns:
+                self._post_registrations(key, value)
             for family in Family:
                 if key == genesis_key(family):
                     self._post_genesis(family, value)
@@ -185,8 +190,9 @@ class MeshInputs:
         if fence is not None:
             self._owner.post(lambda now: self._coordination.own_fence_seen(fence, now), "fence")
 
-    def _post_registrations(self, value: bytes) -> None:
-        found = decode_returns(value)
+    def _post_registrations(self, key: str, value: bytes) -> None:
+        self._returns[key] = decode_returns(value)
+        found = tuple(fence_book.latest(chain(*self._returns.values())).values())
         self.registered = {each.peer: each.nickname for each in found}
         self._owner.post(lambda now: self._coordination.peers_registered(found, now), "registered")
 

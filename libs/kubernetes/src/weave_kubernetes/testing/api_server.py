@@ -6,6 +6,7 @@ import asyncio
 import gzip
 import json
 import socket
+import uuid
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
@@ -157,6 +158,7 @@ class FakeApiServer(ObjectStore):
                 full = f"{path}/{item['metadata']['name']}"
                 if full in self.objects:
                     raise Refuse(409, "already exists")
+                item["metadata"].setdefault("uid", str(uuid.uuid4()))
                 return await self.put(full, item)
             case _:
                 pass
@@ -167,6 +169,8 @@ class FakeApiServer(ObjectStore):
             await self.delete(path)
             return {}
         item = json.loads(body)
+        if isinstance(item, list):
+            return await self.put(path, _json_patched(present, item))
         version = item.get("metadata", {}).get("resourceVersion")
         if version not in (None, present["metadata"]["resourceVersion"]):
             raise Refuse(409, "the object has been modified")
@@ -202,6 +206,18 @@ def node(name: str, *addresses: str, uid: str = "") -> Object:
         "metadata": {"name": name, "uid": uid or f"uid-{name}"},
         "status": {"addresses": entries},
     }
+
+
+def _json_patched(present: Object, steps: list[Object]) -> Object:
+    """The part of a JSON patch that Coordination needs."""
+    data = dict(present["data"])
+    for step in steps:
+        key = step["path"].removeprefix("/data/")
+        if step["op"] == "add":
+            data[key] = step["value"]
+        elif data.get(key) != step["value"]:
+            raise Refuse(422, "the server rejected our request due to an error in our request")
+    return {**present, "data": data}
 
 
 async def _read_head(reader: asyncio.StreamReader) -> tuple[str, str, dict[str, str]]:

@@ -1,8 +1,9 @@
 """Coordination in one ConfigMap. Agents create it on demand, and Helm does not own it.
 
 Each key of Coordination is a key of the ConfigMap's `data`. Characters that Kubernetes does not
-allow become `_` and two hexadecimal digits. The value is "revision:base64". A write contains the
-resource version that it is based on. So of two concurrent writers one is refused and tries again.
+allow become `_` and two hexadecimal digits. The value is "revision:base64". A write is a JSON
+patch that tests and sets one key, so writers of different keys do not conflict. The Role of earlier
+releases forbids patches. Then a write replaces the object, if its resource version is unchanged.
 
 While the API server is unreachable no peer can write, so reads return the entries that were last
 seen.
@@ -20,14 +21,17 @@ from collections.abc import Mapping
 from weave_gossip.coordination.backend import (
     FORMAT_KEY,
     MAX_ENTRIES,
+    UNINSTALL_KEY,
     Entry,
     check_format,
     check_limits,
 )
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
+from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.kept import KeptEntries
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.mirror import Mirror
+from weave_kubernetes.pauses import Pauses
 from weave_model.errors import Exhausted, Invalid
 from weave_runtime.store import StoreError
 from weave_runtime.watch import Table
@@ -37,6 +41,7 @@ log = logging.getLogger(__name__)
 # When a whole cluster starts, many agents write to this ConfigMap at the same time.
 MAX_TRIES = 20
 RETRY_S = 0.1
+LONGEST_RETRY_S = 2.0
 # A server behind a broken network refuses nothing, so a request takes its whole time. Callers wait
 # 5 s. After this time they get the last known entry.
 READ_S = 2.0
@@ -96,8 +101,13 @@ class ConfigMapCoordination:
 
     async def compare_and_swap(self, key: str, expected_revision: int, value: bytes) -> int:
         """See Coordination. Durable: the API server answers when etcd has stored the value."""
+        demand = self._entries.items.get(UNINSTALL_KEY)
+        if demand and receipts.is_wanted(demand.value, key):
+            await receipts.write(self._api, self._folder, self._name, demand.value, key)
+            return 1
         check_limits(key, value)
         data_key = encode_key(key)
+        pauses, may_patch = Pauses(RETRY_S, LONGEST_RETRY_S, self._rng), True
         for _ in range(MAX_TRIES):
             found = await self._read()
             entries = self._decoded(found)
@@ -106,11 +116,16 @@ class ConfigMapCoordination:
                 raise RevisionConflictError(key, expected_revision, present)
             if not present and len(entries) >= MAX_ENTRIES:
                 raise Exhausted(f"{self._place} holds {MAX_ENTRIES} keys, the limit")
-            written = await self._write(found, data_key, Entry(present + 1, value))
+            text = f"{present + 1}:{base64.b64encode(value).decode()}"
+            if may_patch and found and entries:
+                written = await self._patch(found["data"], data_key, text)
+                # The next read shows a conflict. For any other refusal, a PUT works or says why.
+                may_patch = False
+            elif (written := await self._write(found, data_key, text)) is None:
+                await asyncio.sleep(pauses.next_s())
             if written is not None:
                 self._decoded(written)
                 return present + 1
-            await asyncio.sleep(RETRY_S * (0.5 + self._rng.random()))
         raise CoordinationAwayError(f"{self._place} changes too often: try again")
 
     async def follow(self) -> None:
@@ -179,9 +194,25 @@ class ConfigMapCoordination:
                 return None
             raise CoordinationAwayError(f"{self._place}: {error}") from error
 
-    async def _write(self, found: Object | None, data_key: str, entry: Entry) -> Object | None:
+    async def _patch(self, data: Object, data_key: str, text: str) -> Object | None:
+        """The ConfigMap after the write. None: the server has refused."""
+        # A missing key passes the test for null.
+        steps: list[Object] = [
+            {"op": "test", "path": f"/data/{FORMAT_KEY}", "value": data.get(FORMAT_KEY)},
+            {"op": "test", "path": f"/data/{data_key}", "value": data.get(data_key)},
+            {"op": "add", "path": f"/data/{data_key}", "value": text},
+        ]
+        try:
+            return await self._api.request(
+                "PATCH", self._path, steps, kind="application/json-patch+json"
+            )
+        except ApiAway as error:
+            raise CoordinationAwayError(str(error)) from error
+        except ApiRefused:
+            return None
+
+    async def _write(self, found: Object | None, data_key: str, text: str) -> Object | None:
         """The ConfigMap after the write. None: another writer was faster."""
-        text = f"{entry.revision}:{base64.b64encode(entry.value).decode()}"
         try:
             if found is None:
                 made = {

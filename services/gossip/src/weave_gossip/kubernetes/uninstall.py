@@ -20,9 +20,11 @@ from urllib.parse import quote
 
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
 from weave_gossip.errors import RevisionConflictError
+from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-from weave_kubernetes.api import ApiClient, ApiRefused, Object
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.migration import ANNOTATION, LABEL
+from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, WORKS
 from weave_kubernetes.taints import NOT_READY, set_taint
 from weave_model.errors import DomainError
@@ -31,11 +33,16 @@ from weave_runtime import logs
 log = logging.getLogger(__name__)
 
 KEY = UNINSTALL_KEY
-DONE_PREFIX = "uninstalled/"
+DONE_PREFIX = receipts.DONE_PREFIX
+# With more nodes or a longer name, the nodes answer with receipts instead of keys. The API server
+# repeats concurrent patches of one object internally, which is slow for many.
+MAX_KEYS = 20
+MAX_NAME = 200
 # An agent cleans up within seconds. A node that is down never does.
 PATIENCE_S = 90.0
 _POLL_S = 0.5
-_NOT_FOUND = 404
+# Makes sure that the ConfigMap exists, because it owns the receipts.
+_OWNER_KEY = "receipts"
 
 
 async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, job: str = "") -> int:
@@ -47,20 +54,28 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
         )
         return 0
     coordination = ConfigMapCoordination(api, namespace, name)
-    await _demand(coordination)
+    folder = f"/api/v1/namespaces/{namespace}/configmaps"
     nodes = await _nodes_with_agents(api, namespace, selector)
+    # Nodes that are clean since an interrupted run answer only a new value.
+    demand = uuid.uuid4().hex.encode()
+    if len(nodes) > MAX_KEYS or any(len(node) > MAX_NAME for node in nodes):
+        await _write_once(coordination, _OWNER_KEY, b"")
+        demand = receipts.demand_for(
+            (await api.request("GET", f"{folder}/{name}"))["metadata"]["uid"]
+        )
+    await _write_once(coordination, KEY, demand)
     log.info("waiting for nodes to clean up", extra={"nodes": len(nodes)})
-    left = nodes
+    left, pauses = nodes, Pauses(_POLL_S, 4 * _POLL_S)
     with suppress(TimeoutError):
         async with asyncio.timeout(PATIENCE_S):
-            while left := await _not_done(coordination, left):  # noqa: ASYNC110 - asks a server
-                await asyncio.sleep(_POLL_S)
+            while left := await _not_done(api, folder, coordination, left):  # noqa: ASYNC110
+                await asyncio.sleep(pauses.next_s())
     for node in sorted(left):
         log.warning(
             "node has not cleaned up: see the chart's README, Uninstall", extra={"node": node}
         )
     with suppress(ApiRefused):
-        await api.request("DELETE", f"/api/v1/namespaces/{namespace}/configmaps/{name}")
+        await api.request("DELETE", f"{folder}/{name}")
     await _clean_node_objects(api)
     return 0
 
@@ -103,25 +118,30 @@ async def _clean_node_objects(api: ApiClient) -> None:
         log.warning("%s: run `kubectl taint nodes --all %s-`", error, NOT_READY)
 
 
-async def _demand(coordination: Coordination) -> None:
+async def _write_once(coordination: Coordination, key: str, value: bytes) -> None:
     with suppress(RevisionConflictError):  # an earlier run has written it
-        # Nodes that are clean since an interrupted run answer only a new value.
-        await coordination.compare_and_swap(KEY, 0, uuid.uuid4().hex.encode())
+        await coordination.compare_and_swap(key, 0, value)
 
 
 async def _nodes_with_agents(api: ApiClient, namespace: str, selector: str) -> frozenset[str]:
+    def node_of(pod: Object) -> str | None:
+        is_running = (pod.get("status") or {}).get("phase") == "Running"
+        return pod["spec"].get("nodeName") if is_running else None
+
     path = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(selector)}"
-    pods, _ = await api.list(path)
-    return frozenset(
-        pod["spec"]["nodeName"]
-        for pod in pods
-        if (pod.get("status") or {}).get("phase") == "Running" and pod["spec"].get("nodeName")
-    )
+    nodes, _ = await api.list_as(path, node_of)
+    return frozenset(filter(None, nodes))
 
 
-async def _not_done(coordination: Coordination, nodes: frozenset[str]) -> frozenset[str]:
-    done = {node for node in nodes if await coordination.get(DONE_PREFIX + node) is not None}
-    return nodes - done
+async def _not_done(
+    api: ApiClient, folder: str, coordination: Coordination, nodes: frozenset[str]
+) -> frozenset[str]:
+    # One read brings all entries.
+    demand = await coordination.get(KEY)
+    done = set(coordination.entries.items)
+    with suppress(ApiAway):
+        done.update(await receipts.read(api, folder, demand.value if demand else b""))
+    return frozenset(node for node in nodes if DONE_PREFIX + node not in done)
 
 
 def main() -> int:
