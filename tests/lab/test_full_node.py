@@ -19,8 +19,9 @@ from weave_lab.services import NPC, SERVICES
 pytestmark = pytest.mark.lab
 
 PODS = 1100
+PROGRAMS = Path(__file__).parents[2] / "services/router/bpf/build/flow_cache.o"
 SETTINGS = {
-    "flow-cache": {"WEAVE_FAST_PATH": "auto"},
+    "flow-cache": {"WEAVE_FAST_PATH": "auto", "WEAVE_PROGRAMS": str(PROGRAMS)},
     "sleeve": {"WEAVE_PASSWORD": "a long secret of a full node", **encrypted_lab.WITH_SLEEVE},
 }
 
@@ -77,6 +78,9 @@ def test_full_node_works_also_after_a_restart_of_each_service(setting: str) -> N
                     sender.reach([member])
         assert len({address for pod in pods for address in pod.addresses}) == 2 * PODS
         until(lambda: first_silent(far, pods))
+        # Permanent entries do not count for `gc_thresh3`, which is 1,024 by default.
+        entries = node.exec(["ip", "neighbour", "show", "nud", "all"]).stdout.splitlines()
+        assert len([each for each in entries if "PERMANENT" not in each]) < 128 < len(entries)
         encrypted_lab.wait(lab, lambda status: status.ready and not status.problems)
         if setting == "sleeve":
             encrypted_lab.wait(lab, encrypted_lab.is_encrypted)

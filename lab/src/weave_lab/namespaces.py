@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+import resource
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Self
@@ -23,6 +24,9 @@ class HeldNamespaces:
     """Namespaces that exist until `close`. Paths that lead to none are ignored."""
 
     def __init__(self, paths: Iterable[Path]) -> None:
+        # A node may have more pods than the usual soft limit of 1,024.
+        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         self._descriptors: list[int] = []
         found = set()
         for path in paths:

@@ -128,8 +128,8 @@ class FastPathKeeper:
                 if reason := node.lacks():
                     return Found(reason)
                 found = await self._arrange(wanted)
-        except (OSError, NftablesError) as error:
-            return await self._failed(str(error), was_there=was_there)
+        except Exception as error:  # noqa: BLE001 - also of the self-test; the status has the reason
+            return await self._failed(str(error) or repr(error), was_there=was_there)
         self._failures = 0
         return flow_cache.with_other_mtus(found, mtus, inputs.options.mtu)
 
