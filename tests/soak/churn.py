@@ -135,7 +135,7 @@ class Churn:
             sweep, wrong = self.traffic.last
             return sweep > running and not wrong
 
-        wait_until(is_right, PATIENCE_S, state=lambda: sorted(self.traffic.last[1])[:20])
+        wait_until(is_right, PATIENCE_S, state=self._wrong)
         self._permissions.settle()
         for node, name in itertools.product(self.nodes, SERVICES):
             assert node.service_process(name), f"{name} on {node.name} has ended by itself"
@@ -145,6 +145,13 @@ class Churn:
         parts = [(n1, gauges.of_service(n1, name)) for name in SERVICES]
         parts += [(node, gauges.of_node(node)) for node in (n1, n2)]
         return {f"{node.name} {key}": value for node, part in parts for key, value in part.items()}
+
+    def _wrong(self):
+        return [
+            f"{source} {'misses' if self._permissions.must_pass(source, target) else 'reaches'}"
+            f" {target} at {address}"
+            for source, target, address in sorted(self.traffic.last[1])[:20]
+        ]
 
     def _names_on(self, node):
         return [name for name, pod in self._pods.items() if pod.node.name == node.name]

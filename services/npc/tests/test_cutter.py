@@ -42,7 +42,8 @@ class OneGroup:
         if self.refusals:
             self.refusals -= 1
             raise OSError(errno.ENOBUFS, "no buffer space available")
-        yield [replace(RUNNING, is_cut=self.is_cut)] if ADDRESS in addresses else []
+        is_wanted = ADDRESS in addresses or RUNNING.flow.source in addresses
+        yield [replace(RUNNING, is_cut=self.is_cut)] if is_wanted else []
 
     def mark(self, cut: Iterable[Alike], healed: Iterable[Alike]) -> None:
         if [*cut, *healed]:
@@ -111,3 +112,23 @@ async def test_connection_of_a_pod_without_an_object_stays_cut(enforcement: Enfo
         cutter.request({ADDRESS})
 
         await eventually(lambda: connections.is_cut)
+
+
+async def test_connection_follows_the_owner_of_its_address(enforcement, monkeypatch):
+    """The conntrack entry outlives the pod. The next pod with its address may use its ports."""
+    monkeypatch.setattr("weave_npc.cutter.REASSIGNED_S", 0.01)
+    spec = {"podSelector": {}, "ingress": [{"from": [{"podSelector": {}}]}]}
+    policy = parse_network_policy({"metadata": {"namespace": "shop", "name": "own"}, "spec": spec})
+    client = Pod(PodKey("shop", "web"), addresses=(RUNNING.flow.source,))
+    connections = OneGroup()
+    enforcement.put_policy(policy.policy)
+    enforcement.put_pod(client)
+    enforcement.take_change()
+    async with running(enforcement, connections):
+        enforcement.remove_pod(client.key)
+        enforcement.take_change()
+        await eventually(lambda: connections.is_cut)
+
+        enforcement.put_pod(replace(client, key=PodKey("shop", "next")))
+        enforcement.take_change()
+        await eventually(lambda: not connections.is_cut)

@@ -20,6 +20,9 @@ from weave_npc.kernel.connections import Alike, Connections
 PAUSE_S = 0.1
 # The pause after a refusal of the kernel.
 RETRY_S = 1.0
+# Pods come and go all the time, so their addresses are collected. Twice this time is well within
+# the quarantine of an address.
+REASSIGNED_S = 5.0
 
 log = logging.getLogger(__name__)
 
@@ -56,6 +59,7 @@ class Cutter:
         ):
             connections = await loop.run_in_executor(reader, self._open)
             self._opened = reader, connections
+            collecting = asyncio.create_task(self._request_reassigned())
             try:
                 while True:
                     await self._wanted.wait()
@@ -63,6 +67,7 @@ class Cutter:
                     is_done = await self._judge(marker, connections)
                     await asyncio.sleep(PAUSE_S if is_done else RETRY_S)
             finally:
+                collecting.cancel()
                 self._opened = None
                 connections.close()
 
@@ -85,6 +90,13 @@ class Cutter:
             finally:
                 # The kernel answers no other question before this one is read completely.
                 await loop.run_in_executor(thread, deque, parts, 0)
+
+    async def _request_reassigned(self) -> None:
+        while True:
+            addresses = self._enforcement.take_reassigned()
+            # Meanwhile the change reaches the kernel, and the pod's last packets arrive.
+            await asyncio.sleep(REASSIGNED_S)
+            self.request(addresses)
 
     async def _judge(self, marker: ThreadPoolExecutor, connections: Connections) -> bool:
         """Returns whether all wanted connections are judged."""

@@ -31,6 +31,8 @@ _PART = 2000
 _NEW_GROUP = 1
 # How often the events that wait are read at most. Each time there are up to 256.
 _READS = 16
+# Above this number of addresses, all entries are read instead of searched for each address.
+_MOST_SEARCHED = 200
 # A pattern that is nowhere.
 _NOTHING = b"(?!)"
 
@@ -141,6 +143,8 @@ class NewConnections:
 
 def _mentions(wanted: Collection[bytes]) -> Callable[[bytes], bool]:
     """Whether data may contain one of these addresses."""
+    if len(wanted) > _MOST_SEARCHED:
+        return bool
 
     def mentions(data: bytes) -> bool:
         for address in wanted:  # noqa: SIM110 - `any` takes three times as long

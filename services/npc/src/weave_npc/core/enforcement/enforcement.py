@@ -45,6 +45,7 @@ class Enforcement:
         self._gone: set[PodKey] = set()
         # Addresses whose running connections may have another verdict now.
         self._doubtful: set[Prefix] = set()
+        self._reassigned: set[Prefix] = set()
         # Elements of sets that came (True) or went since the last change.
         self._moved: defaultdict[NamedSet, dict[SetElement, bool]] = defaultdict(dict)
 
@@ -182,6 +183,14 @@ class Enforcement:
         doubtful, self._doubtful = self._doubtful, set()
         return doubtful
 
+    def take_reassigned(self) -> set[Prefix]:
+        """Addresses that peers of local policies got or lost since the last call.
+
+        A conntrack entry outlives its pod. The next owner must not inherit its verdict.
+        """
+        reassigned, self._reassigned = self._reassigned, set()
+        return reassigned
+
     def table(self) -> Table:
         """All that the kernel should have once the last change is carried out."""
         sets = {name: SetContent(kind) for name, kind in FIXED_SETS.items()}
@@ -228,9 +237,10 @@ class Enforcement:
         for move in moves:
             elements = list(self._sets.move(move))
             self._note(elements)
-            # A pod that comes or goes has no connections that matter.
-            if elements and move.before is not None and move.after is not None:
-                self._doubtful.update({*move.before.addresses} & {*move.after.addresses})
+            if elements:
+                had, has = ({*pod.addresses} if pod else set() for pod in (move.before, move.after))
+                self._doubtful |= had & has
+                self._reassigned |= had ^ has
             for pod in (move.before, move.after):
                 if pod is not None and self._is_local(pod.key):
                     self._stale[pod.key] = None
