@@ -83,7 +83,7 @@ class Liveness:
     def poll(self, now: float, interval_s: float) -> bool:
         """Counts a probe that was not answered in time. True: send the next one now.
 
-        `interval_s` is the time between probes of a path that is up.
+        `interval_s` is the shortest time between probes of a path that is down.
         """
         if now < self.next_at:
             return False

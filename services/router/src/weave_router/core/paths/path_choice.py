@@ -155,12 +155,12 @@ class _Relays:
         self._own = own
         self.verdicts = verdicts
         self._reaches = reaches
-        self._known = sorted(p for p, v in verdicts.items() if _is_good(v) and p in reaches)
+        self._known = {p for p, v in verdicts.items() if _is_good(v) and p in reaches}
 
-    def ways_to(self, peer: PeerName) -> dict[PeerName, int]:
+    def ways_to(self, peer: PeerName, only: PeerName | None = None) -> dict[PeerName, int]:
         """The relays that reach a peer, each with the MTU of that path."""
         ways = {}
-        for relay in self._known:
+        for relay in self._known & {only} if only else self._known:
             limit = self.verdicts[peer].limit
             mtu = self._reaches[relay].mtu_to(peer, limit) if relay != peer else 0
             if mtu:
@@ -185,7 +185,10 @@ def _tunnel(relays: _Relays, peer: PeerName, before: Path, *, may_relay: bool) -
     verdict = relays.verdicts[peer]
     if verdict.state is State.UNKNOWN:
         return before
-    ways = relays.ways_to(peer) if may_relay and not _is_good(verdict) else {}
+    ways = {}
+    if may_relay and not _is_good(verdict):
+        # A relay that still works spares the search among all peers.
+        ways = (relays.ways_to(peer, before.via) if before.via else {}) or relays.ways_to(peer)
     if not ways:
         return Path(PathKind.VXLAN, mtu=_route_mtu(verdict, before, PathKind.VXLAN))
     is_relayed = before.kind is PathKind.RELAY

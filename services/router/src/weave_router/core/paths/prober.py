@@ -10,6 +10,7 @@ import heapq
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
@@ -130,6 +131,8 @@ class Prober:
     shortest_s: float = 0.0
     _paths: dict[PeerName, _Path] = field(default_factory=dict)
     _sent: dict[int, _Sent] = field(default_factory=dict)
+    # These share a rate of their own, so that a path of a large cluster returns soon.
+    _down: set[PeerName] = field(default_factory=set)
     # Times and peers. An entry is void unless its time is the `next_at` of its path.
     _queue: list[tuple[float, PeerName]] = field(default_factory=list)
     # How often a verdict has changed.
@@ -145,6 +148,7 @@ class Prober:
         measurement starts again."""
         for peer in self._paths.keys() - targets.keys():
             del self._paths[peer]
+            self._down.discard(peer)
             self.changes += 1
         fresh = {p: t for p, t in targets.items() if self._target(p) != t}
         spread_s = len(fresh) / RATE
@@ -227,7 +231,7 @@ class Prober:
 
     def _due_of(self, peer: PeerName, path: _Path, now: float) -> list[Probe]:
         probes = []
-        if path.liveness.poll(now, self.interval_s):
+        if path.liveness.poll(now, max(INTERVAL_S, len(self._down) / RATE)):
             probes.append(self._probe(peer, path, SMALL_BYTES, now))
         if path.liveness.state is State.UP and not self.shortest_s:
             size = path.mtu.poll(now, self.interval_s)
@@ -242,11 +246,13 @@ class Prober:
 
     def _schedule(self, peer: PeerName) -> None:
         path = self._paths[peer]
+        if path.liveness.state is State.DOWN:
+            self._down.add(peer)
+        else:
+            self._down.discard(peer)
         if path.has_moved(measures_mtu=not self.shortest_s):
             heapq.heappush(self._queue, (path.next_at, peer))
 
     def _forget(self, now: float) -> None:
-        for token, sent in list(self._sent.items()):
-            if now - sent.at <= _MAX_AGE_S:
-                break
+        for token in list(takewhile(lambda t: now - self._sent[t].at > _MAX_AGE_S, self._sent)):
             del self._sent[token]
