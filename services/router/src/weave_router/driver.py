@@ -101,6 +101,8 @@ class Driver:
 
     def refresh(self) -> None:
         """The node's facts have changed. Never blocks."""
+        if not self._paths.is_stale and (gather_s := self._node.mesh.gather_s):
+            self._decide_at = max(self._decide_at, time.monotonic() + gather_s)
         self._paths.learn(self._node.facts())
         self._wake.set()
 

@@ -21,7 +21,7 @@ from weave_router.core.planner import precedence, switches
 from weave_router.core.planner.inputs import Options
 from weave_router.core.planner.overlap import HostRoute, overlaps
 from weave_router.core.state import KernelState
-from weave_router.core.underlay import Underlay
+from weave_router.core.underlay import Underlay, Way
 from weave_router.errors import KernelRefused, RangeOverlap, WeaveNetRuns
 from weave_router.kernel.api import Kernel, OldWeave
 from weave_router.kernel.event_source import Concern
@@ -88,7 +88,7 @@ class Host:
         """Requests a check if the node or its peers have new addresses.
         Idempotent; never blocks."""
         if self._looked_for != (self._node.own.underlay, self._peers()):
-            self.look_again(Concern.UPLINKS)
+            self._wake.set()
         if self._node.host.routes:
             self.look_again(Concern.OVERLAPS)
 
@@ -105,24 +105,28 @@ class Host:
                 if has_looked:
                     await self._check_overlaps()
                 await self._check_old_weave()
-                if await self.find_uplinks() or has_looked:
+                if await self.find_uplinks(has_same_routes=not wanted) or has_looked:
                     self._on_change()
             if check.failure:
                 self.look_again(wanted | Concern.OVERLAPS)
             await asyncio.sleep(PAUSE_S)
 
-    async def find_uplinks(self) -> bool:
+    async def find_uplinks(self, *, has_same_routes: bool = False) -> bool:
         """Finds the devices with underlay addresses and those that lead to the
         peers and to the outside.
 
         Returns whether something has changed.
         """
         node, peers = self._node, self._peers()
-        self._looked_for = node.own.underlay, peers
+        (own, known), self._looked_for = self._looked_for, (node.own.underlay, peers)
+        kept: frozenset[Way] = frozenset()
+        if has_same_routes and own == node.own.underlay and known <= peers:
+            # Each address takes two requests.
+            kept, peers = node.host.underlay.peers, peers - known
 
         def find() -> Underlay:
             uplinks = tuple(self._kernel.uplinks(node.own.underlay))
-            return Underlay(uplinks, self._kernel.ways(peers), self._kernel.ways(ANYWHERE))
+            return Underlay(uplinks, kept | self._kernel.ways(peers), self._kernel.ways(ANYWHERE))
 
         found = await asyncio.get_running_loop().run_in_executor(self._executor, find)
         has_changed = node.host.learn_underlay(found)

@@ -134,6 +134,8 @@ class Reconciler:
             await asyncio.sleep(MIN_INTERVAL_S)
             limit = self.refusals.retry_s if failed else self._node.settings.resync_interval_s
             await is_set_within(self._wake, limit)
+            if self._node.mesh.gather_s and not self._waiters:
+                await asyncio.sleep(self._node.mesh.gather_s)
 
     async def _round(self) -> list[Failed]:
         end_round = self._begin_round()

@@ -18,6 +18,7 @@ from weave_router.core.state import FdbEntry
 from weave_router.problems import Problem
 
 _T = TypeVar("_T")
+_GATHER_S_PER_100 = 0.01
 
 
 @dataclass(slots=True)
@@ -40,6 +41,11 @@ class Mesh:
     knows_endpoints: bool = False
     # The current one comes first. None: gossip has not told them yet.
     secrets: tuple[MeshSecret, ...] | None = None
+
+    @property
+    def gather_s(self) -> float:
+        """How long work that visits all peers waits for further news. A new node causes several."""
+        return len(self.told) // 100 * _GATHER_S_PER_100
 
     def title(self, peer: PeerName) -> str:
         """The name of a peer in logs and status."""

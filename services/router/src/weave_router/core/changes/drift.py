@@ -8,6 +8,7 @@ follow from what the router has learnt since.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
+from functools import cached_property
 
 from weave_router.core.changes.diff import (
     Add,
@@ -25,10 +26,10 @@ class Baseline:
 
     def __init__(self, desired: KernelState) -> None:
         self._desired = desired
-        self._objects: frozenset[KernelObject] = frozenset().union(*_collections(desired))
-        self._keys: frozenset[tuple[type, Hashable]] = frozenset(
-            (type(item), item.key) for item in self._objects
-        )
+
+    @cached_property
+    def _keys(self) -> set[tuple[type, Hashable]]:
+        return {(type(item), item.key) for each in _collections(self._desired) for item in each}
 
     def is_drift(self, operation: Operation) -> bool:
         """Whether the operation undoes a change by another program."""
@@ -37,7 +38,7 @@ class Baseline:
                 # The chain belongs to another program, which may add rules to it.
                 return False
             case Add(what) | Change(_, what):
-                return what in self._objects
+                return any(what in each for each in _collections(self._desired))
             case Remove(what):
                 return (type(what), what.key) not in self._keys
             case UpdateSets(removed, added):

@@ -122,7 +122,7 @@ def blocks_by_owner(rings: Mapping[Family, RingView]) -> dict[PeerName, list[Pre
     for view in rings.values():
         for block in view.blocks:
             owned.setdefault(block.owner, []).append(block.prefix)
-    return {owner: coalesce(blocks) for owner, blocks in owned.items()}
+    return {owner: coalesce(blocks) if blocks[1:] else blocks for owner, blocks in owned.items()}
 
 
 def _block_route(inputs: Inputs, paths: Paths, name: PeerName, block: Prefix) -> Route | None:

@@ -56,6 +56,9 @@ class Masquerade:
         if _contain(self.unmasqueraded, outside):
             return False
         if not _contain(self.universes, source):
+            # Most connections end here, before the search among all blocks.
+            if not _contain(self.universes, target):
+                return False
             return _contain(self.tunnelled, target) or (
                 self.hides_clients and _contain(self.local, target)
             )

@@ -19,6 +19,7 @@ from weave_router.core.rules import limits, ruleset
 from weave_router.core.state import Binding, Element
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+from weave_runtime.messages import read_address, read_prefix
 
 # A listing may fail for a moment, for example if the table changes faster than it can be read.
 LIST_TRIES = 5
@@ -155,12 +156,12 @@ def _set_elements(found: Mapping[str, Any]) -> frozenset[Element]:
                 raw = bytes(int(part, 16) for part in mac.split(":"))
                 elements.append(Binding(link, raw, Prefix.parse(address)))
             case {"prefix": {"addr": str(address), "len": int(length)}}:
-                elements.append(Prefix.parse(f"{address}/{length}"))
+                elements.append(read_prefix(f"{address}/{length}", found["name"]))
             case {"range": [str(first), str(last)]}:
                 family, start = parse_address(first)
                 elements += cover(family, start, parse_address(last)[1] + 1)
             case str(address):
-                elements.append(Prefix.parse(address))
+                elements.append(read_address(address, found["name"]))
             case _:
                 raise ValueError(f"set {found['name']} has an element of unknown form: {element!r}")
     prefixes = [element for element in elements if isinstance(element, Prefix)]
