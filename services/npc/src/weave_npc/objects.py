@@ -16,7 +16,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 import msgspec
 
 from weave_kubernetes.api import ApiRefused, Page, WatchEvent
-from weave_model.prefix import Prefix, parse_address
+from weave_model.errors import Invalid
+from weave_model.prefix import Prefix
 from weave_npc.core.facts import Labels, NamedPort, Namespace, Node, Pod, PodKey, Protocol
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
@@ -24,6 +25,7 @@ from weave_npc.core.policies.policy import Parsed, PolicyRef
 from weave_npc.core.sharing import shared
 from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_runtime.http_client import HttpError
+from weave_runtime.messages import read_address
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -32,6 +34,7 @@ T = TypeVar("T")
 _SIDECAR = "Always"
 # Each rollout of a workload has its own labels.
 _SHARED_LABELS = 16384
+_PROTOCOLS = frozenset(Protocol)
 _NO_ADDRESS = frozenset(["Hostname", "InternalDNS", "ExternalDNS"])
 
 
@@ -228,8 +231,8 @@ def hosts(texts: Iterable[str]) -> Iterator[Prefix]:
     """Ignores what is not an address. The API server does not check all of them, and one wrong text
     must not hide the other objects."""
     for text in texts:
-        with suppress(ValueError):
-            yield Prefix.host(*parse_address(text))
+        with suppress(Invalid):
+            yield read_address(text.strip(), "address")
 
 
 def _version_of(raw: Any) -> str:
@@ -251,5 +254,5 @@ def _named_ports(spec: _PodSpec) -> Iterable[NamedPort]:
     sidecars = (each for each in spec.init_containers or () if each.restart_policy == _SIDECAR)
     for container in (*spec.containers, *sidecars):
         for port in container.ports or ():
-            if port.name and port.protocol in set(Protocol):
+            if port.name and port.protocol in _PROTOCOLS:
                 yield NamedPort(port.name, Protocol(port.protocol), port.container_port)
