@@ -22,7 +22,7 @@ _TIMEOUT_S = 5.0
 _MAX_PAGE_BYTES = 65536
 _READY_S, _NOT_READY_S, _STORY_S = 2.0, 1.0, 10.0
 # The story reads the path to each peer, so a large cluster gets it less often.
-_PER_PEER_S = 0.012
+_PER_PEER_S = 0.01
 # A service that restarts at once does not change the Node.
 _PATIENCE_S = 3.0
 # The reasons of a usual start would fill the log.
@@ -70,7 +70,8 @@ class Observer:
         story, peers, brief = Story(), 0, ("gossip", "ipam")
         check = SelfCheck("read the status of this node")
         while True:
-            await is_set_within(self._changed, max(_STORY_S, peers * _PER_PEER_S))
+            await asyncio.sleep(peers * _PER_PEER_S)
+            await is_set_within(self._changed, _STORY_S)
             self._changed.clear()
             with check.attempt():
                 answers = await asyncio.to_thread(ask, self._node, *brief, "router", brief=brief)
