@@ -28,7 +28,7 @@ UNIVERSE = read_prefix(DEFAULT_RANGE, "range")
 MESH_PORT = 6783
 _BLOCK_LENGTH, _BLOCK_SIZE = 25, 128
 MAX_MEMBERS = UNIVERSE.size // _BLOCK_SIZE
-_MTU = 1376
+_MTU = 1390
 
 
 @dataclass(frozen=True)

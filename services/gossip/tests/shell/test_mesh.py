@@ -30,6 +30,8 @@ async def test_three_peers_form_a_mesh(nodes: Nodes) -> None:
         assert {peer.nickname for peer in status.peers} == {"node0", "node1", "node2"}
         assert all(peer.underlay_addresses == ["127.0.0.1"] for peer in status.peers)
         assert status.encrypted is False
+        brief = await node.gossip.GetStatus(gossip_pb2.GetStatusRequest(brief=True))
+        assert [len(peer.links) for peer in brief.peers] == [0, 0, 0]
 
 
 async def test_watch_shows_all_peers(nodes: Nodes) -> None:
