@@ -13,7 +13,7 @@ import pytest
 from tests.k8s import figures, lone_api_server
 from tests.waiting import wait_until
 from weave_gossip.errors import RevisionConflictError
-from weave_gossip.kubernetes import receipts, uninstall
+from weave_gossip.kubernetes import configmap, receipts, uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_ipam import fence_book
 from weave_ipam.core.documents import Fence, Registration
@@ -58,8 +58,11 @@ def real(tmp_path_factory):
 
 
 @pytest.fixture
-async def place(request, real, tmp_path):
+async def place(request, real, tmp_path, monkeypatch):
     """`client` and `agent` take a role; an empty one may do everything. `sent` counts methods."""
+    # All writers and the server share one machine.
+    monkeypatch.setattr(api, "TIMEOUT_S", 60)
+    monkeypatch.setattr(configmap, "READ_S", 60)
     name, sent = uuid4().hex, Counter()
 
     class Counting(api.ApiClient):
@@ -140,7 +143,7 @@ class Peer:
         return lives
 
 
-@pytest.mark.parametrize("count", [10, nightly(30), nightly(100), nightly(200)])
+@pytest.mark.parametrize("count", [4, nightly(10), nightly(30), nightly(100), nightly(200)])
 async def test_peers_that_start_together_all_register(place, count):
     peers = [Peer(place, number) for number in range(1, count + 1)]
 
@@ -224,3 +227,16 @@ async def test_follower_from_before_a_restore_lists_again(place):
 
     await eventually(lambda: len(seen) == 2)
     await cancel_until_done(following)
+
+
+@both
+async def test_connection_outlasts_a_watch_that_the_server_ends(place, monkeypatch):
+    monkeypatch.setattr(api, "WATCH_S", 1)
+    client = place.client()
+    _, version = await client.list(MAPS)
+    monkeypatch.delattr(api, "connect")
+
+    async for line in client.watch(MAPS, version):
+        assert b"BOOKMARK" in line
+
+    assert await client.request("GET", f"{MAPS}/{place.name}")

@@ -8,7 +8,7 @@ import json
 import socket
 import uuid
 from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -137,7 +137,10 @@ class FakeApiServer(ObjectStore):
             if self.retry_after:
                 _respond(writer, 429, {}, f"Retry-After: {self.retry_after.pop(0)}\r\n")
             elif query.get("watch") and self._is_defined(path):
-                await self._watch(writer, path, query)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(max(0, int(query.get("timeoutSeconds", 0))) or None):
+                        await self._watch(writer, path, query)
+                _write_chunk(writer, b"")
             else:
                 answer = await self._answer(method, path, query, body)
                 _respond(writer, 200, answer, may_pack="gzip" in headers.get("accept-encoding", ""))
@@ -195,7 +198,6 @@ class FakeApiServer(ObjectStore):
                     _write_chunk(writer, line[:7])
                     _write_chunk(writer, line[7:])
                 await writer.drain()
-        _write_chunk(writer, b"")
 
 
 def node(name: str, *addresses: str, uid: str = "") -> Object:
