@@ -89,16 +89,16 @@ class _Trial:
 
     async def work(self, idle_s: float) -> Figures:
         await asyncio.sleep(idle_s / 6)
-        used = self._meter({})
+        used, lost = self._meter({}), self.mesh.lost_links
         await asyncio.sleep(idle_s)
         idle = used(1 / idle_s)
         return {
             "idle CPU (% of a core)": {name: 100 * share for name, share in idle.items()},
             "memory, PSS (MiB)": self.agent.memory_mib(),
             "npc's CPU for a changed pod (ms)": await self._change_pods(idle),
-            "CPU for a joining node (ms)": await self._join(idle, idle_s / 2),
+            "CPU for a joining node (ms)": await self._join(idle, idle_s),
             "peak RSS (MiB)": self.agent.peak_mib(),
-            "lost mesh links": {"": self.mesh.lost_links},
+            "mesh links lost after the start": {"": self.mesh.lost_links - lost},
         }
 
     async def allow_all(self) -> Figures:

@@ -139,6 +139,9 @@ class PeerPaths:
         self._is_arranging = False
         self._ask_at = self._busy_until = -inf
         self._poll_at = self._open_at = inf
+        # It is read each second, and holds until the next decision or the end of an absence.
+        self._reach: Reach | None = None
+        self._reach_until = -inf
 
     # Inputs
 
@@ -283,7 +286,7 @@ class PeerPaths:
         """Takes all steps that the inputs allow. A new mode changes the facts, so `learn` and
         `decide` must be repeated while the machine `is_stale`."""
         facts, own, paths = self.facts, self.own, self.wanted.paths
-        self.is_stale = False
+        self.is_stale, self._reach_until = False, -inf
         # Only a step out of `permissive` depends on what the kernel does.
         if facts.knows_mesh and own.mode in (Mode.OFF, Mode.ON, self.applied.stored.mode):
             own.step_mode(facts, unix_ms, sends_clear=self.sends_clear or facts.has_flow_cache)
@@ -349,9 +352,13 @@ class PeerPaths:
         """What this node publishes about its tunnels. None: too little is known yet."""
         if not self._probers or self.facts.options is None or self.facts.peers is None:
             return None
-        if any(peer.name not in self._peers for peer in self.facts.peers):
-            return None
-        return path_choice.own_reach(self.verdicts, self._present(now))
+        if self.is_stale or now > self._reach_until:
+            if any(peer.name not in self._peers for peer in self.facts.peers):
+                return None
+            self._reach = path_choice.own_reach(self.verdicts, self._present(now))
+            ends = (peer.present_until for peer in self._peers.values())
+            self._reach_until = min((end for end in ends if end >= now), default=inf)
+        return self._reach
 
     def quality(self, peer: PeerName) -> Quality:
         """The latest measurements of the direct path to a peer, or of its tunnel if that is up."""

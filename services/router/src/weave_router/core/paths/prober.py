@@ -26,6 +26,8 @@ SMALL_BYTES = 64
 # Later answers say nothing about the current path.
 _MAX_AGE_S = 2 * MAX_TIMEOUT_S
 TOKEN_BITS = 64
+# With hundreds of peers the kernel gets a new tunnel later. Probes before that would be lost.
+_SET_UP_S_PER_100 = 0.08
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,9 +153,10 @@ class Prober:
             self._down.discard(peer)
             self.changes += 1
         fresh = {p: t for p, t in targets.items() if self._target(p) != t}
+        set_up_at = now + len(targets) // 100 * _SET_UP_S_PER_100
         spread_s = len(fresh) / RATE
         for peer, target in fresh.items():
-            first_at = now + self.rng.uniform(0, spread_s)
+            first_at = set_up_at + self.rng.uniform(0, spread_s)
             liveness = Liveness(self.rng, first_at, self.shortest_s)
             known = self._paths.get(peer)
             if known is not None and (known.target.link, known.target.address) == (
