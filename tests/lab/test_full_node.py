@@ -79,7 +79,8 @@ def test_full_node_works_also_after_a_restart_of_each_service(setting: str) -> N
         assert len({address for pod in pods for address in pod.addresses}) == 2 * PODS
         until(lambda: first_silent(far, pods))
         # Permanent entries do not count for `gc_thresh3`, which is 1,024 by default.
-        entries = node.exec(["ip", "neighbour", "show", "nud", "all"]).stdout.splitlines()
+        # `ip` hides those for groups, which the kernel removes when it needs room.
+        entries = node.exec(["ip", "neighbour", "show"]).stdout.splitlines()
         assert len([each for each in entries if "PERMANENT" not in each]) < 128 < len(entries)
         encrypted_lab.wait(lab, lambda status: status.ready and not status.problems)
         if setting == "sleeve":
