@@ -163,6 +163,8 @@ otlpSignals: [traces]
 extraEnv: []
 # Resource requests and limits for each service: weave, gossip, ipam, router, npc, cni-shim, remote, redis, web, sleeve.
 resources: {}
+# Raises the default requests for a cluster of this many nodes with 30 pods each. Set it above 500 nodes.
+expectedNodes: 0
 # The agent runs on nodes with these labels.
 nodeSelector: {kubernetes.io/os: linux}
 # Taints that the agent tolerates. By default it tolerates all, because every node needs the network.

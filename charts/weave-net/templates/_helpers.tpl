@@ -223,13 +223,17 @@ livenessProbe:
 {{/* Resources of one service. The argument is a list: the root context, and the name of the service. */}}
 {{- define "weave-net.resources" -}}
 {{- $root := index . 0 }}
-{{- $default := dict "requests" (dict "cpu" "20m" "memory" "48Mi") }}
+{{- /* What 1,000 nodes add, from `make bench-scale`. */}}
+{{- $nodes := $root.Values.expectedNodes | default 0 }}
+{{- $mib := div (mul $nodes (get (dict "gossip" 24 "ipam" 8 "router" 24 "npc" 48 "weave" 8) (index . 1) | default 0)) 1000 }}
+{{- $cpu := div (mul $nodes (get (dict "gossip" 10 "router" 50 "npc" 10) (index . 1) | default 0)) 1000 }}
+{{- $default := dict "requests" (dict "cpu" (printf "%dm" (add 20 $cpu)) "memory" (printf "%dMi" (add 48 $mib))) }}
 {{- if eq (index . 1) "remote" }}
 {{- /* Other hosts decide how much it needs. It must not take the memory of the node. */}}
 {{- $default = set $default "limits" (dict "memory" "512Mi") }}
 {{- end }}
 {{- if eq (index . 1) "weave" }}
-{{- $default = dict "requests" (dict "cpu" "5m" "memory" "32Mi") }}
+{{- $default = dict "requests" (dict "cpu" "5m" "memory" (printf "%dMi" (add 32 $mib))) }}
 {{- end }}
 {{- if eq (index . 1) "sleeve" }}
 {{- /* Packets wait for this process. */}}
