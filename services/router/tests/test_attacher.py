@@ -11,7 +11,7 @@ import pytest
 
 from services.router.tests.router_world import KEY, POD, SANDBOX, UNDERLAY, WANTED, World, attach
 from services.router.tests.worlds import SELF
-from weave_model.attachment import ContainerId
+from weave_model.attachment import ContainerId, Workload
 from weave_model.errors import Aborted, Conflict, NotReady
 from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Phase
@@ -245,3 +245,38 @@ async def test_detach_does_not_wait_for_the_end_of_connections(
         tracking.may_end.set()
         await again
         assert [binding.address for binding in world.bindings()] == [POD]
+
+
+NEW_POD = replace(WANTED, workload=Workload(namespace="shop", name="db"))
+
+
+@pytest.mark.parametrize("in_one_call", [False, True])
+@pytest.mark.parametrize("cause", ["killed router", "new block"])
+async def test_pod_inherits_no_connection(world, cause, in_one_call):
+    other = Prefix.parse("10.32.0.3")
+    former, running = (Connection(UNDERLAY, each, each, UNDERLAY) for each in (POD, other))
+    async with world.router() as router:
+        if cause == "new block":
+            await attach(router, replace(NEW_POD, addresses=(Prefix.parse("10.32.0.9"),)))
+            await router.attacher.detach(KEY)
+            await world.tell(router)
+        world.kernel.tracking.connections |= {former, running}
+
+        if in_one_call:
+            await router.attacher.prepare(NEW_POD, opens=True)
+        else:
+            await attach(router, NEW_POD)
+
+        assert world.kernel.tracking.connections == {running}
+
+
+async def test_adopted_container_keeps_its_connections_also_if_a_pod_asks_for_its_address(world):
+    running = Connection(POD, UNDERLAY, UNDERLAY, POD)
+    world.kernel.tracking.connections.add(running)
+    rival = replace(NEW_POD, key=replace(KEY, container_id=ContainerId("c2")))
+    async with world.router() as router:
+        await attach(router, replace(WANTED, workload=Workload(name="container")))
+        with pytest.raises(Conflict):
+            await attach(router, rival)
+
+    assert world.kernel.tracking.connections == {running}

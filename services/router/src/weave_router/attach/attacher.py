@@ -16,6 +16,7 @@ from typing import Any
 
 from weave_model.attachment import AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
+from weave_model.prefix import Prefix
 from weave_model.subnets import subnets_of
 from weave_router.attach.pod_ports import PodPorts, pod_link
 from weave_router.attach.sweeper import Sweeper
@@ -147,8 +148,12 @@ class Attacher:
     async def _make(self, wanted: Attachment, may_open: Callable[[], bool]) -> Record:
         """Creates the interface. The same thread opens the port if the port may open by then."""
         node = self._node
+        inherited = await self._inherited(wanted)
         link = node.attachments.free_link_name(wanted.key)
         record = node.attachments.begin_prepare(wanted, link, node.pod_mtu)
+        if inherited:
+            # Only now is it certain that no running pod has them.
+            self.sweeper.release(inherited)
         pod = pod_link(record, *self._wanted_routes(record))
         is_settled = self.sweeper.is_settled(wanted.addresses) and not subnets_of(
             wanted.key.network
@@ -169,6 +174,18 @@ class Attacher:
         )
         # The caller may have left at the last moment. Then the port is closed with its interface.
         return self._note_open(record) if is_open and may_open() else record
+
+    async def _inherited(self, wanted: Attachment) -> list[Prefix]:
+        if not wanted.workload.namespace:
+            # No pod. An adopted container brings its own connections.
+            return []
+        rings, name = self._node.mesh.rings or {}, self._node.own.name
+        # ipam may know of a new block before the router does.
+        is_known = all(
+            (ring := rings.get(each.family)) and ring.owner_of(each) == name
+            for each in wanted.addresses
+        )
+        return await self.sweeper.inherited(wanted.addresses, rings if is_known else None)
 
     async def _activate(self, key: AttachmentKey, generation: int) -> Record:
         self._to_open[key] = generation

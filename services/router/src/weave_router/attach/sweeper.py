@@ -3,6 +3,10 @@
 Connection tracking remembers an address for up to five days, with its translations. A later pod
 with the same address would inherit them: replies to another pod, or a masquerade that leads
 nowhere. So these entries go before the address is allocated again, without delaying a DEL.
+
+This process does not see each release: a router may be killed before its sweep, and a block may
+come from another node. Established connections pass policies. So after a start or a change of the
+ring, the next pod waits for a survey of the addresses that still have entries.
 """
 
 from __future__ import annotations
@@ -17,6 +21,7 @@ from functools import partial
 from weave_model.prefix import Prefix
 from weave_router.errors import KernelRefused
 from weave_router.kernel.tracking import Tracking
+from weave_router.threads import run_in
 from weave_runtime.waits import is_set_within
 
 # Addresses released within this time are swept together, because each sweep reads the whole table.
@@ -46,6 +51,24 @@ class Sweeper:
         self._has_some = asyncio.Event()
         self._is_urgent = asyncio.Event()
         self._is_failing = False
+        self._surveying = asyncio.Lock()
+        self._surveyed: object = None
+        self._tracked: set[bytes] = set()
+
+    async def inherited(self, addresses: Iterable[Prefix], era: object) -> list[Prefix]:
+        """Those that may have entries of a former owner.
+
+        The table is read once for each `era`, which is compared by identity. None: for each call.
+        """
+        async with self._surveying:
+            if era is None or era is not self._surveyed:
+                try:
+                    self._tracked = await run_in(self._thread, self._tracking.mentioned)
+                except KernelRefused:
+                    # Their sweep reports it.
+                    return list(addresses)
+                self._surveyed = era
+            return [each for each in addresses if each.to_bytes() in self._tracked]
 
     def release(self, addresses: Iterable[Prefix]) -> None:
         """Records that no pod has these addresses any more."""
@@ -109,4 +132,5 @@ class Sweeper:
             self._is_failing = True
             return
         self._is_failing = False
+        self._tracked -= {each.to_bytes() for each in addresses}
         log.debug("ended connections", extra={"addresses": len(addresses), "connections": count})

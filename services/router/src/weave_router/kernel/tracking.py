@@ -46,6 +46,10 @@ class Tracking(Protocol):
         """
         ...
 
+    def mentioned(self) -> set[bytes]:
+        """The addresses at the ends of all connections, and maybe others. Raises KernelRefused."""
+        ...
+
     def begun(self) -> Mapping[Prefix, int]:
         """How many connections each address has opened. Raises KernelRefused."""
         ...

@@ -54,6 +54,15 @@ class FakeTracking:
             self.connections -= set(gone[:most])
             return len(gone[:most])
 
+    def mentioned(self) -> set[bytes]:
+        """See `Tracking`."""
+        with self._lock:
+            return {
+                end.to_bytes()
+                for c in self.connections
+                for end in (c.source, c.destination, c.reply_source, c.reply_destination)
+            }
+
     def begun(self) -> Mapping[Prefix, int]:
         """See `Tracking`."""
         with self._lock:

@@ -73,10 +73,18 @@ class TrackedConnections:
 
     def begun(self) -> Mapping[Prefix, int]:
         """See `Tracking`."""
+        found = self._count(conntrack_search.beginners)
+        return {Prefix.from_bytes(raw, len(raw) * 8): number for raw, number in found.items()}
+
+    def mentioned(self) -> set[bytes]:
+        """See `Tracking`."""
+        return set(self._count(conntrack_search.mentioned))
+
+    def _count(self, search: Callable[[bytes], Collection[bytes]]) -> Counter[bytes]:
         found: Counter[bytes] = Counter()
 
         def count(datagram: bytes) -> bool:
-            found.update(conntrack_search.beginners(datagram))
+            found.update(search(datagram))
             return False
 
         with self._lock:
@@ -85,7 +93,7 @@ class TrackedConnections:
                     pass
             except OSError as error:
                 raise _no_access(error) from error
-        return {Prefix.from_bytes(raw, len(raw) * 8): number for raw, number in found.items()}
+        return found
 
     def remove_excess(self, excess: Mapping[Prefix, int], most: int) -> int:
         """See `Tracking`."""
