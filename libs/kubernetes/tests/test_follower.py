@@ -107,3 +107,18 @@ async def test_follower_lists_again_only_when_its_version_is_of_no_use(watched):
     await follow_for_an_hour(api)
 
     assert api.lists == (api.watches if watched in (forget, lag, garble) else 1)
+
+
+@in_virtual_time
+async def test_list_follows_at_once_if_the_version_has_expired_during_an_outage():
+    times = []
+
+    def restarted():
+        times.append(asyncio.get_running_loop().time())
+        if len(times) < 10:
+            raise ApiAway("connection refused")
+        return forget()
+
+    await follow_for_an_hour(Misbehaving(restarted, lasts_s=0.001))
+
+    assert times[10] - times[9] < 1 < times[11] - times[10]

@@ -91,6 +91,7 @@ class Follower(Generic[T]):
         `while_defined`: returns if the cluster does not define this kind of objects, or no longer.
         """
         while True:
+            resumes = self._was_away and not self._must_list
             try:
                 await self._follow()
             except (ApiAway, ApiRefused) as error:
@@ -104,6 +105,9 @@ class Follower(Generic[T]):
                     self._listener.away()
                 if status != _GONE:
                     log.warning("%s", error)
+                elif resumes:
+                    # The usual answer of a restarted server. The last pause has spread the nodes.
+                    continue
             await self._pause()
 
     async def read_list(self) -> None:
