@@ -207,6 +207,8 @@ async def test_pod_that_fills_connection_tracking_loses_the_excess(
         for port in range(20_000, 20_000 + flows):
             sender.sendto(b"one more", (far.ip, port))
     assert c.kernel.tracking.begun()[address] >= flows
+    ends = address, far.record.attachment.addresses[0]
+    assert {each.to_bytes() for each in ends} <= c.kernel.tracking.mentioned()
 
     crowding = Crowding(c.kernel)
     await crowding.check()
