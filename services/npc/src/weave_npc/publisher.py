@@ -61,6 +61,8 @@ class Publisher:
         payload, left_out = pod_documents.write(self._node, pods, self._encoded)
         if left_out and left_out != self._left_out:
             names = ", ".join(str(pod.key) for pod in left_out[:5])
-            log.warning("%d pods have too many labels to be published: %s", len(left_out), names)
+            log.warning(
+                "%d pods are not published, for too many labels or pods: %s", len(left_out), names
+            )
         self._left_out = left_out
         return payload
