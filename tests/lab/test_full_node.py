@@ -42,6 +42,21 @@ def test_services_work_with_high_descriptors() -> None:
         assert_no_failure(node)
 
 
+def test_pod_may_send_to_many_pods_at_once_with_encryption() -> None:
+    with encrypted_lab.encrypted_lab("t-many", "a long secret of two nodes") as lab:
+        encrypted_lab.wait(lab, encrypted_lab.is_encrypted)
+        near, far = (node.pod("a") for node in lab.nodes())
+        until(lambda: not passes(near, far))
+        block = far.address.rpartition(".")[0]
+
+        sent = near.exec(
+            ["bash", "-ec", f"for n in {{9..250}}; do echo >/dev/udp/{block}.$n/9; done"]
+        )
+
+        assert sent.returncode == 0, sent.stderr
+        assert "packets 0 " in near.node.exec(["nft", "list counter inet weave neighbours"]).stdout
+
+
 @pytest.mark.nightly
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("setting", SETTINGS)

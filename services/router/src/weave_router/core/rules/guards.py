@@ -42,7 +42,7 @@ def chains(*, exposed: bool, encryption: Encryption) -> Chains:
     guard_out += _guard_out(encryption, exposed=exposed)
     return {
         **wireguard.chains(encryption),
-        **limits.chains(),
+        **limits.chains(encryption.devices if encryption.is_process else ()),
         **origins.chains(encryption),
         **spare_port.chains(encryption),
         "mesh_ports": ("", _drops(closed_ports.MESH_PORTS)),

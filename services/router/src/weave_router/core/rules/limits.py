@@ -60,13 +60,16 @@ SETS: Mapping[str, str] = {
 COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broadcasts")
 
 
-def chains() -> Chains:
-    """One chain for each limit, and those behind it."""
+def chains(sleeves: Iterable[str]) -> Chains:
+    """One chain for each limit, and those behind it.
+
+    `sleeves`: devices whose routes have no gateway, so each remote pod would count as a next hop.
+    """
     return {
         "too_many_fragments": ("", _too_many_fragments()),
         "fragments": ("", _fragments()),
         "strays": ("", _strays()),
-        "neighbours": ("", _neighbours()),
+        "neighbours": ("", [*(f'oifname "{name}" accept' for name in sleeves), *_neighbours()]),
         "leaving": ("", _leaving()),
     }
 
