@@ -6,7 +6,6 @@ takes 20 us instead of 250.
 
 from __future__ import annotations
 
-import functools
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator
@@ -18,11 +17,11 @@ import msgspec
 from weave_kubernetes.api import ApiRefused, Page, WatchEvent
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Labels, NamedPort, Namespace, Node, Pod, PodKey, Protocol
+from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Parsed, PolicyRef
-from weave_npc.core.sharing import shared
+from weave_npc.core.sharing import shared, shared_labels
 from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_runtime.http_client import HttpError
 from weave_runtime.messages import read_address
@@ -32,8 +31,6 @@ T = TypeVar("T")
 
 # Containers that start before the others and continue to run.
 _SIDECAR = "Always"
-# Each rollout of a workload has its own labels.
-_SHARED_LABELS = 16384
 _PROTOCOLS = frozenset(Protocol)
 _NO_ADDRESS = frozenset(["Hostname", "InternalDNS", "ExternalDNS"])
 
@@ -176,15 +173,11 @@ class ObjectCodec(Generic[R, T]):
 def pods() -> ObjectCodec[Any, Pod]:
     """Reads pods; those with equal labels or ports share them."""
 
-    @functools.lru_cache(maxsize=_SHARED_LABELS)
-    def share(labels: tuple[tuple[str, str], ...]) -> Labels:
-        return dict(labels)
-
     def convert(raw: _Pod) -> Pod:
         metadata, labels = raw.metadata, raw.metadata.labels or {}
         return Pod(
             PodKey(sys.intern(metadata.namespace), metadata.name),
-            share(tuple(sorted(labels.items()))),
+            shared_labels(tuple(sorted(labels.items()))),
             tuple(hosts(each.ip for each in raw.status.addresses or ())),
             shared(tuple(_named_ports(raw.spec))),
             sys.intern(raw.spec.node_name),

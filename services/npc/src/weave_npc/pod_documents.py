@@ -14,6 +14,7 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, address_from_bytes
 from weave_npc.core.facts import Labels, NamedPort, Pod, PodKey, Protocol
+from weave_npc.core.sharing import shared_labels
 
 TOPIC = "pods"
 # A node with 250 pods writes 11 KiB. Gossip has 64 MiB for the large documents of all peers.
@@ -56,7 +57,6 @@ class Reader:
     """Reads documents of other nodes; pods with equal labels or ports share them."""
 
     def __init__(self) -> None:
-        self._labels = functools.lru_cache(maxsize=_SHARED)(_labels)
         self._port = functools.lru_cache(maxsize=_SHARED)(_port)
 
     def read(self, peer: PeerName, document: bytes) -> tuple[str, list[Pod]]:
@@ -79,7 +79,7 @@ class Reader:
             raise Invalid(f"a pod has {len(message.addresses)} addresses")
         return Pod(
             PodKey(_printable(message.namespace), _printable(message.name), peer),
-            self._labels(tuple(message.labels)),
+            _labels(tuple(message.labels)),
             tuple(Prefix.host(*address_from_bytes(each)) for each in message.addresses),
             tuple([self._port(each.name, each.protocol, each.number) for each in message.ports]),
             node,
@@ -118,7 +118,7 @@ def _port(name: str, protocol: str, number: int) -> NamedPort:
 
 def _labels(texts: tuple[str, ...]) -> Labels:
     known = list(map(_printable, texts))
-    return dict(zip(known[::2], known[1::2], strict=True))
+    return shared_labels(tuple(zip(known[::2], known[1::2], strict=True)))
 
 
 def _printable(text: str) -> str:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 from typing import TypeVar
 
 T = TypeVar("T", bound=Hashable)
 
 _KNOWN_PARTS = 8192
+_KNOWN_LABELS = 16384
+_ALWAYS_KEPT = 128
 _known: dict[Hashable, Hashable] = {}
+_labels: dict[tuple[tuple[str, str], ...], Mapping[str, str]] = {}
 
 
 def shared(part: T) -> T:
@@ -16,3 +19,17 @@ def shared(part: T) -> T:
     if len(_known) >= _KNOWN_PARTS:
         _known.clear()
     return _known.setdefault(part, part)  # type: ignore[return-value]
+
+
+def shared_labels(pairs: tuple[tuple[str, str], ...]) -> Mapping[str, str]:
+    """The same for the labels of a pod."""
+    if len(_labels) >= _KNOWN_LABELS:
+        _labels.clear()
+    return _labels.setdefault(pairs, dict(pairs))
+
+
+def trim(users: int) -> None:
+    """Starts anew if so many pods and groups cannot be using most of what is known."""
+    for table in (_known, _labels):
+        if len(table) > _ALWAYS_KEPT + 4 * users:
+            table.clear()

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from weave_npc.core.facts import Labels, Namespace, Pod, PodKey
 from weave_npc.core.policies.policy import PodGroup
 from weave_npc.core.selector import Operator, Selector
-from weave_npc.core.sharing import shared
+from weave_npc.core.sharing import shared, trim
 
 _Label = tuple[str, str]
 # A namespace and a label. None: the pods can have different ones.
@@ -95,6 +95,7 @@ class Membership:
         groups = self._groups_of.pop(key, _NONE)
         for group in groups:
             self._members[group].discard(key)
+        trim(len(self.pods) + len(self._uses))
         return [Move(pod, None, groups, frozenset(), frozenset())]
 
     def put_namespace(self, namespace: Namespace) -> list[Move]:
