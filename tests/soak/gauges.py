@@ -27,6 +27,8 @@ def of_node(node):
         return json.loads(node.exec(command.split()).stdout)
 
     objects = [body for each in listed("nft -j list ruleset")["nftables"] for body in each.values()]
+    # Sets whose elements expire follow the traffic of the last minute, and have a fixed size.
+    objects = [body for body in objects if "timeout" not in body.get("flags", ())]
     folders = node.layout.state_dir, node.layout.run_dir
     files = [path for folder in folders for path in folder.rglob("*") if path.is_file()]
     routes = "ip -j route show table all", "ip -j neighbour show nud permanent", "bridge -j fdb"

@@ -12,7 +12,8 @@ NOISE = {
     "routes": (0.1, 4),
     "links": (0, 1),
     "files": (0, 3),
-    "bytes": (0.1, 0),
+    # Each of the four stores grows by whole pages.
+    "bytes": (0, 4 * 4096),
 }
 FEWEST_SAMPLES = 30
 
