@@ -21,6 +21,8 @@ _CHART = {
     "WEAVE_RESERVE_MTU": "false",
 }
 _DIRECT = {"WEAVE_DIRECT": "1"}
+# The speed of a virtual core changes within a second. Many short pairs give a steadier median.
+_SHORTER = 8
 SETTINGS = {
     "default values": {"WEAVE_RESERVE_MTU": "true"},
     "`fastPath`": ON,
@@ -32,6 +34,7 @@ SETTINGS = {
 def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """Compares each setting with the same path made by hand, and with the bare underlay."""
     found = []
+    rounds *= _SHORTER
     for name, variables in SETTINGS.items():
         tell(name)
         by_hand = handmade.routes if "WEAVE_DIRECT" in variables else handmade.vxlan
@@ -61,4 +64,5 @@ def between_pods(variables: Mapping[str, str]) -> Iterator[tuple[Way, int]]:
         if "WEAVE_FAST_PATH" in variables:
             wait_until(lambda: not any(fast_path(node)["Reason"] for node in nodes))
         (link,) = json.loads(client.exec(["ip", "-json", "link", "show", "eth0"]).stdout)
-        yield Way("weave-net", server.enter(), client.enter(), server.address), link["mtu"]
+        way = Way("weave-net", server.enter(), client.enter(), server.address)
+        yield replace(way, burst=way.burst // _SHORTER), link["mtu"]
