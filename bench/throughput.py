@@ -83,20 +83,21 @@ def compare(
     """
     _must_be_alike(ours, reference)
     rates: dict[str, list[float]] = {ours.name: [], reference.name: []}
-    with (
-        _connected(ours) as mine,
-        _connected(reference) as theirs,
-        preferred(),
-        _answering("drain", ours.burst, mine, theirs) as drain,
-    ):
-        ends = {ours.name: mine, reference.name: theirs}
-        for name in (ours.name, reference.name):
-            _rate(ends[name], drain, ours.burst)
-        for number in range(rounds):
+    for number in range(rounds):
+        # One connection can stay a tenth faster than another on the same path.
+        with (
+            _connected(ours) as mine,
+            _connected(reference) as theirs,
+            preferred(),
+            _answering("drain", ours.burst, mine, theirs) as drain,
+        ):
+            ends = {ours.name: mine, reference.name: theirs}
+            for name in ends if number % 2 else reversed(ends):
+                _rate(ends[name], drain, ours.burst)
             for _ in range(BURSTS_A_ROUND):
                 for name in ends if len(rates[ours.name]) % 2 else reversed(ends):
                     rates[name].append(_rate(ends[name], drain, ours.burst))
-            tell(f"  {number + 1} of {rounds}")
+        tell(f"  {number + 1} of {rounds}")
     ratios = [a / b for a, b in zip(rates[ours.name], rates[reference.name], strict=True)]
     return [
         Row(
