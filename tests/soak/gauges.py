@@ -8,7 +8,7 @@ import tempfile
 from contextlib import closing, suppress
 from pathlib import Path
 
-# SQLite starts its write-ahead log anew after 1,000 pages of 4 KiB.
+# SQLite reuses its WAL after 1,000 pages of 4 KiB.
 _WAL_BYTES = 5 << 20
 
 

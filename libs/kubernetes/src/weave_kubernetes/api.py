@@ -67,7 +67,7 @@ class ApiClient:
         self._tls: tuple[bytes, ssl.SSLContext] | None = None
         self._spare = Spare()
         self._rng = random.Random()
-        # By path: the end of `Retry-After`. It also holds for a caller that gives up and asks anew.
+        # By path: the end of `Retry-After`. It also holds for a caller that gives up and retries.
         self._not_before: dict[str, float] = {}
 
     @classmethod

@@ -278,7 +278,7 @@ class Reconciler:
             for link, operations in by_port.items()
             if not self._locks.has_changed(self._lock_name(link), moment)
         }
-        # A round for `owed` ports cares for no others, or steady ADDs would cause endless rounds.
+        # A retry repeats only for ports that were skipped before. Otherwise ADDs keep it going.
         left = (owed or by_port.keys()) & (by_port.keys() - settled.keys())
         if left and not self._wake.is_set():
             self.request()

@@ -29,7 +29,7 @@ def shared_labels(pairs: tuple[tuple[str, str], ...]) -> Mapping[str, str]:
 
 
 def trim(users: int) -> None:
-    """Starts anew if so many pods and groups cannot be using most of what is known."""
+    """Clears a table that is far larger than `users`, the number of pods and groups."""
     for table in (_known, _labels):
         if len(table) > _ALWAYS_KEPT + 4 * users:
             table.clear()
