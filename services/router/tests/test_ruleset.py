@@ -1,0 +1,78 @@
+"""The table `inet weave`, byte for byte as in services/router/tests/golden.
+
+After an intended change run `WEAVE_WRITE_GOLDEN=1 .venv/bin/pytest` with this file, and read the
+difference. Together the sets of options reach every rule, so a new option belongs in one of them.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from weave_model.prefix import Prefix
+from weave_router.core.rules import ruleset
+from weave_router.core.rules.old_network import OldNetwork
+from weave_router.core.rules.ruleset import RulesetOptions
+from weave_router.core.rules.wireguard import Encryption
+
+GOLDEN = Path(__file__).parent / "golden"
+DEVICES = ("weave-wg", "weave-wg1")
+
+
+def prefixes(text: str) -> tuple[Prefix, ...]:
+    return tuple(map(Prefix.parse, text.split()))
+
+
+def of_link(link: str, text: str) -> frozenset[tuple[str, Prefix]]:
+    return frozenset((link, prefix) for prefix in prefixes(text))
+
+
+ROUTED = prefixes("192.168.0.0/16 172.20.0.0/16 fd77::/48")
+OLD = OldNetwork(prefixes("10.244.0.0/16 fd44::/56"), frozenset({"flannel.1"}), ("eth0",))
+GATEWAYS = of_link("vethwepl1", "192.0.2.0/24 2001:db8::/64")
+SUBNETS = of_link("vethwepl2", "10.40.1.0/24 fd00:40::/64") | of_link("vethwepl3", "10.40.1.0/24")
+OPTIONS = {
+    "default": RulesetOptions(),
+    "wireguard": RulesetOptions(encryption=Encryption(DEVICES, refuses_clear=True), fast_path=True),
+    "sleeve": RulesetOptions(
+        encryption=Encryption(DEVICES, refuses_clear=True, is_process=True, trusts=True),
+        mark_forwarded=True,
+    ),
+    # While encryption is turned on or off, a node takes both kinds of packets.
+    "changing-encryption": RulesetOptions(encryption=Encryption(DEVICES[:1])),
+    "plain-host": RulesetOptions(exposed=False, multicast=True, gateways=GATEWAYS, subnets=SUBNETS),
+    # Shows the order of the features in each chain.
+    "everything": RulesetOptions(
+        exposed=False,
+        no_masq_local=False,
+        mark_forwarded=True,
+        encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
+        fast_path=True,
+        multicast=True,
+        unmasqueraded=ROUTED,
+        old=OLD,
+        gateways=GATEWAYS,
+        subnets=SUBNETS,
+        direct=True,
+    ),
+}
+
+
+def assert_golden(name: str, text: str) -> None:
+    path = GOLDEN / f"{name}.nft"
+    if os.environ.get("WEAVE_WRITE_GOLDEN"):
+        path.write_text(text)
+    assert text == path.read_text()
+
+
+@pytest.mark.parametrize("name", OPTIONS)
+def test_table_equals_its_golden_file(name: str) -> None:
+    assert_golden(name, ruleset.text(OPTIONS[name]))
+
+
+def test_table_without_port_changes_equals_its_golden_file() -> None:
+    body = ruleset.text(OPTIONS["changing-encryption"])
+
+    assert_golden("without-port-changes", ruleset.without_port_changes(body))
