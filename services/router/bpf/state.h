@@ -3,7 +3,7 @@
 #pragma once
 #include "packet.h"
 
-/* The last forwarding rule sets this bit of the packet mark (core/rules/ruleset.py). */
+/* The last forwarding rule sets this bit of the packet mark (core/rules/fast_path.py). */
 #define ACCEPTED 0x00200000u
 /* Headers of older kernels lack it. */
 #define DECAP_L3_IPV6 (1ULL << 8)

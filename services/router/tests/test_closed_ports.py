@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_model.prefix import Prefix
-from weave_router.core.rules import guards
+from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import Connection, is_forbidden
 from weave_router.core.rules.expressions import HEADER
 from weave_router.core.rules.wireguard import Encryption
 
-CHAINS = guards.chains(exposed=True, encryption=Encryption())
+CHAINS = {chain.name: chain for chain in ruleset.chains(ruleset.RulesetOptions())}
 
 
 @dataclass(frozen=True)
@@ -100,7 +100,7 @@ TEST = re.compile(
 
 def is_dropped(case: Case, chain: str = "new_out") -> bool:
     """Follows the packet through the chain, as nftables does."""
-    for rule in CHAINS[chain][1]:
+    for rule in CHAINS[chain].rules:
         rest, fits = rule, True
         while test := TEST.match(rest):
             rest, fits = rest[test.end() :], fits and case.fits(test)
@@ -161,9 +161,9 @@ def test_no_masqueraded_packet_enters_the_tunnel_of_a_process() -> None:
     """The process takes a packet from this node's address for one of the tunnel, and inside there
     could be any source. The kernel's WireGuard gets no forwarded packet to this port at all."""
     process = Encryption(("weave-wg", "weave-wg1"), is_process=True)
-    chains = guards.chains(exposed=True, encryption=process)
+    chains = ruleset.chains(ruleset.RulesetOptions(encryption=process))
 
-    hooked, rules = chains["masqueraded"]
+    _, rules, hooked = next(chain for chain in chains if chain.name == "masqueraded")
 
     # Addresses are translated at 100.
     assert "postrouting priority 150" in hooked

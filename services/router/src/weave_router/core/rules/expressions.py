@@ -22,9 +22,6 @@ WHOLE = {
     Family.IPV6: f"ip6 nexthdr {{ 6, 17, {ICMPV6} }}",
 }
 
-# The hook (empty: none) and the rules of each chain.
-Chains = dict[str, tuple[str, list[str]]]
-
 
 def hook(kind: str, where: str, priority: int) -> str:
     """The declaration of a chain at a hook."""

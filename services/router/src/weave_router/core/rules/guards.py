@@ -1,4 +1,4 @@
-"""The chains of the table `inet weave` that filter packets. `ruleset` describes their purpose.
+"""The chains of the table `inet weave` that filter packets after `origins` has checked them.
 
 Each chain at a hook begins with a test that decides about nearly all packets. The other tests are
 in separate chains. Chains of type nat see only the first packet of a connection, or a later one if
@@ -7,9 +7,20 @@ the first was dropped. They have the tests that are needed only once per connect
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import closed_ports, limits, origins, spare_port, wireguard
+from weave_router.core.rules import (
+    closed_ports,
+    fast_path,
+    limits,
+    multicast,
+    old_network,
+    spare_port,
+    wireguard,
+)
+from weave_router.core.rules.chain import Chain, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
 from weave_router.core.rules.expressions import (
     ECHO,
@@ -19,9 +30,9 @@ from weave_router.core.rules.expressions import (
     PODS,
     PROBES,
     TUNNELS,
-    Chains,
     hook,
 )
+from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 
 NEIGHBOUR_DISCOVERY = (
@@ -34,52 +45,59 @@ _TO_MESH_PORTS = f"th dport {closed_ports.ALL_PORTS[0]}-{closed_ports.ALL_PORTS[
 _FIRST = -199
 
 
-def chains(*, exposed: bool, encryption: Encryption) -> Chains:
-    """All chains that filter packets."""
-    guard_in = wireguard.datagrams(encryption, "saddr @peers")
-    guard_in += _guard_in(encryption, exposed=exposed)
-    guard_out = wireguard.datagrams(encryption, "daddr @peers")
-    guard_out += _guard_out(encryption, exposed=exposed)
-    return {
-        **wireguard.chains(encryption),
-        **limits.chains(encryption.devices if encryption.is_process else ()),
-        **origins.chains(encryption),
-        **spare_port.chains(encryption),
-        "mesh_ports": ("", _drops(closed_ports.MESH_PORTS)),
-        "mesh_in": ("", _mesh_in()),
-        "mesh_fwd": ("", _mesh_fwd()),
-        "loopback": ("", ["ct status dnat accept", "drop"]),
-        "redirects": ("", _redirects()),
-        "guard_in": (hook("filter", "input", -300), guard_in),
-        "guard_out": (hook("filter", "output", -300), guard_out),
-        "guard_fwd": (hook("filter", "forward", -300), _guard_fwd(encryption)),
-        "new_from": (hook("nat", "prerouting", _FIRST), _new_from()),
-        "new_out": (hook("nat", "postrouting", _FIRST), _new_out()),
-    }
-
-
-def _guard_in(encryption: Encryption, *, exposed: bool) -> list[str]:
-    rules = (
-        [f"iifname {encryption.names} udp dport {TUNNEL_PORT} accept"] if encryption.devices else []
-    )
-    for stem in encryption.clear_peers:
-        # These sources cannot come from a pod or a tunnel: the chain `guard` has checked them.
-        rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} saddr @{stem}{f} accept" for f in Family]
-    rules.append(f"{_TO_MESH_PORTS} jump mesh_in")
-    # Some hosts let packets from outside reach the loopback device (route_localnet).
-    rules.append(f"iifgroup {naming.POD_GROUP} ip daddr 127.0.0.0/8 goto loopback")
-    # All neighbours there are permanent. Each sender of these would add another entry.
-    rules.append(f"iifgroup {naming.TUNNEL_GROUP} icmpv6 type {NEIGHBOUR_DISCOVERY} drop")
-    if not exposed:
-        rules += [f"iifname {TUNNELS} {PROBES} accept"]
-        rules += [f"iifname {TUNNELS} ip saddr @ends4 {ECHO} accept"]
-        rules += [f"iifname {PODS} drop", f"iifname {TUNNELS} drop"]
-        rules += [f"iifname {encryption.names} drop"] if encryption.devices else []
-    return rules
-
-
-def _mesh_in() -> list[str]:
+def chains(options: RulesetOptions) -> list[Chain]:
+    """The chains at the hooks, and those behind them."""
     return [
+        Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
+        Chain("mesh_in", _mesh_in(options)),
+        Chain("mesh_fwd", _mesh_fwd()),
+        Chain("loopback", ["ct status dnat accept", "drop"]),
+        Chain("redirects", _redirects()),
+        Chain("guard_in", _guard_in(options), hook("filter", "input", -300)),
+        Chain("guard_out", _guard_out(options), hook("filter", "output", -300)),
+        Chain("guard_fwd", _guard_fwd(options), hook("filter", "forward", -300)),
+        Chain("new_from", _new_from(), hook("nat", "prerouting", _FIRST)),
+        Chain("new_out", _new_out(options), hook("nat", "postrouting", _FIRST)),
+    ]
+
+
+def _guard_in(options: RulesetOptions) -> list[str]:
+    """Pods cannot reach this node's mesh and tunnel ports (after DNAT) or its loopback device. Only
+    known peers may send tunnel packets."""
+    encryption = options.encryption
+    return [
+        *old_network.guard_in(options.old),
+        *when(options.multicast and not options.exposed, multicast.inward()),
+        *wireguard.datagrams(encryption, "saddr @peers"),
+        *when(encryption.devices, f"iifname {encryption.names} udp dport {TUNNEL_PORT} accept"),
+        # These sources cannot come from a pod or a tunnel: the chain `guard` has checked them.
+        *(
+            f"udp dport {TUNNEL_PORT} {HEADER[f]} saddr @{stem}{f} accept"
+            for stem in encryption.clear_peers
+            for f in Family
+        ),
+        f"{_TO_MESH_PORTS} jump mesh_in",
+        # Some hosts let packets from outside reach the loopback device (route_localnet).
+        f"iifgroup {naming.POD_GROUP} ip daddr 127.0.0.0/8 goto loopback",
+        # All neighbours there are permanent. Each sender of these would add another entry.
+        f"iifgroup {naming.TUNNEL_GROUP} icmpv6 type {NEIGHBOUR_DISCOVERY} drop",
+        *when(not options.exposed, *_unexposed_in(encryption)),
+    ]
+
+
+def _unexposed_in(encryption: Encryption) -> list[str]:
+    return [
+        f"iifname {TUNNELS} {PROBES} accept",
+        f"iifname {TUNNELS} ip saddr @ends4 {ECHO} accept",
+        f"iifname {PODS} drop",
+        f"iifname {TUNNELS} drop",
+        *when(encryption.devices, f"iifname {encryption.names} drop"),
+    ]
+
+
+def _mesh_in(options: RulesetOptions) -> list[str]:
+    return [
+        *old_network.mesh_in(options.old),
         f"iifname {PODS} goto mesh_ports",
         f"iifname {TUNNELS} goto mesh_ports",
         # They used a direct path, or their node was told not to track them.
@@ -89,12 +107,22 @@ def _mesh_in() -> list[str]:
     ]
 
 
-def _guard_fwd(encryption: Encryption) -> list[str]:
-    # The other node would take the packet for one of the tunnel, and inside it could have any
-    # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
+def _guard_fwd(options: RulesetOptions) -> list[str]:
+    """Only VXLAN and trials of peers pass to the ports of the mesh on a host, also as answers.
+    Packets that leave the overlay from a pod must belong to a connection, and have `limits`."""
+    encryption = options.encryption
     is_kernel = encryption.devices and not encryption.is_process
-    closed = [f"oifname {encryption.names} udp dport {TUNNEL_PORT} drop"] if is_kernel else []
-    return [*closed, f"{_TO_MESH_PORTS} jump mesh_fwd", *limits.where_pods_leave()]
+    return [
+        *old_network.forged_sources(options.old, encryption),
+        # The other node would take the packet for one of the tunnel, and inside it could have any
+        # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
+        *when(is_kernel, f"oifname {encryption.names} udp dport {TUNNEL_PORT} drop"),
+        f"{_TO_MESH_PORTS} jump mesh_fwd",
+        # Before the next rule, which ends the chain for packets to the uplink.
+        *when(options.fast_path and options.direct, *fast_path.direct()),
+        *limits.where_pods_leave(),
+        *when(options.fast_path, *fast_path.between_ours()),
+    ]
 
 
 def _mesh_fwd() -> list[str]:
@@ -120,33 +148,44 @@ def _mesh_fwd() -> list[str]:
     ]
 
 
-def _guard_out(encryption: Encryption, *, exposed: bool) -> list[str]:
+def _guard_out(options: RulesetOptions) -> list[str]:
+    """What this node itself may send into tunnels and to pods."""
+    encryption = options.encryption
     inner = f"oifname {encryption.names} udp dport {TUNNEL_PORT} notrack accept"
-    rules = [inner] if encryption.devices else []
-    # No pod and no tunnel leads to a peer's address.
-    for stem, verdict in encryption.verdicts.items():
-        rules += [f"udp dport {TUNNEL_PORT} {HEADER[f]} daddr @{stem}{f} {verdict}" for f in Family]
-    rules += spare_port.outward(encryption)
-    if not exposed:
-        # ICMP errors of the kernel about packets of pods may leave.
-        errors = "{ destination-unreachable, time-exceeded, parameter-problem }"
-        errors6 = "{ destination-unreachable, packet-too-big, time-exceeded, parameter-problem }"
-        rules.append(f"oifname {TUNNELS} {PROBES} accept")
-        rules.append(f"oifname {TUNNELS} ip daddr @ends4 {ECHO} accept")
-        for devices in (PODS, TUNNELS):
-            rules += [
-                f"oifname {devices} icmp type {errors} accept",
-                f"oifname {devices} icmpv6 type {errors6} accept",
-                f"oifname {devices} drop",
-            ]
-    if encryption.refuses_clear:
+    vxlan = f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}"
+    return [
+        *when(options.multicast and not options.exposed, *multicast.outward()),
+        *wireguard.datagrams(encryption, "daddr @peers"),
+        *when(encryption.devices, inner),
+        # No pod and no tunnel leads to a peer's address.
+        *(
+            f"udp dport {TUNNEL_PORT} {HEADER[f]} daddr @{stem}{f} {verdict}"
+            for stem, verdict in encryption.verdicts.items()
+            for f in Family
+        ),
+        *spare_port.outward(encryption),
+        *when(not options.exposed, *_unexposed_out()),
         # A forwarding entry can still name an address that has left the sets. Behind NAT, WireGuard
         # and any client can have these ports, too.
-        rules.append(f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN} drop")
-    return [*rules, f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump redirects"]
+        *when(encryption.refuses_clear, f"{vxlan} drop"),
+        f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump redirects",
+    ]
+
+
+def _unexposed_out() -> Iterator[str]:
+    # ICMP errors of the kernel about packets of pods may leave.
+    errors = "{ destination-unreachable, time-exceeded, parameter-problem }"
+    errors6 = "{ destination-unreachable, packet-too-big, time-exceeded, parameter-problem }"
+    yield f"oifname {TUNNELS} {PROBES} accept"
+    yield f"oifname {TUNNELS} ip daddr @ends4 {ECHO} accept"
+    for devices in (PODS, TUNNELS):
+        yield f"oifname {devices} icmp type {errors} accept"
+        yield f"oifname {devices} icmpv6 type {errors6} accept"
+        yield f"oifname {devices} drop"
 
 
 def _redirects() -> list[str]:
+    """They would tell pods on the same node to send to each other directly."""
     return [
         f"oifname {devices} {redirect} drop"
         for devices in (PODS, TUNNELS, f'"{naming.BRIDGE}"')
@@ -155,6 +194,8 @@ def _redirects() -> list[str]:
 
 
 def _new_from() -> list[str]:
+    """A device whose group and name do not match cannot open a connection. Others could pass for
+    ours, or ours for others."""
     return [
         f"iifname {PODS} iifgroup != {naming.POD_GROUP} drop",
         f"iifname {TUNNELS} iifgroup != {naming.TUNNEL_GROUP} drop",
@@ -164,22 +205,27 @@ def _new_from() -> list[str]:
     ]
 
 
-def _new_out() -> list[str]:
-    # Masqueraded, packets of any container would come from this node. The tunnel's own packets come
-    # here, too, if another table sets a tracking zone.
-    tunnels = [
-        f"{HEADER[f]} daddr @peers{f} {HEADER[f]} saddr != @peers{f} "
-        f"fib saddr type != local udp dport {_span(closed_ports.VXLAN_PORTS)} drop"
-        for f in Family
-    ]
-    # Packets from a tunnel are matched by source, since the tunnel's own packets have its device,
-    # too.
-    return tunnels + [
-        f"{origin} {rule}"
-        for f in Family
-        for origin in (f"iifname {PODS}", f"{HEADER[f]} saddr @remote{f}")
-        for row in closed_ports.CLOSED
-        for rule in _closing(row, f)
+def _new_out(options: RulesetOptions) -> list[str]:
+    """Pods cannot reach the mesh and tunnel ports of other peers (after DNAT), or these ports
+    outside the universe. Masqueraded, such packets would come from a peer."""
+    return [
+        *old_network.new_out(options.old),
+        # Masqueraded, packets of any container would come from this node. The tunnel's own packets
+        # come here, too, if another table sets a tracking zone.
+        *(
+            f"{HEADER[f]} daddr @peers{f} {HEADER[f]} saddr != @peers{f} "
+            f"fib saddr type != local udp dport {_span(closed_ports.VXLAN_PORTS)} drop"
+            for f in Family
+        ),
+        # Packets from a tunnel are matched by source, since the tunnel's own packets have its
+        # device, too.
+        *(
+            f"{origin} {rule}"
+            for f in Family
+            for origin in (f"iifname {PODS}", f"{HEADER[f]} saddr @remote{f}")
+            for row in closed_ports.CLOSED
+            for rule in _closing(row, f)
+        ),
     ]
 
 

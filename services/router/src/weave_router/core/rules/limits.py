@@ -19,7 +19,11 @@ from collections.abc import Iterable, Mapping
 
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
-from weave_router.core.rules.expressions import HEADER, ICMPV6, Chains
+from weave_router.core.rules import multicast, old_network
+from weave_router.core.rules.chain import Chain, when
+from weave_router.core.rules.expressions import HEADER, ICMPV6
+from weave_router.core.rules.options import RulesetOptions
+from weave_router.core.rules.wireguard import Encryption
 
 # Per second, and as a burst: 1.4 MB of large datagrams. `switches` provides memory for all of them.
 FRAGMENTS = (1000, 2000)
@@ -60,18 +64,15 @@ SETS: Mapping[str, str] = {
 COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broadcasts")
 
 
-def chains(sleeves: Iterable[str]) -> Chains:
-    """One chain for each limit, and those behind it.
-
-    `sleeves`: devices whose routes have no gateway, so each remote pod would count as a next hop.
-    """
-    return {
-        "too_many_fragments": ("", _too_many_fragments()),
-        "fragments": ("", _fragments()),
-        "strays": ("", _strays()),
-        "neighbours": ("", [*(f'oifname "{name}" accept' for name in sleeves), *_neighbours()]),
-        "leaving": ("", _leaving()),
-    }
+def chains(options: RulesetOptions) -> list[Chain]:
+    """One chain for each limit, and those behind it."""
+    return [
+        Chain("too_many_fragments", _too_many_fragments()),
+        Chain("fragments", _fragments(options)),
+        Chain("strays", _strays()),
+        Chain("neighbours", _neighbours(options.encryption)),
+        Chain("leaving", _leaving(options)),
+    ]
 
 
 def hold_back(addresses: Iterable[Prefix]) -> str:
@@ -98,8 +99,9 @@ def where_pods_leave() -> list[str]:
     return [f"{outside} iifgroup {naming.POD_GROUP} goto leaving"]
 
 
-def _fragments() -> list[str]:
+def _fragments(options: RulesetOptions) -> list[str]:
     return [
+        *when(options.multicast, multicast.fragments()),
         # A whole IPv6 packet with other headers.
         "meta nfproto ipv6 exthdr frag missing accept",
         *(
@@ -120,8 +122,9 @@ def _too_many_fragments() -> list[str]:
     ]
 
 
-def _leaving() -> list[str]:
+def _leaving(options: RulesetOptions) -> list[str]:
     return [
+        *old_network.leaving(options.old),
         # The next hop has answered.
         "ct status seen-reply accept",
         "ct state invalid,untracked jump strays",
@@ -141,10 +144,12 @@ def _strays() -> list[str]:
     ]
 
 
-def _neighbours() -> list[str]:
+def _neighbours(encryption: Encryption) -> list[str]:
     hops = {f: f"rt {HEADER[f]} nexthop" for f in Family}
     shared, drop = _over(SHARED_NEXT_HOPS), "counter name neighbours drop"
     return [
+        # Their routes have no gateway, so each remote pod would count as a next hop.
+        *when(encryption.is_process, *(f'oifname "{name}" accept' for name in encryption.devices)),
         *(f"{hops[f]} @next_hops{f} accept" for f in Family),
         *(f"{hops[f]} @peers{f} accept" for f in Family),
         f"update @explorers {{ iifname {_over(NEXT_HOPS)} }} {drop}",

@@ -6,10 +6,13 @@ such as after a rollback to a release whose policies do not know copies.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules.expressions import HEADER, Chains
+from weave_router.core.rules.chain import Chain
+from weave_router.core.rules.expressions import HEADER
 
 DEVICE = "weave-groups"
 PORT = FOOTPRINT.udp_ports.stop
@@ -20,6 +23,8 @@ LOG_GROUP = 88
 MARK = "meta mark set meta mark or 0x00100000"
 IS_MARKED = "meta mark and 0x00100000 != 0"
 TO_GROUP = {Family.IPV4: "ip daddr >= 224.0.0.0", Family.IPV6: "ip6 daddr ff00::/8"}
+# 240.0.0.0/4 may be a pod CIDR.
+_GROUPS = {**TO_GROUP, Family.IPV4: "ip daddr { 224.0.0.0/4, 255.255.255.255 }"}
 _TO_ALL = "ip daddr { 224.0.0.1, 255.255.255.255 }"
 
 # Prefixes in the log: a pod has joined or left, has sent a broadcast, or is past a limit.
@@ -33,50 +38,69 @@ SETS = {
 }
 
 
-def with_guards(chains: Chains, *, exposed: bool) -> Chains:
-    """The chains with the rules for multicast."""
-    # 240.0.0.0/4 may be a pod CIDR.
-    groups = {**TO_GROUP, Family.IPV4: "ip daddr { 224.0.0.0/4, 255.255.255.255 }"}
-    first = {
-        "guard": [f'iifname "{DEVICE}" goto from_groups'],
-        "from_pod": [f"{TO_GROUP[f]} jump to_group" for f in Family],
-        # A full packet becomes two fragments between the nodes.
-        "fragments": [f"iifgroup != {naming.POD_GROUP} {IS_MARKED} accept"],
-    }
-    if not exposed:
-        first["guard_in"] = [f"udp dport {PORT} {IS_MARKED} accept"]
-        first["guard_out"] = [
-            f"udp sport {SOURCE_PORTS[0]}-{SOURCE_PORTS[-1]} udp dport {PORT} accept",
-            *(f"{groups[f]} fib saddr type != local accept" for f in Family),
-        ]
-    added = {
-        "from_groups": [
-            *(f"{groups[f]} {HEADER[f]} saddr @remote{f} {MARK} accept" for f in Family),
-            "drop",
-        ],
-        "to_group": [
-            "ip protocol 2 goto reports",
-            "icmpv6 type { 131, 132, 143 } goto reports",
-            # A pod must not pose as the querier, router or neighbour of others.
-            "icmpv6 type 130-137 drop",
-            f"{_TO_ALL} ip saddr @universe4 jump to_all",
-            *(f"{groups[f]} {HEADER[f]} saddr @universe{f} {MARK}" for f in Family),
-        ],
-        "reports": [_limited(JOINS), f"{_log(REPORT)} drop"],
-        "to_all": [_limited(BROADCASTS), f"limit rate 1/second {_log(BROADCAST)}"],
-    }
-    for limit in LIMITS:
-        added[f"too_many_{limit}"] = [
-            f"update @{limit}_logged {{ iifname limit rate 1/second }} {_log(limit)}",
-            f"counter name {limit} drop",
-        ]
-    found = {name: ("", rules) for name, rules in added.items()} | chains
-    for name, rules in first.items():
-        hooked, former = chains[name]
-        # Packets of pods and tunnels leave `guard` by its first two rules.
-        at = 2 if name == "guard" else 0
-        found[name] = hooked, [*former[:at], *rules, *former[at:]]
-    return found
+def from_device() -> str:
+    """For `guard`: copies from other nodes."""
+    return f'iifname "{DEVICE}" goto from_groups'
+
+
+def from_pod() -> list[str]:
+    """For `from_pod`. Packets to a group return to it, for the test of their source."""
+    return [f"{TO_GROUP[f]} jump to_group" for f in Family]
+
+
+def fragments() -> str:
+    """For `fragments`. A full packet becomes two fragments between the nodes."""
+    return f"iifgroup != {naming.POD_GROUP} {IS_MARKED} accept"
+
+
+def inward() -> str:
+    """For `guard_in` of a host that is not exposed."""
+    return f"udp dport {PORT} {IS_MARKED} accept"
+
+
+def outward() -> list[str]:
+    """For `guard_out` of a host that is not exposed."""
+    return [
+        f"udp sport {SOURCE_PORTS[0]}-{SOURCE_PORTS[-1]} udp dport {PORT} accept",
+        *(f"{_GROUPS[f]} fib saddr type != local accept" for f in Family),
+    ]
+
+
+def chains(foreign_scopes: Iterable[str]) -> list[Chain]:
+    """The chains that those rules lead to. `foreign_scopes`: see `subnets`."""
+    return [
+        Chain("from_groups", _from_groups(foreign_scopes)),
+        Chain("to_group", _to_group()),
+        Chain("reports", [_limited(JOINS), f"{_log(REPORT)} drop"]),
+        Chain("to_all", [_limited(BROADCASTS), f"limit rate 1/second {_log(BROADCAST)}"]),
+        *(Chain(f"too_many_{limit}", _too_many(limit)) for limit in LIMITS),
+    ]
+
+
+def _from_groups(foreign_scopes: Iterable[str]) -> list[str]:
+    return [
+        *foreign_scopes,
+        *(f"{_GROUPS[f]} {HEADER[f]} saddr @remote{f} {MARK} accept" for f in Family),
+        "drop",
+    ]
+
+
+def _to_group() -> list[str]:
+    return [
+        "ip protocol 2 goto reports",
+        "icmpv6 type { 131, 132, 143 } goto reports",
+        # A pod must not pose as the querier, router or neighbour of others.
+        "icmpv6 type 130-137 drop",
+        f"{_TO_ALL} ip saddr @universe4 jump to_all",
+        *(f"{_GROUPS[f]} {HEADER[f]} saddr @universe{f} {MARK}" for f in Family),
+    ]
+
+
+def _too_many(limit: str) -> list[str]:
+    return [
+        f"update @{limit}_logged {{ iifname limit rate 1/second }} {_log(limit)}",
+        f"counter name {limit} drop",
+    ]
 
 
 def _limited(limit: str) -> str:

@@ -6,12 +6,13 @@ tunnel carries sources of the other range, and both nodes still see both directi
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from weave_model.prefix import Prefix
+from weave_model.prefix import Family, Prefix
+from weave_router.core.rules.chain import Chain
 from weave_router.core.rules.closed_ports import ALL_PORTS
-from weave_router.core.rules.expressions import HEADER, Chains, hook
+from weave_router.core.rules.expressions import HEADER, hook
 from weave_router.core.rules.wireguard import Encryption
 
 WEAVE_BRIDGE, FLANNEL_BRIDGE = BRIDGES = ("weave", "cni0")
@@ -35,61 +36,95 @@ class OldNetwork:
     direct: tuple[str, ...] = ()
 
 
-def with_rules(chains: Chains, old: OldNetwork, encryption: Encryption) -> Chains:
-    """The chains, changed so that old and new pods reach each other with their own addresses."""
-    if not old.ranges:
-        return chains
-    kept = [f"meta mark & {_MASQUERADE_MARK:#x} != 0 return", "fib saddr type local return"]
-    changed = {**chains, "keep_source": (hook("nat", "postrouting", _BEFORE_IPTABLES), kept)}
-    changed["to_old"] = hook("filter", "postrouting", _BEFORE_IPTABLES), []
+def chains(old: OldNetwork) -> Iterator[Chain]:
+    """With these and the rules below, old and new pods see the addresses of each other."""
+    if old.ranges:
+        before = "postrouting", _BEFORE_IPTABLES
+        yield Chain("keep_source", list(_keep_source(old)), hook("nat", *before))
+        yield Chain("to_old", list(_to_old(old)), hook("filter", *before))
+
+
+def forged_tunnels(old: OldNetwork) -> Iterator[str]:
+    """For `guard`. Inside the tunnel of the other network, the packet of a pod could have any
+    source."""
+    devices = _names([*BRIDGES, *old.tunnels])
+    for _, ip, f in _ranges(old):
+        yield f"udp dport {_OWN_PORTS} iifname {devices} {ip} saddr @peers{f} {_SPOOFED}"
+
+
+def from_tunnel(old: OldNetwork) -> Iterator[str]:
+    """For `from_tunnel`: packets of old pods of other nodes."""
+    for prefix, ip, f in _ranges(old):
+        yield f"{ip} saddr {prefix} {ip} daddr @local{f} goto fragments"
+        yield f"{ip} saddr {prefix} {ip} daddr @remote{f} goto transit"
+
+
+def from_elsewhere(old: OldNetwork) -> Iterator[str]:
+    """For `from_elsewhere`: packets of new pods of other nodes, to old pods."""
+    from_afar = _names([WEAVE_BRIDGE, *old.tunnels])
+    for prefix, ip, f in _ranges(old):
+        new_to_old = f"{ip} saddr @remote{f} {ip} daddr {prefix}"
+        # Not to the node itself, where a host port could lead a forged packet on to a new pod.
+        yield f"iifname {from_afar} {new_to_old} fib daddr type != local accept"
+
+
+def forged_sources(old: OldNetwork, encryption: Encryption) -> Iterator[str]:
+    """For `guard_fwd`. Policies take such a source for an old pod."""
+    elsewhere = f"iifname != {encryption.tunnels} iifname != {_all_devices(old)}"
+    for prefix, ip, f in _ranges(old):
+        yield f"{ip} saddr {prefix} {ip} daddr @universe{f} {elsewhere} {_SPOOFED}"
+
+
+def leaving(old: OldNetwork) -> list[str]:
+    """For `leaving`. On a bridge each old pod is a next hop, and would count against that limit."""
+    return [f"{ip} daddr {prefix} accept" for prefix, ip, _ in _ranges(old)]
+
+
+def guard_in(old: OldNetwork) -> list[str]:
+    """For `guard_in`: new pods cannot reach the old tunnel of this node."""
+    return [f"{_to_old_tunnel(f)} drop" for _, _, f in _ranges(old)]
+
+
+def mesh_in(old: OldNetwork) -> list[str]:
+    """For `mesh_in`: old pods cannot reach the mesh ports of this node."""
+    return [f"{ip} saddr {prefix} goto mesh_ports" for prefix, ip, _ in _ranges(old)]
+
+
+def new_out(old: OldNetwork) -> Iterator[str]:
+    """For `new_out`: the same two for the ports of peers."""
+    for prefix, ip, f in _ranges(old):
+        yield f"{_to_old_tunnel(f)} {ip} daddr @peers{f} drop"
+        yield f"{ip} saddr {prefix} {ip} daddr @peers{f} goto mesh_ports"
+
+
+def _keep_source(old: OldNetwork) -> Iterator[str]:
+    yield f"meta mark & {_MASQUERADE_MARK:#x} != 0 return"
+    yield "fib saddr type local return"
     for each in old.ranges:
         ip, new = HEADER[each.family], f"@universe{each.family}"
         # The first translation of a connection is final, so neither network masquerades it.
-        kept += [
-            f"{ip} saddr {source} {ip} daddr {target} snat {ip} to {ip} saddr"
-            for source, target in ((each, new), (new, each))
-        ]
-        for name, rules in _first_rules(each, old, encryption).items():
-            changed[name] = changed[name][0], [*rules, *changed[name][1]]
-    return changed
+        for source, target in ((each, new), (new, each)):
+            yield f"{ip} saddr {source} {ip} daddr {target} snat {ip} to {ip} saddr"
 
 
-def _first_rules(prefix: Prefix, old: OldNetwork, encryption: Encryption) -> dict[str, list[str]]:
-    f = prefix.family
-    source, target = f"{HEADER[f]} saddr", f"{HEADER[f]} daddr"
-    to_old_tunnel = f"udp dport {{ {_TUNNEL_PORTS} }} {source} @universe{f}"
-    old_to_new = f"{source} {prefix} {target} @universe{f}"
-    new_to_old = f"{source} @remote{f} {target} {prefix}"
-    devices = [*BRIDGES, *old.tunnels]
-    from_afar, or_direct = _names([WEAVE_BRIDGE, *old.tunnels]), _names([*devices, *old.direct])
-    return {
-        "from_tunnel": [
-            f"{source} {prefix} {target} @local{f} goto fragments",
-            f"{source} {prefix} {target} @remote{f} goto transit",
-        ],
-        # Not to the node itself, where a host port could lead a forged packet on to a new pod.
-        "from_elsewhere": [f"iifname {from_afar} {new_to_old} fib daddr type != local accept"],
-        # Policies take such a source for an old pod.
-        "guard_fwd": [
-            f"{old_to_new} iifname != {encryption.tunnels} iifname != {or_direct} {_SPOOFED}"
-        ],
-        # Without the old network's route they would take the default route, unencrypted.
-        "to_old": [
-            f'{target} {prefix} {source} @universe{f} oif != "lo" oifname != {or_direct} drop'
-        ],
-        # On a bridge each old pod is a next hop, and would count against that limit.
-        "leaving": [f"{target} {prefix} accept"],
-        # Inside the tunnel of the other network, the packet of a pod could have any source.
-        "guard": [
-            f"udp dport {_OWN_PORTS} iifname {_names(devices)} {source} @peers{f} {_SPOOFED}"
-        ],
-        "guard_in": [f"{to_old_tunnel} drop"],
-        "mesh_in": [f"{source} {prefix} goto mesh_ports"],
-        "new_out": [
-            f"{to_old_tunnel} {target} @peers{f} drop",
-            f"{source} {prefix} {target} @peers{f} goto mesh_ports",
-        ],
-    }
+def _to_old(old: OldNetwork) -> Iterator[str]:
+    """Without the old network's route, packets would take the default route, unencrypted."""
+    elsewhere = f'oif != "lo" oifname != {_all_devices(old)}'
+    for prefix, ip, f in _ranges(old):
+        yield f"{ip} daddr {prefix} {ip} saddr @universe{f} {elsewhere} drop"
+
+
+def _ranges(old: OldNetwork) -> list[tuple[Prefix, str, Family]]:
+    """Each range with its header and family, in the order of their rules."""
+    return [(each, HEADER[each.family], each.family) for each in reversed(old.ranges)]
+
+
+def _to_old_tunnel(family: Family) -> str:
+    return f"udp dport {{ {_TUNNEL_PORTS} }} {HEADER[family]} saddr @universe{family}"
+
+
+def _all_devices(old: OldNetwork) -> str:
+    return _names([*BRIDGES, *old.tunnels, *old.direct])
 
 
 def _names(devices: Iterable[str]) -> str:

@@ -9,41 +9,37 @@ from collections.abc import Iterable
 
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
-from weave_router.core.rules import spare_port
+from weave_router.core.rules import multicast, old_network, spare_port, unmasqueraded
+from weave_router.core.rules.chain import Chain, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, Chains, hook
+from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, hook
+from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption, datagrams, from_spare_port
 
-# Before the kernel reassembles fragments (-400), which it does for each packet that it tracks.
+# Before the kernel reassembles fragments (-400), which it does for each packet that it tracks
+# (-200).
 _BEFORE_REASSEMBLY = -450
 
 
-def chains(encryption: Encryption) -> Chains:
+def chains(options: RulesetOptions) -> list[Chain]:
     """One chain for each kind of device, and the one that leads there."""
-    return {
-        "from_pod": ("", _from_pod()),
-        "transit": ("", _transit(encryption)),
-        "from_tunnel": ("", _from_tunnel()),
-        "from_elsewhere": ("", _from_elsewhere()),
-        "guard": (hook("filter", "prerouting", _BEFORE_REASSEMBLY), _guard(encryption)),
-    }
-
-
-def from_gateways(gateways: Iterable[tuple[str, Prefix]]) -> list[str]:
-    """Rules of `from_pod` for links with further networks. None may send as a pod or a node."""
-    rules = []
-    for link, network in gateways:
-        source, f = f"{HEADER[network.family]} saddr", network.family
-        foreign = f"{source} != @universe{f} {source} != @peers{f} fib saddr type != local"
-        rules.append(f'iifname "{link}" {source} {network} {foreign} goto fragments')
-    return sorted(rules)
-
-
-def _guard(encryption: Encryption) -> list[str]:
     return [
+        Chain("from_pod", _from_pod(options)),
+        Chain("transit", _transit(options.encryption)),
+        Chain("from_tunnel", _from_tunnel(options)),
+        Chain("from_elsewhere", _from_elsewhere(options)),
+        Chain("guard", _guard(options), hook("filter", "prerouting", _BEFORE_REASSEMBLY)),
+    ]
+
+
+def _guard(options: RulesetOptions) -> list[str]:
+    encryption = options.encryption
+    return [
+        *old_network.forged_tunnels(options.old),
         f"iifgroup {naming.POD_GROUP} goto from_pod",
         f"iifgroup {naming.TUNNEL_GROUP} goto from_tunnel",
-        *([f"iifname {encryption.names} goto from_wireguard"] if encryption.devices else []),
+        *when(options.multicast, multicast.from_device()),
+        *when(encryption.devices, f"iifname {encryption.names} goto from_wireguard"),
         spare_port.to_trial(),
         *datagrams(encryption, "saddr != @universe"),
         # A fragment has no port. A tracked and an untracked fragment could never be reassembled.
@@ -53,24 +49,41 @@ def _guard(encryption: Encryption) -> list[str]:
             for f in Family
         ),
         spare_port.to_spare_port(),
-        *(from_spare_port() if encryption.devices else []),
+        *when(encryption.devices, *from_spare_port()),
         *(f"{HEADER[f]} saddr @universe{f} goto from_elsewhere" for f in Family),
+        *unmasqueraded.entering(options.unmasqueraded),
     ]
 
 
-def _from_pod() -> list[str]:
+def _from_pod(options: RulesetOptions) -> list[str]:
+    """Only packets with a binding pass."""
     bound = {f: f"iifname . ether saddr . {HEADER[f]} saddr @bindings{f}" for f in Family}
     return [
+        *when(options.multicast, *multicast.from_pod()),
         *(f"{WHOLE[f]} {bound[f]} accept" for f in Family),
         *(f"{bound[f]} goto fragments" for f in Family),
         # Every IPv6 stack sends these on its link from time to time. They are not spoofed.
         "ip6 saddr { ::, fe80::/10 } drop",
+        *_from_gateways(options.gateways),
         "counter name spoofed drop",
     ]
 
 
-def _from_tunnel() -> list[str]:
+def _from_gateways(gateways: Iterable[tuple[str, Prefix]]) -> list[str]:
+    """Rules for links with further networks. None may send as a pod or a node."""
+    rules = []
+    for link, network in gateways:
+        source, f = f"{HEADER[network.family]} saddr", network.family
+        foreign = f"{source} != @universe{f} {source} != @peers{f} fib saddr type != local"
+        rules.append(f'iifname "{link}" {source} {network} {foreign} goto fragments')
+    return sorted(rules)
+
+
+def _from_tunnel(options: RulesetOptions) -> list[str]:
+    """Only packets from blocks of other peers to pods pass."""
     return [
+        *old_network.from_tunnel(options.old),
+        *unmasqueraded.arriving(options.unmasqueraded),
         # The rules below accept these packets, too. Nearly all packets are for pods of this node.
         *(
             f"{WHOLE[f]} {HEADER[f]} saddr @remote{f} {HEADER[f]} daddr @local{f} accept"
@@ -86,6 +99,8 @@ def _from_tunnel() -> list[str]:
 
 
 def _transit(encryption: Encryption) -> list[str]:
+    """Packets that go on to another peer are not tracked, or `ct state invalid drop` of kube-proxy
+    would break TCP on asymmetric relay paths. They are not relayed a second time."""
     return [
         # Untracked packets do not reach `new_from`.
         f"iifname != {encryption.tunnels} drop",
@@ -95,9 +110,10 @@ def _transit(encryption: Encryption) -> list[str]:
     ]
 
 
-def _from_elsewhere() -> list[str]:
+def _from_elsewhere(options: RulesetOptions) -> list[str]:
     """Packets with a pod's address as source that come from neither a pod nor a tunnel."""
     return [
+        *old_network.from_elsewhere(options.old),
         *(f"{HEADER[f]} saddr @direct{f} accept" for f in Family),
         # The host's own packets, and networks of the host inside the range.
         "fib saddr . iif oif exists accept",

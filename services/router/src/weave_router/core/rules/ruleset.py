@@ -1,41 +1,13 @@
 """The nftables table `inet weave`: its text, and updates of the elements in its sets.
 
-The guard (-450) runs before the kernel reassembles fragments (-400) and tracks packets (-200).
+`chains` lists all chains. One function lists the rules of each from top to bottom, and a feature
+only supplies rules to it. services/router/tests/golden has the finished text.
 
-| hook        | chain     | purpose                                                               |
-|-------------|-----------|-----------------------------------------------------------------------|
-| prerouting  | guard     | From a pod: only packets with a binding pass. From a tunnel: only     |
-|             |           | packets from blocks of other peers to pods pass. Packets that go on   |
-|             |           | to another peer are not tracked, or `ct state invalid drop` of        |
-|             |           | kube-proxy would break TCP on asymmetric relay paths. They are not    |
-|             |           | relayed a second time. From any other device: no packet with a pod's  |
-|             |           | address as source passes. Fragments have a limit (`limits`).          |
-| input       | guard_in  | Pods cannot reach this node's mesh and tunnel ports (after DNAT) or   |
-|             |           | its loopback device. Only known peers may send tunnel packets.        |
-| forward     | guard_fwd | Packets that leave the overlay from a pod must belong to a            |
-|             |           | connection. Each pod may use only a few new next hops per second      |
-|             |           | (`limits`). Only VXLAN and trials of peers pass to the ports of the   |
-|             |           | mesh on a host. This holds for answers, too.                          |
-| output      | guard_out | No redirects. They would tell pods on the same node to send to each   |
-|             |           | other directly.                                                       |
-| prerouting  | new_from  | A device whose group and name do not match cannot open a connection.  |
-|             |           | Others could pass for ours, or ours for others.                        |
-| postrouting | new_out   | Pods cannot reach the mesh and tunnel ports of other peers (after     |
-|             |           | DNAT), or these ports outside the universe. Masqueraded, such packets |
-|             |           | would come from a peer. So no other container reaches a tunnel port.  |
-| postrouting | masquer-  | Only if a process encrypts. No masqueraded packet enters the tunnel.  |
-|             | aded      |                                                                       |
-| forward,    | marks,    | Only if a foreign forward chain drops by policy.                      |
-| postrouting | unmark    |                                                                       |
-| postrouting | last_nat  | Masquerades packets from pods to the outside of the universe. Also    |
-|             |           | masquerades packets that enter the overlay with a source outside the  |
-|             |           | universe, so that the answer returns through the overlay.             |
-
-Each packet passes some of the first three chains. So each of these first tests what decides about
-most packets (their origin, a port, a protocol), and the other tests are in separate chains. Faults
-that only address translation can cause on the way through are tested once per connection
-(docs/adr/0012). Tunnel packets between peers are not tracked, since nothing could be known of them
-except their sender.
+Each packet passes some of `guard`, `guard_in` and `guard_fwd`. So each of these first tests what
+decides about most packets (their origin, a port, a protocol), and the other tests are in separate
+chains. Faults that only address translation can cause on the way through are tested once per
+connection (docs/adr/0012). Tunnel packets between peers are not tracked, since nothing could be
+known of them except their sender.
 
 The table is replaced in one transaction, so no packet passes without its rules.
 """
@@ -43,36 +15,33 @@ The table is replaced in one transaction, so no packet passes without its rules.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 
 from weave_model.prefix import Family, Prefix, format_address
-from weave_router.core import naming
 from weave_router.core import state as kernel_state
 from weave_router.core.rules import (
+    fast_path,
     guards,
     limits,
     multicast,
     old_network,
     origins,
+    spare_port,
     subnets,
     unmasqueraded,
+    wireguard,
 )
-from weave_router.core.rules.expressions import (
-    HEADER,
-    PODS,
-    PROBE_PODS,
-    PROBES,
-    TUNNELS,
-    Chains,
-    hook,
-)
-from weave_router.core.rules.old_network import OldNetwork
+from weave_router.core.rules.chain import Chain, PortChange, when
+from weave_router.core.rules.expressions import HEADER, PODS, PROBE_PODS, PROBES, TUNNELS, hook
+from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import Binding, Element
 
+__all__ = ["RulesetOptions"]
+
 MAIN_TABLE = kernel_state.MAIN_TABLE
 TABLE = "inet weave"
-# The bits of the packet mark that we use are these and ACCEPTED. kube-proxy uses others.
+# The bits of the packet mark that we use are these and `fast_path.ACCEPTED`. kube-proxy uses
+# others.
 MARK = 0x00100000
 # The bit for each number of shared foreign chains that a packet is in (`catch_all`).
 LEVEL_MARKS = (MARK, 0x00400000, 0x00800000)
@@ -80,26 +49,10 @@ MARK_PRIORITY = -90
 # The first chain that translates a connection decides, so ours comes after those of the host. The
 # number only orders chains of type nat. A chain cannot change its priority without a new name.
 _LAST_NAT = 1_000_000
-# Marks packets of connections that the programs of the fast path may store (services/router/bpf).
-ACCEPTED = 0x00200000
-# On the fast path, connection tracking may see data and not its acknowledgement. Then it would
-# forget the connection after 5 idle minutes, and a connection through a Service would break. The
-# number is the time for acknowledged data, the default of Linux.
-PATIENCE = [
-    f"ct timeout patient{f} {{ protocol tcp; l3proto {HEADER[f]}; policy = {{ unack : 432000 }}; }}"
-    for f in Family
-]
 # Identifies our rule in a foreign chain.
 FOREIGN_COMMENT = "weave-net: forward overlay packets"
 # Two addresses per family for each peer that a mesh can have. This takes 512 KiB of kernel memory.
 MAX_PEER_ADDRESSES = 32_768
-# The groups of devices between which the fast path works.
-_OURS = f"{{ {naming.POD_GROUP}, {naming.TUNNEL_GROUP} }}"
-_BETWEEN_OURS = f"iifgroup {_OURS} oifgroup {_OURS}"
-_DIRECT = (
-    f"iifgroup {naming.POD_GROUP} ip daddr @direct4",
-    f"oifgroup {naming.POD_GROUP} ip saddr @direct4",
-)
 _ADDRESS_TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
 # The declaration of each set. Interval sets hold prefixes, the others single addresses.
 SETS: Mapping[str, str] = {
@@ -122,35 +75,43 @@ SETS: Mapping[str, str] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class RulesetOptions:
-    """Options that change the rules themselves, not the elements of sets."""
+class _Body(str):
+    """The text of a table, together with that for a kernel that lets no rule change a port."""
 
-    exposed: bool = True
-    no_masq_local: bool = True
-    mark_forwarded: bool = False
-    encryption: Encryption = field(default_factory=Encryption)
-    fast_path: bool = False
-    multicast: bool = False
-    unmasqueraded: tuple[Prefix, ...] = ()
-    old: OldNetwork = field(default_factory=OldNetwork)
-    # The link of a pod, and a further network that it may send for.
-    gateways: frozenset[tuple[str, Prefix]] = frozenset()
-    # The link of a pod, and a subnet that isolates it.
-    subnets: frozenset[tuple[str, Prefix]] = frozenset()
-    direct: bool = False
+    __slots__ = ("plain",)
+    plain: str
+
+
+def chains(options: RulesetOptions) -> list[Chain]:
+    """All chains of the table. Their order here means nothing to a packet."""
+    encryption = options.encryption
+    return [
+        *(multicast.chains(subnets.foreign_scopes(options.subnets)) if options.multicast else ()),
+        *unmasqueraded.chains(options.unmasqueraded),
+        *wireguard.chains(encryption),
+        *limits.chains(options),
+        *origins.chains(options),
+        *spare_port.chains(encryption),
+        *guards.chains(options),
+        *subnets.chains(options.subnets),
+        *old_network.chains(options.old),
+        _last_nat(options),
+        *(_marking(encryption) if options.mark_forwarded else ()),
+    ]
 
 
 def text(options: RulesetOptions) -> str:
     """The table's body in the syntax of nft: sets, counters, then chains with their rules."""
     declared = {**SETS, **limits.SETS, **(multicast.SETS if options.multicast else {})}
-    lines = [f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()]
-    lines += [f"counter {name} {{ }}" for name in limits.COUNTERS]
-    if options.fast_path:
-        lines += PATIENCE
-    for chain, (hooked, rules) in _chains(options).items():
-        lines += [f"chain {chain} {{", *([hooked] if hooked else []), *rules, "}"]
-    return "\n".join(lines) + "\n"
+    lines = [
+        *(f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()),
+        *(f"counter {name} {{ }}" for name in limits.COUNTERS),
+        *when(options.fast_path, *fast_path.PATIENCE),
+        *(line for chain in chains(options) for line in chain.lines()),
+    ]
+    body = _Body("\n".join(lines) + "\n")
+    body.plain = "\n".join(line for line in lines if not isinstance(line, PortChange)) + "\n"
+    return body
 
 
 def replacement(body: str, existing_chains: Iterable[str]) -> str:
@@ -166,8 +127,8 @@ def replacement(body: str, existing_chains: Iterable[str]) -> str:
 
 
 def without_port_changes(body: str) -> str:
-    """A table's text without the rules that lead packets to and from the spare port."""
-    return "".join(line for line in body.splitlines(keepends=True) if "port set " not in line)
+    """The result of `text` without the rules that lead packets to and from the spare port."""
+    return body.plain if isinstance(body, _Body) else body
 
 
 def chain_names(body: str) -> list[str]:
@@ -205,50 +166,28 @@ def element_text(element: Element) -> str:
     return _bare(element) if element.is_host else str(element)
 
 
-def _chains(options: RulesetOptions) -> Chains:
-    chains = guards.chains(exposed=options.exposed, encryption=options.encryption)
-    # Before the last rule, which drops.
-    chains["from_pod"][1][-1:-1] = origins.from_gateways(options.gateways)
-    if options.fast_path:
-        forward = chains["guard_fwd"][1]
-        for way in _DIRECT if options.direct else ():
-            # Before the last rule, which ends the chain for packets to the uplink.
-            forward[-1:-1] = _for_fast_path(way, [Family.IPV4])
-        forward.extend(_for_fast_path(_BETWEEN_OURS, Family))
-    chains = unmasqueraded.with_guards(chains, options.unmasqueraded)
-    if options.multicast:
-        chains = multicast.with_guards(chains, exposed=options.exposed)
-    chains = subnets.with_guards(chains, options.subnets)
-    chains = old_network.with_rules(chains, options.old, options.encryption)
-    chains["last_nat"] = (hook("nat", "postrouting", _LAST_NAT), _nat(options))
-    if options.mark_forwarded:
-        chains |= _marking(options.encryption)
-    return chains
-
-
-def _nat(options: RulesetOptions) -> list[str]:
-    rules = [f"oifname {TUNNELS} {PROBES} return"]
-    # The router's own pods have the same addresses on every node.
-    rules += [f"iifname {PROBE_PODS} oifname != {PODS} masquerade fully-random"]
-    rules += unmasqueraded.exceptions(options.unmasqueraded)
-    rules += [
-        f"{HEADER[f]} saddr @local{f} {HEADER[f]} daddr != @universe{f} masquerade fully-random"
-        for f in Family
-    ]
-    rules += [
-        f"oifname {options.encryption.tunnels} {HEADER[f]} saddr != @universe{f} "
-        "masquerade fully-random"
-        for f in Family
-    ]
-    if not options.no_masq_local:
-        rules += [
-            f"oifname {PODS} {HEADER[f]} saddr != @universe{f} masquerade fully-random"
+def _last_nat(options: RulesetOptions) -> Chain:
+    """Masquerades packets from pods to the outside of the universe. Also masquerades packets that
+    enter the overlay from outside, so that the answer returns through the overlay."""
+    masquerade = "masquerade fully-random"
+    from_outside = [f"{HEADER[f]} saddr != @universe{f} {masquerade}" for f in Family]
+    rules = [
+        f"oifname {TUNNELS} {PROBES} return",
+        # The router's own pods have the same addresses on every node.
+        f"iifname {PROBE_PODS} oifname != {PODS} {masquerade}",
+        *unmasqueraded.exceptions(options.unmasqueraded),
+        *(
+            f"{HEADER[f]} saddr @local{f} {HEADER[f]} daddr != @universe{f} {masquerade}"
             for f in Family
-        ]
-    return rules
+        ),
+        *(f"oifname {options.encryption.tunnels} {rule}" for rule in from_outside),
+        *when(not options.no_masq_local, *(f"oifname {PODS} {rule}" for rule in from_outside)),
+    ]
+    return Chain("last_nat", rules, hook("nat", "postrouting", _LAST_NAT))
 
 
-def _marking(encryption: Encryption) -> Chains:
+def _marking(encryption: Encryption) -> list[Chain]:
+    """Only if a foreign forward chain drops by policy: our rule in it asks for the mark."""
     ours = f"meta mark set meta mark or {MARK:#010x}"
     cleared = f"meta mark set meta mark and {0xFFFFFFFF ^ sum(LEVEL_MARKS):#010x}"
     marks = [
@@ -256,35 +195,11 @@ def _marking(encryption: Encryption) -> Chains:
         for direction in ("iifname", "oifname")
         for devices in (PODS, encryption.tunnels)
     ]
-    return {
-        "marks": (hook("filter", "forward", MARK_PRIORITY), marks),
-        # The bit must not stay when the packet enters the tunnel or the rules of another table.
-        "unmark": (
-            hook("filter", "postrouting", 101),
-            [f"meta mark and {MARK:#010x} == {MARK:#010x} {cleared}"],
-        ),
-    }
-
-
-def _for_fast_path(way: str, families: Iterable[Family]) -> list[str]:
-    return [*_accepted(way), *_patient(way, families)]
-
-
-def _accepted(way: str) -> list[str]:
-    """Marks packets between pods whose connection has answers and no other treatment. A packet that
-    another chain drops later does not reach the programs."""
-    # linux/netfilter/nf_conntrack_common.h: assured, but no changed source, sequence or helper.
-    status = "ct status & (assured | snat | 0x40 | 0x2000) == assured"
-    mark = f"meta mark set meta mark or {ACCEPTED:#010x}"
-    # The cheap tests come first. They end the rule for packets that the programs cannot store.
-    return [f"{status} ct state established {way} {mark}"]
-
-
-def _patient(way: str, families: Iterable[Family]) -> list[str]:
-    """Gives new connections that may take the fast path the times of `PATIENCE`."""
-    ours = f"meta l4proto tcp {way}"
+    unmark = [f"meta mark and {MARK:#010x} == {MARK:#010x} {cleared}"]
     return [
-        f'ct state new meta nfproto ipv{f} {ours} ct timeout set "patient{f}"' for f in families
+        Chain("marks", marks, hook("filter", "forward", MARK_PRIORITY)),
+        # The bit must not stay when the packet enters the tunnel or the rules of another table.
+        Chain("unmark", unmark, hook("filter", "postrouting", 101)),
     ]
 
 

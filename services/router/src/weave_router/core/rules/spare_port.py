@@ -6,7 +6,10 @@ chains see the usual port.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from weave_model.prefix import Family
+from weave_router.core.rules.chain import Chain, PortChange, when
 from weave_router.core.rules.closed_ports import (
     ALL_PORTS,
     SPARE_PORT,
@@ -14,7 +17,7 @@ from weave_router.core.rules.closed_ports import (
     UDP,
     WIREGUARD_PORTS,
 )
-from weave_router.core.rules.expressions import HEADER, WHOLE, Chains
+from weave_router.core.rules.expressions import HEADER, WHOLE
 from weave_router.core.rules.wireguard import IS_WIREGUARD, Encryption
 
 # The first bytes of a trial's datagram. Those of VXLAN and WireGuard have three zero bytes.
@@ -31,9 +34,9 @@ _WHOLE = WHOLE | {Family.IPV6: f"ip6 nexthdr {UDP}"}
 _TRIAL_LIMIT = "limit rate 1000/second burst 200 packets"
 
 
-def chains(encryption: Encryption) -> Chains:
+def chains(encryption: Encryption) -> list[Chain]:
     """The chains that `guard` leads to."""
-    return {"trial": ("", _trial()), "spare_port": ("", _spare_port(encryption))}
+    return [Chain("trial", _trial()), Chain("spare_port", _spare_port(encryption))]
 
 
 def to_trial() -> str:
@@ -62,25 +65,32 @@ def outward(encryption: Encryption) -> list[str]:
 
 def _trial() -> list[str]:
     """Leads a trial to the socket of the router. The tested port belongs to a tunnel."""
-    return [
-        f"{HEADER[f]} saddr @spare{f} fib daddr type local udp dport set {SPARE_PORT} accept"
-        for f in Family
-    ]
+    moved = f"fib daddr type local udp dport set {SPARE_PORT} accept"
+    return [PortChange(f"{HEADER[f]} saddr @spare{f} {moved}") for f in Family]
 
 
 def _spare_port(encryption: Encryption) -> list[str]:
-    rules = []
-    if not encryption.refuses_clear:
-        for f in Family:
-            allowed = f"udp dport {SPARE_PORT} {IS_VXLAN} {HEADER[f]} saddr @spare{f}"
-            moved = f"udp dport set {TUNNEL_PORT}"
-            # A tracked and an untracked fragment could never be reassembled.
-            rules += [f"{allowed} {_WHOLE[f]} {moved} notrack accept", f"{allowed} {moved} accept"]
-    if encryption.devices:
-        # The source port stays. So WireGuard answers to the usual port, whatever the peer does.
-        rules += [
+    return [
+        *when(not encryption.refuses_clear, *_to_tunnel_port()),
+        *when(encryption.devices, *_to_wireguard_ports()),
+    ]
+
+
+def _to_tunnel_port() -> Iterator[str]:
+    for f in Family:
+        allowed = f"udp dport {SPARE_PORT} {IS_VXLAN} {HEADER[f]} saddr @spare{f}"
+        moved = f"udp dport set {TUNNEL_PORT}"
+        # A tracked and an untracked fragment could never be reassembled.
+        yield PortChange(f"{allowed} {_WHOLE[f]} {moved} notrack accept")
+        yield PortChange(f"{allowed} {moved} accept")
+
+
+def _to_wireguard_ports() -> list[str]:
+    # The source port stays. So WireGuard answers to the usual port, whatever the peer does.
+    return [
+        PortChange(
             f"udp sport {port} {IS_WIREGUARD} {HEADER[f]} saddr @reopened{f} udp dport set {port}"
-            for f in Family
-            for port in WIREGUARD_PORTS
-        ]
-    return rules
+        )
+        for f in Family
+        for port in WIREGUARD_PORTS
+    ]

@@ -6,44 +6,59 @@ a TTL of its own, and a node without that subnet drops it.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.rules import multicast
-from weave_router.core.rules.expressions import HEADER, Chains, hook
+from weave_router.core.rules.chain import Chain
+from weave_router.core.rules.expressions import HEADER, hook
 
 _TTL = {Family.IPV4: "ip ttl", Family.IPV6: "ip6 hoplimit"}
 _SCOPED = 1
 
+# The link of a pod, and a subnet that isolates it.
+Members = Collection[tuple[str, Prefix]]
 
-def with_guards(chains: Chains, members: Collection[tuple[str, Prefix]]) -> Chains:
-    """The chains with the rules for these links and their subnets."""
-    subnets, found = sorted({subnet for _, subnet in members}), dict(chains)
-    if "from_groups" in chains:
-        scopes = [_foreign_scope(family, subnets) for family in Family]
-        found["from_groups"] = "", [*scopes, *chains["from_groups"][1]]
-    if not members:
-        return found
-    # ICMP errors, such as those about the MTU, may come from any node.
-    sent, delivered = [], ["meta l4proto { 1, 58 } ct state related accept"]
-    for subnet in subnets:
+
+def chains(members: Members) -> Iterator[Chain]:
+    """The chains that isolate these links. Without members there are none."""
+    if members:
+        yield Chain("from_subnet", list(_from_subnet(members)), hook("filter", "forward", -290))
+        # Copies of multicast do not pass the forward hook.
+        yield Chain("to_subnet", list(_to_subnet(members)), hook("filter", "postrouting", -290))
+
+
+def foreign_scopes(members: Members) -> Iterator[str]:
+    """For `from_groups`: drops multicast from subnets that this node does not have."""
+    for f in Family:
+        others = (f"{HEADER[f]} saddr != {each}" for each in _links(members) if each.family is f)
+        yield " ".join([f"{_TTL[f]} {_SCOPED}", *others, "drop"])
+
+
+def _from_subnet(members: Members) -> Iterator[str]:
+    for subnet, links in _links(members).items():
         f, ip = subnet.family, HEADER[subnet.family]
-        links = ", ".join(sorted(f'"{link}"' for link, its in members if its == subnet))
+        yield f"iifname {links} {ip} daddr @universe{f} {ip} daddr != {subnet} drop"
+
+
+def _to_subnet(members: Members) -> Iterator[str]:
+    # ICMP errors, such as those about the MTU, may come from any node.
+    yield "meta l4proto { 1, 58 } ct state related accept"
+    for subnet, links in _links(members).items():
+        f, ip = subnet.family, HEADER[subnet.family]
         other_source = f"{ip} saddr @universe{f} {ip} saddr != {subnet} fib saddr type != local"
         copy = f"{ip} saddr {subnet} {multicast.TO_GROUP[f]}"
-        sent += [f"iifname {{ {links} }} {ip} daddr @universe{f} {ip} daddr != {subnet} drop"]
-        delivered += [
-            f"oifname {{ {links} }} {other_source} drop",
-            f"{copy} oifgroup {naming.POD_GROUP} oifname != {{ {links} }} drop",
-            f'{copy} oifname "{multicast.DEVICE}" {_TTL[f]} set {_SCOPED}',
-        ]
-    found["from_subnet"] = hook("filter", "forward", -290), sent
-    # Copies of multicast do not pass the forward hook.
-    found["to_subnet"] = hook("filter", "postrouting", -290), delivered
-    return found
+        yield f"oifname {links} {other_source} drop"
+        yield f"{copy} oifgroup {naming.POD_GROUP} oifname != {links} drop"
+        yield f'{copy} oifname "{multicast.DEVICE}" {_TTL[f]} set {_SCOPED}'
 
 
-def _foreign_scope(family: Family, subnets: Collection[Prefix]) -> str:
-    others = (f"{HEADER[family]} saddr != {each}" for each in subnets if each.family is family)
-    return " ".join([f"{_TTL[family]} {_SCOPED}", *others, "drop"])
+def _links(members: Members) -> dict[Prefix, str]:
+    """The subnets in order, each with its links in the syntax of nft."""
+    return {
+        subnet: "{ "
+        + ", ".join(sorted(f'"{link}"' for link, its in members if its == subnet))
+        + " }"
+        for subnet in sorted({subnet for _, subnet in members})
+    }

@@ -8,11 +8,12 @@ The addresses of peers are no exception, because other rules trust packets with 
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from weave_model.prefix import Family, Prefix, coalesce
+from weave_router.core.rules.chain import Chain
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.core.rules.expressions import HEADER, PODS, Chains
+from weave_router.core.rules.expressions import HEADER, PODS
 
 
 def exceptions(networks: Collection[Prefix]) -> list[str]:
@@ -24,23 +25,24 @@ def exceptions(networks: Collection[Prefix]) -> list[str]:
     ]
 
 
-def with_guards(chains: Chains, networks: Collection[Prefix]) -> Chains:
-    """The guard chains, changed so that packets from these networks pass between nodes."""
-    if not networks:
-        return chains
-    entering, arriving = [], []
+def entering(networks: Collection[Prefix]) -> Iterator[str]:
+    """For `guard`: packets from these networks go on to pods of other nodes."""
     for f, match in _matches(networks, "saddr").items():
-        entering.append(f"{match} {HEADER[f]} daddr @remote{f} goto routed")
-        arriving.append(f"{match} {HEADER[f]} daddr @local{f} goto fragments")
-        arriving.append(f"{match} {HEADER[f]} daddr @remote{f} goto transit")
-    hooked, guard = chains["guard"]
-    return {
+        yield f"{match} {HEADER[f]} daddr @remote{f} goto routed"
+
+
+def arriving(networks: Collection[Prefix]) -> Iterator[str]:
+    """For `from_tunnel`: packets from these networks that another node has handed on."""
+    for f, match in _matches(networks, "saddr").items():
+        yield f"{match} {HEADER[f]} daddr @local{f} goto fragments"
+        yield f"{match} {HEADER[f]} daddr @remote{f} goto transit"
+
+
+def chains(networks: Collection[Prefix]) -> Iterator[Chain]:
+    """The chain that `entering` leads to."""
+    if networks:
         # The rules against forged tunnel packets need tracking.
-        "routed": ("", [f"udp dport {TUNNEL_PORT} accept", "notrack"]),
-        **chains,
-        "guard": (hooked, [*guard, *entering]),
-        "from_tunnel": ("", [*arriving, *chains["from_tunnel"][1]]),
-    }
+        yield Chain("routed", [f"udp dport {TUNNEL_PORT} accept", "notrack"])
 
 
 def _matches(networks: Collection[Prefix], end: str) -> dict[Family, str]:

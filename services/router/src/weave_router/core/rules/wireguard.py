@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.rules.chain import Chain, PortChange
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT, WIREGUARD_PORTS
-from weave_router.core.rules.expressions import HEADER, Chains, hook
+from weave_router.core.rules.expressions import HEADER, hook
 
 _AFTER_NAT = 150
 # A message begins with its type and three zero bytes. The header of UDP has 64 bits.
@@ -53,17 +55,15 @@ class Encryption:
         return "{ " + ", ".join(f'"{name}"' for name in (*naming.VXLAN.values(), *inner)) + " }"
 
 
-def chains(encryption: Encryption) -> Chains:
+def chains(encryption: Encryption) -> Iterator[Chain]:
     """The chains that other nodes do not need."""
-    found: Chains = {}
     if encryption.devices:
-        found["from_wireguard"] = "", _from_wireguard()
+        yield Chain("from_wireguard", _from_wireguard())
     after_nat = hook("filter", "postrouting", _AFTER_NAT)
     if encryption.is_process and encryption.devices:
-        found["masqueraded"] = after_nat, _masqueraded(encryption)
+        yield Chain("masqueraded", _masqueraded(encryption), after_nat)
     if encryption.refuses_clear:
-        found["guard_clear"] = after_nat, _guard_clear(encryption)
-    return found
+        yield Chain("guard_clear", _guard_clear(encryption), after_nat)
 
 
 def datagrams(encryption: Encryption, address: str) -> list[str]:
@@ -80,8 +80,10 @@ def from_spare_port() -> list[str]:
     """Leads packets to the device that would get them from its own port. Their source becomes the
     spare port, so WireGuard answers to that of the other node."""
     return [
-        f"udp dport {SPARE_PORT} udp sport {port} {IS_WIREGUARD} "
-        f"{HEADER[f]} saddr @peers{f} udp sport set {SPARE_PORT} udp dport set {port}"
+        PortChange(
+            f"udp dport {SPARE_PORT} udp sport {port} {IS_WIREGUARD} "
+            f"{HEADER[f]} saddr @peers{f} udp sport set {SPARE_PORT} udp dport set {port}"
+        )
         for f in Family
         for port in WIREGUARD_PORTS
     ]

@@ -15,7 +15,7 @@ from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
 from weave_router.core.planner.flow_cache import PAUSED, FlowCache, Found
 from weave_router.core.planner.switches import TRACKING
-from weave_router.core.rules.ruleset import PATIENCE
+from weave_router.core.rules.fast_path import PATIENCE
 from weave_router.kernel import sysctl
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables

@@ -12,7 +12,7 @@ import struct
 import time
 from dataclasses import replace
 
-from weave_router.core.rules.ruleset import ACCEPTED
+from weave_router.core.rules.fast_path import ACCEPTED
 from weave_router.kernel.flow_cache import layout
 from weave_router.kernel.flow_cache.layout import FIRST, HOPS, Config, Connection
 from weave_router.kernel.flow_cache.library import Library, Loaded

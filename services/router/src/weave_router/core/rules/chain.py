@@ -1,0 +1,29 @@
+"""Chains and rules of nftables, and their text."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class PortChange(str):
+    """A rule that changes a port. Some kernels refuse it, and then the table goes without it."""
+
+    __slots__ = ()
+
+
+class Chain(NamedTuple):
+    """Rules from top to bottom. Without `hook`, only other rules lead to it."""
+
+    name: str
+    rules: Sequence[str]
+    hook: str = ""
+
+    def lines(self) -> list[str]:
+        """The chain in the syntax of nft."""
+        return [f"chain {self.name} {{", *([self.hook] if self.hook else []), *self.rules, "}"]
+
+
+def when(condition: object, *rules: str) -> Sequence[str]:
+    """These rules if the condition is true, otherwise none."""
+    return rules if condition else ()

@@ -1,0 +1,28 @@
+"""What the rules of the table `inet weave` depend on."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from weave_model.prefix import Prefix
+from weave_router.core.rules.old_network import OldNetwork
+from weave_router.core.rules.wireguard import Encryption
+
+
+@dataclass(frozen=True, slots=True)
+class RulesetOptions:
+    """Options that change the rules themselves, not the elements of sets."""
+
+    exposed: bool = True
+    no_masq_local: bool = True
+    mark_forwarded: bool = False
+    encryption: Encryption = field(default_factory=Encryption)
+    fast_path: bool = False
+    multicast: bool = False
+    unmasqueraded: tuple[Prefix, ...] = ()
+    old: OldNetwork = field(default_factory=OldNetwork)
+    # The link of a pod, and a further network that it may send for.
+    gateways: frozenset[tuple[str, Prefix]] = frozenset()
+    # The link of a pod, and a subnet that isolates it.
+    subnets: frozenset[tuple[str, Prefix]] = frozenset()
+    direct: bool = False
