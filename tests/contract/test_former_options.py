@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from weave_runtime.config import ConfigError, describe, load, option
+from weave_model.options import option
+from weave_runtime.config import ConfigError, describe, load
 
 PREFIXES = {"gossip": "GOSSIP", "ipam": "IPAM", "router": "ROUTER", "cni_shim": "CNI"}
 each_service = pytest.mark.parametrize("service", PREFIXES)

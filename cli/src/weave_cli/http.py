@@ -28,8 +28,9 @@ from weave_cli.status_parts import PARTS, show_status
 from weave_client import RUN_DIR, Node, ServiceError
 from weave_model.errors import DomainError
 from weave_model.footprint import FOOTPRINT
+from weave_model.options import option
 from weave_runtime.addresses import split_port
-from weave_runtime.config import load_or_exit, option
+from weave_runtime.config import load_or_exit
 from weave_runtime.http import NOT_FOUND, Page, PageServer
 
 _JSON = "application/json"

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from weave_runtime.config import ConfigError, describe, load, load_or_exit, option, usage
-from weave_runtime.option_values import parse_count
+from weave_model.options import option, parse_count
+from weave_runtime.config import ConfigError, describe, load, load_or_exit, usage
 from weave_runtime.options import CommonOptions, StoreOptions
 
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from weave_runtime.option_values import parse_duration, parse_folder, parse_interval
+from weave_model.options import parse_duration, parse_interval
+from weave_runtime.option_values import parse_folder
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from weave_model.errors import Conflict
 from weave_runtime import process
-from weave_runtime.config import load_or_exit, option
+from weave_model.options import option
+from weave_runtime.config import load_or_exit
 from weave_runtime.options import CommonOptions
 
 @dataclass(frozen=True, kw_only=True)

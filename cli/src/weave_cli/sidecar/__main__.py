@@ -17,12 +17,13 @@ from weave_cli.sidecar.scheduling import Scheduling
 from weave_client import Node
 from weave_kubernetes.api import ApiClient
 from weave_model.errors import DomainError
+from weave_model.options import option
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_model.version import VERSION
 from weave_runtime import logs
 from weave_runtime.addresses import parse_listener
-from weave_runtime.config import load_or_exit, option
+from weave_runtime.config import load_or_exit
 from weave_runtime.http import HttpServer
 from weave_runtime.options import LogFormat
 from weave_runtime.process import Supervisor

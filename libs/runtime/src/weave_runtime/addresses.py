@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from urllib.parse import SplitResult, urlsplit
 
-from weave_runtime.config import REDACTED
+from weave_model.options import REDACTED
 from weave_runtime.option_values import parse_folder
 
 MAX_PORT = 0xFFFF

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from weave_model.options import option
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE
-from weave_runtime.config import option
 from weave_runtime.files import replace_file
 from weave_runtime.pulse import pulse
 

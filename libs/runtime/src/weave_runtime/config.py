@@ -1,4 +1,4 @@
-"""Options of a service: one declaration gives flag, environment name and field.
+"""Reads the options of a service. `weave_model.options` declares them:
 
     @dataclass(frozen=True, kw_only=True)
     class Config(CommonOptions):
@@ -16,19 +16,18 @@ import logging
 import re
 import sys
 import typing
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, TypeVar
 
+from weave_model.options import REDACTED, REQUIRED, Spec
 from weave_runtime import variables
 from weave_runtime.former_variables import obstacle
 from weave_runtime.option_values import parser_of
 
 C = TypeVar("C")
-REQUIRED: Any = dataclasses.MISSING
-REDACTED = "<redacted>"
 EXIT_STATUS = 2
 # With this flag a service only reads its options, and prints the warnings.
 _CHECK = "--check-options"
@@ -36,32 +35,6 @@ _CHECK = "--check-options"
 
 class ConfigError(Exception):
     """One sentence for the user: the option, the source of its value, and what is expected."""
-
-
-def option(
-    default: Any = REQUIRED,
-    *,
-    help: str,  # noqa: A002 - reads as the user sees it
-    env: str = "",
-    parse: Callable[[str], Any] | None = None,
-    show: Callable[[Any], str] | None = None,
-    secret: bool = False,
-    positional: bool = False,
-    former_env: str = "",
-    retired: str = "",
-) -> Any:
-    """Declares an option as a dataclass field.
-
-    `parse` turns text into a value, for a `tuple` field into one element. It raises ValueError with
-    what it expects. Plain types need no `parse`. A secret has only the flag `--name-file`. One
-    `tuple` option may be `positional`: it also takes the arguments without a flag.
-
-    `former_env` is the variable of an earlier release. `retired` tells the user of the flag what to
-    do instead. Both need a subclass of CommonOptions, whose `notes` are logged.
-    """
-    show = (lambda _: REDACTED) if secret else show
-    spec = _Spec(help, env, parse, show, secret, positional, former_env, retired)
-    return dataclasses.field(default=default, repr=not spec.show, metadata={_Spec: spec})
 
 
 def load(config_class: type[C], argv: Sequence[str], environ: Mapping[str, str]) -> C:
@@ -148,23 +121,11 @@ def usage(config_class: type[Any], prog: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Spec:
-    help: str
-    env: str
-    parse: Callable[[str], Any] | None
-    show: Callable[[Any], str] | None
-    secret: bool
-    positional: bool
-    former_env: str
-    retired: str
-
-
-@dataclass(frozen=True, slots=True)
 class _Option:
     name: str
     kind: Any
     default: Any
-    spec: _Spec
+    spec: Spec
 
     @property
     def label(self) -> str:
@@ -239,9 +200,9 @@ def _plain(value: Any) -> str:
 def _options(config_class: type[Any]) -> list[_Option]:
     kinds = typing.get_type_hints(config_class)
     return [
-        _Option(field.name, kinds[field.name], field.default, field.metadata[_Spec])
+        _Option(field.name, kinds[field.name], field.default, field.metadata[Spec])
         for field in dataclasses.fields(config_class)
-        if _Spec in field.metadata
+        if Spec in field.metadata
     ]
 
 

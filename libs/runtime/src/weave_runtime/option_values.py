@@ -1,4 +1,4 @@
-"""Reads the values of options: numbers, durations, folders.
+"""Reads the values of options by their type, and folders.
 
 Each function raises ValueError, and the text of the error says what is expected.
 """
@@ -6,7 +6,6 @@ Each function raises ValueError, and the text of the error says what is expected
 from __future__ import annotations
 
 import enum
-import re
 import types
 import typing
 from collections.abc import Callable
@@ -14,29 +13,11 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+from weave_model.options import parse_duration, parse_int
+
 _TRUE = {"1", "true", "yes", "on"}
 _FALSE = {"0", "false", "no", "off"}
-_UNITS_S = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6}
-# Shorter intervals would use too much CPU.
-MIN_INTERVAL = timedelta(milliseconds=10)
-MAX_DURATION = timedelta(days=365)
 _KERNELS_FOLDERS = (Path("/proc"), Path("/sys"), Path("/dev/pts"))
-_DURATION = re.compile(r"(?:(?:\d+(?:\.\d+)?)(?:h|ms|us|m|s))+")
-
-
-def parse_int(text: str) -> int:
-    """Reads a whole number."""
-    try:
-        return int(text)
-    except ValueError:
-        raise ValueError("expected a whole number") from None
-
-
-def parse_count(text: str) -> int:
-    """Reads a whole number of at least 0."""
-    if (number := parse_int(text)) < 0:
-        raise ValueError("expected a whole number of at least 0")
-    return number
 
 
 def parse_bool(text: str) -> bool:
@@ -44,24 +25,6 @@ def parse_bool(text: str) -> bool:
     if (word := text.lower()) not in _TRUE | _FALSE:
         raise ValueError("expected true or false")
     return word in _TRUE
-
-
-def parse_duration(text: str) -> timedelta:
-    """Reads "250ms", "60s", "1m30s", "2h"."""
-    if not _DURATION.fullmatch(text):
-        raise ValueError('expected a duration, "250ms", "60s" or "1m30s"')
-    parts = re.findall(r"([\d.]+)(h|ms|us|m|s)", text)
-    duration_s = sum(float(number) * _UNITS_S[unit] for number, unit in parts)
-    if duration_s > MAX_DURATION.total_seconds():
-        raise ValueError(f"expected at most {MAX_DURATION.days} days")
-    return timedelta(seconds=duration_s)
-
-
-def parse_interval(text: str) -> timedelta:
-    """Reads a duration for intervals and waits."""
-    if (duration := parse_duration(text)) < MIN_INTERVAL:
-        raise ValueError(f"expected at least {MIN_INTERVAL.total_seconds() * 1000:g}ms")
-    return duration
 
 
 def parse_folder(text: str) -> Path:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from weave_model.footprint import FOOTPRINT
+from weave_model.options import option
 from weave_runtime.addresses import (
     hide_password,
     parse_collector,
@@ -15,7 +16,6 @@ from weave_runtime.addresses import (
     parse_service,
     parse_socket,
 )
-from weave_runtime.config import option
 from weave_runtime.exports import Signal
 from weave_runtime.option_values import parse_folder
 

@@ -9,12 +9,12 @@ from pathlib import Path
 from weave_cni_shim.chain import AUTO, NONE
 from weave_cni_shim.core.add_options import MTU_RANGE
 from weave_cni_shim.core.conflist import CHAINABLE
+from weave_model.options import option, parse_int, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_runtime import compiled
 from weave_runtime.addresses import hide_password, parse_listener, parse_socket
-from weave_runtime.config import option
-from weave_runtime.option_values import parse_folder, parse_int, parse_interval
+from weave_runtime.option_values import parse_folder
 from weave_runtime.options import CommonOptions
 
 

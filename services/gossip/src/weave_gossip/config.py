@@ -10,6 +10,7 @@ from pathlib import Path
 from weave_gossip.core.options import MeshOptions
 from weave_gossip.underlay import show_addresses
 from weave_model.footprint import FOOTPRINT
+from weave_model.options import option, parse_count, parse_int
 from weave_model.peer import PeerName, parse_unicast_name
 from weave_model.prefix import Prefix, address_from_bytes, parse_address
 from weave_model.target import Target, check_target, is_any_address, names_no_host, parse_target
@@ -21,8 +22,7 @@ from weave_runtime.addresses import (
     parse_socket,
 )
 from weave_runtime.cluster_ranges import RangeOptions
-from weave_runtime.config import option
-from weave_runtime.option_values import parse_count, parse_folder, parse_int
+from weave_runtime.option_values import parse_folder
 from weave_runtime.options import MetricsOptions, StoreOptions
 
 DEFAULT_PORT = FOOTPRINT.port

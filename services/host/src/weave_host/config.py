@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from weave_host.core.names import parse_name
+from weave_model.options import option
 from weave_runtime.addresses import parse_listener, parse_socket
-from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder
 from weave_runtime.options import CommonOptions
 

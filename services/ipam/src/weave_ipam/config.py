@@ -15,13 +15,13 @@ from weave_ipam.core.options import (
     Observer,
     Seeded,
 )
+from weave_model.options import option
 from weave_model.peer import parse_unicast_name
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Genesis
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.cluster_ranges import RangeOptions
-from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder
 from weave_runtime.options import MetricsOptions, StoreOptions
 

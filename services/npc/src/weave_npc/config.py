@@ -8,12 +8,12 @@ from datetime import timedelta
 from pathlib import Path
 
 from weave_model.footprint import FOOTPRINT
+from weave_model.options import option, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
 from weave_runtime.addresses import parse_listener, parse_socket
-from weave_runtime.config import option
-from weave_runtime.option_values import parse_folder, parse_interval
+from weave_runtime.option_values import parse_folder
 from weave_runtime.options import StoreOptions
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_model.options import option
 from weave_runtime.addresses import parse_listener, parse_socket, split_port
-from weave_runtime.config import option
 from weave_runtime.option_values import parse_folder
 from weave_runtime.options import CommonOptions
 

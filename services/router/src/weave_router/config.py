@@ -10,6 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from weave_model.footprint import FOOTPRINT
+from weave_model.options import option, parse_count, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_router.core.attach.gateways import Gateway, parse_gateway
@@ -19,8 +20,7 @@ from weave_router.core.trust import MAX_SUBNETS
 from weave_runtime import compiled
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.cluster_ranges import RangeOptions
-from weave_runtime.config import option
-from weave_runtime.option_values import parse_bool, parse_count, parse_folder, parse_interval
+from weave_runtime.option_values import parse_bool, parse_folder
 from weave_runtime.options import StoreOptions
 
 # The size that every IPv4 link can carry (RFC 791), and the largest MTU of a device.
