@@ -174,7 +174,8 @@ bench-encryption: build ## Measure encryption, partly on Debian's kernel in a vi
 bench-sleeve: build ## Compare encryption in user space with VXLAN and wireguard-go; needs root, Go and the command wg; ARGS=...
 	$(BIN)/python -m bench.sleeve $(ARGS)
 
-chart: setup ## Write the chart's table of values and the plain manifest
+chart: setup ## Write what follows from options and chart: lists of variables, the table of values, the plain manifest
+	$(BIN)/python -m scripts.options
 	$(BIN)/python scripts/render-chart
 
 chart-test: setup ## Tests of the chart; builds Helm once, which takes minutes (or KUBE_BIN_DIR=...)

@@ -301,3 +301,19 @@ def test_dry_run_sends_any_character_so_that_an_agent_reads_it(cluster, monkeypa
     cluster.run("policy", "dry-run", "-n", "shop", "--node=n1", str(given))
 
     assert [json.loads(each.object) for each in policy_files.read([str(sent)])] == [policy]
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("WEAVE_PASSWORD", "WEAVE_PASSWORD_PREVIOUS", "WEAVE_STORE_URL", "WEAVE_COORDINATION"),
+        *("OTEL_EXPORTER_OTLP_ENDPOINT", "WEAVE_KUBE_API_SERVER", "WEAVE_REMOTE_ADMINISTRATORS"),
+        *("WEAVE_MT", "WEAVE_MTU_2"),
+    ],
+)
+def test_report_hides_variables_that_are_not_declared_harmless(name):
+    pod = {"kind": "Pod", "metadata": {}}
+    pod["spec"] = {"containers": [{"env": [{"name": name, "value": "planted"}]}]}
+
+    assert redaction.reduced(pod)["spec"]["containers"] == [{"env": {name: "REDACTED"}}]
+    assert redaction.hidden_values([pod]) == ["planted"]

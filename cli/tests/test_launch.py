@@ -124,3 +124,9 @@ def test_a_failed_program_is_not_taken_for_an_empty_list():
     assert programs.listing("/no/docker") == []
     with pytest.raises(Failure):
         programs.listing("false")
+
+
+def test_launch_takes_variables_without_a_prefix_except_that_for_npc():
+    names = ["KUBE_PEERS", "CONN_LIMIT", "NO_MASQ_LOCAL", "EXPECT_NPC", "PATH"]
+
+    assert list(filter(settings.is_option, names)) == names[:3]

@@ -1,6 +1,5 @@
 """Each service warns about WEAVE_ variables that no part of the product knows."""
 
-import importlib
 import re
 from pathlib import Path
 
@@ -8,30 +7,13 @@ import pytest
 
 from weave_gossip.config import Config
 from weave_runtime import variables
-from weave_runtime.config import load_or_exit, usage
+from weave_runtime.config import load_or_exit
 
 ROOT = Path(__file__).parents[2]
-SOURCES = ("cli/src/**/*.py", "libs/*/src/**/*.py", "services/*/src/**/*.py", "lab/src/**/*.py")
-
-
-def in_the_source():
-    configs = [f"{path.parent.name}.config" for path in ROOT.glob("services/*/src/*/config.py")]
-    found = set()
-    for name in [*configs, "weave_cli.sidecar.__main__"]:
-        found |= set(
-            re.findall(r"\(WEAVE_(\w+)\)", usage(importlib.import_module(name).Config, ""))
-        )
-    for path in (path for pattern in SOURCES for path in ROOT.glob(pattern)):
-        found |= set(re.findall(r'"WEAVE_(\w+)"', path.read_text()))
-    return found
-
-
-def test_the_list_has_the_variables_of_the_source():
-    assert set(variables.known()) == in_the_source(), "edit weave_runtime/variables.py"
 
 
 def test_the_chart_and_the_image_set_only_known_variables():
-    files = [ROOT / "Dockerfile", *ROOT.glob("charts/weave-net/templates/*.yaml")]
+    files = [ROOT / "Dockerfile", *ROOT.glob("charts/weave-net/templates/*.*")]
     used = {name for path in files for name in re.findall(r"\bWEAVE_(\w+)", path.read_text())}
 
     assert used - set(variables.known()) == set()

@@ -75,24 +75,7 @@
 {{- if and (not .Values.web.enabled) .Values.web.existingSecret }}
 {{- fail (printf "web.existingSecret=%s with web.enabled=false: the Secret would not be used; set web.enabled=true, or leave the name empty." .Values.web.existingSecret) }}
 {{- end }}
-{{- $values := dict
-  "IPALLOC_RANGE" "ipam.ranges" "IPALLOC_DEFAULT_SUBNET" "ipam.defaultSubnets" "IPALLOC_INIT" "ipam.ranges"
-  "WEAVE_MTU" "mtu" "NO_MASQ_LOCAL" "noMasqLocal" "WEAVE_DIRECT" "direct" "WEAVE_FAST_PATH" "fastPath"
-  "WEAVE_ENCRYPTION" "encryption" "WEAVE_SLEEVE_SOCKET" "encryption" "WEAVE_RESERVE_MTU" "reserveMtu"
-  "WEAVE_TRUSTED_SUBNETS" "trustedSubnets" "WEAVE_KUBE_TRUSTED_SUBNETS" "trustedSubnets"
-  "CONN_LIMIT" "mesh.connLimit" "WEAVE_CLUSTER_ID" "mesh.clusterId" "WEAVE_MULTICAST" "multicast.enabled"
-  "WEAVE_PASSWORD" "encryption=on and mesh.secret.existingSecret" "WEAVE_PASSWORD_PREVIOUS" "mesh.secret.existingSecret"
-  "EXPECT_NPC" "networkPolicy.enabled" "WEAVE_UNKNOWN_PODS" "networkPolicy.unknownPods"
-  "WEAVE_POD_SOURCE" "networkPolicy.podSource" "WEAVE_STAGING" "networkPolicy.staging"
-  "WEAVE_STORE_URL" "store" "WEAVE_CHAIN" "cni.hostPort and cni.bandwidth" "WEAVE_EXCLUSIVE" "cni.exclusive"
-  "WEAVE_METRICS_ADDR" "metrics.enabled" "WEAVE_LOG_LEVEL" "log.level" "WEAVE_LOG_FORMAT" "log.format"
-  "OTEL_EXPORTER_OTLP_ENDPOINT" "otlpEndpoint" "WEAVE_OTLP_SIGNALS" "otlpSignals"
-  "WEAVE_METRICS_OF" "metrics.enabled" "WEAVE_BASE_PORT" "port" "WEAVE_MIGRATION_FROM" "migration.from" "WEAVE_KUBE_DAEMON_SET" "name"
-  "WEAVE_KUBE_API_SERVER" "kubernetes.apiServer" "WEAVE_KUBE_STARTUP_TAINT" "kubernetes.startupTaint"
-  "WEAVE_REMOTE_ADMINISTRATORS" "api.remote.administrators"
-  "WEAVE_NON_MASQUERADE_CIDRS" "nonMasqueradeCidrs" "WEAVE_GATEWAY_PODS" "gatewayPods"
-  "WEAVE_STRICT_NODE_EGRESS" "networkPolicy.strictNodeEgress" "WEAVE_RANGE_FROM_CLUSTER" "ipam.ranges"
-  "WEAVE_KUBE_NAMESPACE" "" "WEAVE_KUBE_NODE" "" "WEAVE_NICKNAME" "" "WEAVE_COORDINATION" "" "WEAVE_PROC_SYS" "" }}
+{{- $values := include "weave-net.ownVariables" . | fromYaml }}
 {{- $given := list }}
 {{- range .Values.extraEnv }}
 {{- if has .name $given }}{{ fail (printf "extraEnv: %s is there twice; give it once." .name) }}{{ end }}

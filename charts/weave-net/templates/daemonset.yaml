@@ -163,6 +163,7 @@ spec:
             {{- end }}
             - {name: CONN_LIMIT, value: {{ .Values.mesh.connLimit | int64 | quote }}}
             - {name: WEAVE_CLUSTER_ID, value: {{ .Values.mesh.clusterId | quote }}}
+            {{- include "weave-net.options.gossip" . }}
             {{- with .Values.trustedSubnets }}
             - {name: WEAVE_KUBE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
             {{- end }}
@@ -202,9 +203,7 @@ spec:
           env:
             - {name: IPALLOC_INIT, value: coordination}
             {{- include "weave-net.rangeEnv" . | nindent 12 }}
-            {{- with .Values.ipam.defaultSubnets }}
-            - {name: IPALLOC_DEFAULT_SUBNET, value: {{ join "," . | quote }}}
-            {{- end }}
+            {{- include "weave-net.options.ipam" . }}
             {{- with include "weave-net.storeEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}
@@ -226,11 +225,7 @@ spec:
           env:
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- include "weave-net.rangeEnv" . | nindent 12 }}
-            - {name: WEAVE_MTU, value: {{ .Values.mtu | quote }}}
-            - {name: NO_MASQ_LOCAL, value: {{ .Values.noMasqLocal | quote }}}
-            {{- with .Values.nonMasqueradeCidrs }}
-            - {name: WEAVE_NON_MASQUERADE_CIDRS, value: {{ join "," . | quote }}}
-            {{- end }}
+            {{- include "weave-net.options.router" . }}
             {{- $gateways := list }}
             {{- range $pod := .Values.gatewayPods }}
             {{- range $pod.networks }}{{ $gateways = append $gateways (printf "%s/%s=%s" $pod.namespace $pod.name .) }}{{ end }}
@@ -280,7 +275,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: {{ .Values.networkPolicy.unknownPods }}}
             - {name: WEAVE_POD_SOURCE, value: {{ .Values.networkPolicy.podSource }}}
-            - {name: WEAVE_STRICT_NODE_EGRESS, value: {{ .Values.networkPolicy.strictNodeEgress | quote }}}
+            {{- include "weave-net.options.npc" . }}
             - {name: WEAVE_STAGING, value: {{ .Values.networkPolicy.staging | quote }}}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
@@ -304,6 +299,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [python3, -m, weave_remote]
           env:
+            {{- include "weave-net.options.remote" . }}
             {{- with and .Values.api.remote.enabled .Values.api.remote.administrators }}
             - {name: WEAVE_REMOTE_ADMINISTRATORS, value: {{ join "," . | quote }}}
             {{- end }}
@@ -324,7 +320,7 @@ spec:
           {{- $chained := compact (list (.Values.cni.hostPort | ternary "portmap" "") (.Values.cni.bandwidth | ternary "bandwidth" "")) }}
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: WEAVE_MTU, value: {{ .Values.mtu | quote }}}
+            {{- include "weave-net.options.cni-shim" . }}
             {{- if .Values.networkPolicy.enabled }}
             - {name: EXPECT_NPC, value: "true"}
             {{- end }}
@@ -351,6 +347,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- include "weave-net.options.weave" . }}
             {{- if ne .Values.name "weave-net" }}
             - {name: WEAVE_KUBE_DAEMON_SET, value: {{ .Values.name }}}
             {{- end }}

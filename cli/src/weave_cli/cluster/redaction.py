@@ -9,16 +9,9 @@ from typing import Any
 from weave_cli.migration.objects import pod_spec
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import ANNOTATION
+from weave_runtime.variable_names import HARMLESS
 
 HIDDEN = "REDACTED"
-# The variables of the chart that cannot hold a secret.
-_HARMLESS = re.compile(
-    r"IPALLOC_(RANGE|INIT|DEFAULT_SUBNET)|CONN_LIMIT|NO_MASQ_LOCAL|EXPECT_NPC|WEAVE_(BASE_PORT|CHAIN"
-    r"|DIRECT|ENCRYPTION|EXCLUSIVE|FAST_PATH|GATEWAY_PODS|KUBE_DAEMON_SET|KUBE_STARTUP_TAINT"
-    r"|LOG_FORMAT|LOG_LEVEL|METRICS_ADDR|MIGRATION_FROM|MTU|MULTICAST|NON_MASQUERADE_CIDRS"
-    r"|POD_SOURCE|PROC_SYS|RANGE_FROM_CLUSTER|RESERVE_MTU|SLEEVE_SOCKET|STAGING|CLUSTER_ID"
-    r"|STRICT_NODE_EGRESS|(KUBE_)?TRUSTED_SUBNETS|UNKNOWN_PODS)"
-)
 _METADATA = ("name", "namespace", "labels", "creationTimestamp", "deletionTimestamp")
 _POD = ("nodeName", "nodeSelector", "affinity", "tolerations", "securityContext")
 _CONTAINER = ("name", "image", "resources", "securityContext")
@@ -56,7 +49,7 @@ def hidden_values(pods: Iterable[Object]) -> list[str]:
         for pod in pods
         for container in _containers(pod)
         for each in container.get("env", ())
-        if len(each.get("value", "")) >= _SHORTEST and not _HARMLESS.fullmatch(each["name"])
+        if len(each.get("value", "")) >= _SHORTEST and each["name"] not in HARMLESS
     }
     return list(values)
 
@@ -80,7 +73,7 @@ def _containers(item: Object) -> list[Object]:
 
 
 def _variable(each: Object) -> tuple[str, Any]:
-    value = each.get("value", "") if _HARMLESS.fullmatch(each["name"]) else HIDDEN
+    value = each.get("value", "") if each["name"] in HARMLESS else HIDDEN
     return each["name"], each.get("valueFrom", value)
 
 

@@ -11,6 +11,7 @@ from typing import Any
 from weave_cli.failure import Failure
 from weave_runtime import compiled
 from weave_runtime.files import replace_file, sync_folder
+from weave_runtime.variable_names import ALL, SECRETS
 
 FOLDER = Path("/var/lib/weave/launch")
 FILE = FOLDER / "variables-1.json"
@@ -21,8 +22,9 @@ _ROUTER_HTTP = "127.0.0.1:6779"
 
 def is_option(name: str) -> bool:
     """Whether a variable is meant for the services."""
-    others = ("KUBE_PEERS", "CONN_LIMIT", "NO_MASQ_LOCAL")
-    return name.startswith(("WEAVE_", "IPALLOC_", "OTEL_")) or name in others
+    # A plain host has no npc.
+    is_known = name in ALL and name != "EXPECT_NPC"
+    return is_known or name.startswith(("WEAVE_", "IPALLOC_", "OTEL_"))
 
 
 def load(path: Path = FILE) -> dict[str, Any]:
@@ -56,5 +58,10 @@ def environment(variables: Mapping[str, str], service: str = "") -> dict[str, st
         "WEAVE_HOLD_FILE": str(HOLD),
         "WEAVE_HTTP_ADDR": router,
         "WEAVE_METRICS_OF": f"{others},router={router}",
-        **{name: text for name, text in variables.items() if has_secret or "PASSWORD" not in name},
+        **{name: text for name, text in variables.items() if has_secret or not _is_secret(name)},
     }
+
+
+def _is_secret(name: str) -> bool:
+    # A misspelt name may hold the secret, too.
+    return name in SECRETS or "PASSWORD" in name

@@ -36,8 +36,10 @@ class Config:
     """All options. `option` derives their flags and environment variables."""
 
     kube_node: str = option(help="name of this Kubernetes Node")
-    kube_namespace: str = option("kube-system", help="namespace of the DaemonSet")
-    kube_daemon_set: str = option("weave-net", help="name of the DaemonSet")
+    kube_namespace: str = option("kube-system", chart="", help="namespace of the DaemonSet")
+    kube_daemon_set: str = option(
+        "weave-net", chart="name", harmless=True, help="name of the DaemonSet"
+    )
     migration_from: tuple[Prefix, ...] = option(
         (), parse=parse_range, help="pod CIDRs of an old network; empty: a migration may finish"
     )

@@ -33,6 +33,8 @@ class Spec:
     positional: bool
     former_env: str
     retired: str
+    chart: str | None
+    harmless: bool
 
 
 def option(
@@ -46,6 +48,8 @@ def option(
     positional: bool = False,
     former_env: str = "",
     retired: str = "",
+    chart: str | None = None,
+    harmless: bool = False,
 ) -> Any:
     """Declares an option as a dataclass field.
 
@@ -55,9 +59,13 @@ def option(
 
     `former_env` is the variable of an earlier release. `retired` tells the user of the flag what to
     do instead. Both need a subclass of CommonOptions, whose `notes` are logged.
+
+    `chart` is the value of the Helm chart that sets the variable, such as "mesh.connLimit". It is
+    empty if the chart sets the variable without a value. A bug report shows only variables that are
+    `harmless`: they cannot hold a secret. `make chart` writes what follows from these two.
     """
     show = (lambda _: REDACTED) if secret else show
-    spec = Spec(help, env, parse, show, secret, positional, former_env, retired)
+    spec = Spec(help, env, parse, show, secret, positional, former_env, retired, chart, harmless)
     return dataclasses.field(default=default, repr=not spec.show, metadata={Spec: spec})
 
 

@@ -34,6 +34,8 @@ class RangeOptions:
 
     range_from_cluster: bool = option(
         False,
+        chart="ipam.ranges",
+        harmless=True,
         help="on Kubernetes, without --ipalloc-range: keep the range in use, or take the pod CIDR",
     )
 

@@ -49,17 +49,24 @@ class CommonOptions:
     http_addr: str = option(
         "", parse=parse_listener, help="host:port for health, readiness and metrics; empty: off"
     )
-    log_level: LogLevel = option(LogLevel.INFO, help="least severe level that is logged")
-    log_format: LogFormat = option(LogFormat.TEXT, help="form of the log lines")
+    log_level: LogLevel = option(
+        LogLevel.INFO, chart="log.level", harmless=True, help="least severe level that is logged"
+    )
+    log_format: LogFormat = option(
+        LogFormat.TEXT, chart="log.format", harmless=True, help="form of the log lines"
+    )
     otlp_endpoint: str = option(
         "",
         env="OTEL_EXPORTER_OTLP_ENDPOINT",
         parse=parse_collector,
         show=hide_password,
+        chart="otlpEndpoint",
         help="the OpenTelemetry collector, such as http://host:4317; empty: off",
     )
     otlp_signals: tuple[Signal, ...] = option(
-        (Signal.TRACES,), help="what the collector gets: traces, metrics, logs, flows"
+        (Signal.TRACES,),
+        chart="otlpSignals",
+        help="what the collector gets: traces, metrics, logs, flows",
     )
     # Not an option: level and text of a log line for each former name and likely mistake.
     notes: tuple[tuple[int, str], ...] = field(default=(), compare=False)
@@ -72,6 +79,7 @@ class StoreOptions(CommonOptions):
     store_url: str = option(
         "",
         parse=parse_redis_url,
+        chart="store",
         help="redis://host:port/db or unix://path; empty: a file in the state directory",
         show=hide_password,
     )
@@ -82,7 +90,11 @@ class MetricsOptions:
     """The options of the services that serve the metrics of all."""
 
     metrics_addr: str = option(
-        "", parse=parse_listener, help="host:port for the metrics of all services; empty: off"
+        "",
+        parse=parse_listener,
+        chart="metrics.enabled",
+        harmless=True,
+        help="host:port for the metrics of all services; empty: off",
     )
     metrics_of: tuple[tuple[str, str], ...] = option(
         (
@@ -92,5 +104,6 @@ class MetricsOptions:
             ("cni-shim", "127.0.0.1:6788"),
         ),
         parse=parse_service,
+        chart="metrics.enabled",
         help="the services whose metrics --metrics-addr serves",
     )

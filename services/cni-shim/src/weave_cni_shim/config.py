@@ -73,6 +73,8 @@ class Config(CommonOptions):
     expect_npc: bool = option(
         False,
         env="EXPECT_NPC",
+        chart="networkPolicy.enabled",
+        harmless=True,
         help="open the port of a pod only after npc has loaded its policies",
     )
     conf_dir: Path = option(
@@ -92,6 +94,8 @@ class Config(CommonOptions):
     )
     exclusive: bool = option(
         False,
+        chart="cni.exclusive",
+        harmless=True,
         help="rename other configurations that a runtime would use instead of weave-net",
     )
     migration_from: tuple[Prefix, ...] = option(
@@ -102,10 +106,17 @@ class Config(CommonOptions):
     chain: tuple[str, ...] = option(
         (AUTO,),
         parse=parse_chained,
+        chart="cni.hostPort and cni.bandwidth",
+        harmless=True,
         help="reference plugins after weave-net in the conflist; auto: portmap, if the host has it",
     )
     mtu: int = option(
-        0, env="WEAVE_MTU", parse=parse_mtu, help="MTU of pods; 0: what the overlay allows"
+        0,
+        env="WEAVE_MTU",
+        parse=parse_mtu,
+        chart="mtu",
+        harmless=True,
+        help="MTU of pods; 0: what the overlay allows",
     )
     collect_interval: timedelta = option(
         timedelta(seconds=30),

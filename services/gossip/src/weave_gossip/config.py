@@ -143,7 +143,13 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
     port: int = option(
         DEFAULT_PORT, env="WEAVE_MESH_PORT", parse=_parse_port, help="TCP port of the mesh"
     )
-    cluster_id: str = option("", parse=_parse_label, help="peers with different ids never connect")
+    cluster_id: str = option(
+        "",
+        parse=_parse_label,
+        chart="mesh.clusterId",
+        harmless=True,
+        help="peers with different ids never connect",
+    )
     underlay_address: tuple[bytes, ...] = option(
         (),
         parse=_parse_address_bytes,
@@ -168,6 +174,8 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         DEFAULT_CONN_LIMIT,
         env="CONN_LIMIT",
         parse=_parse_limit,
+        chart="mesh.connLimit",
+        harmless=True,
         help="maximum number of links; 0: no limit",
     )
     no_discovery: bool = option(False, help="dial only the given peers")
@@ -183,12 +191,14 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         "",
         secret=True,
         parse=_parse_secret,
+        chart="encryption=on and mesh.secret.existingSecret",
         help="secret that all peers share; not set: no encryption",
     )
     password_previous: str = option(
         "",
         secret=True,
         parse=_parse_accepted_secret,
+        chart="mesh.secret.existingSecret",
         help="secret still accepted during a rotation",
     )
     password_optional: bool = option(
@@ -201,20 +211,28 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         "",
         parse=_parse_coordination,
         show=hide_password,
+        chart="",
         help="file:/PATH, redis://HOST or configmap:NAMESPACE/NAME; default: a file in the state "
         "directory (one node only)",
     )
     kube_node: str = option(
         "",
         parse=_parse_label,
+        chart="",
         help="name of this Kubernetes Node; its peers are then the other Nodes",
     )
     kube_startup_taint: str = option(
-        "", parse=_parse_label, help="key of a taint to remove from the Node when its network works"
+        "",
+        parse=_parse_label,
+        chart="kubernetes.startupTaint",
+        harmless=True,
+        help="key of a taint to remove from the Node when its network works",
     )
     kube_trusted_subnets: tuple[Prefix, ...] = option(
         (),
         parse=Prefix.parse,
+        chart="trustedSubnets",
+        harmless=True,
         help="the router's option trusted-subnets; gossip only names them in an Event",
     )
 

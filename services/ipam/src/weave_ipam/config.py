@@ -107,6 +107,8 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         (),
         env="IPALLOC_DEFAULT_SUBNET",
         parse=parse_range,
+        chart="ipam.defaultSubnets",
+        harmless=True,
         help="subnet for pods that request none; default: the whole range",
     )
     ipalloc_init: Init = option(
@@ -114,6 +116,8 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         env="IPALLOC_INIT",
         parse=parse_init,
         show=show_init,
+        chart="ipam.ranges",
+        harmless=True,
         help="how the nodes first divide the range: consensus=<number of peers>, seed=<name>,..., "
         "observer or coordination; default: this peer and the targets of gossip vote",
     )

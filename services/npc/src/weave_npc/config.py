@@ -59,11 +59,15 @@ class Config(StoreOptions):
     )
     unknown_pods: Unknown = option(
         Unknown.RETRY,
+        chart="networkPolicy.unknownPods",
+        harmless=True,
         help="a new pod while the API server is unreachable: the runtime tries again later, "
         "or the pod starts isolated, or open",
     )
     pod_source: PodSource = option(
         PodSource.API,
+        chart="networkPolicy.podSource",
+        harmless=True,
         help="where the pods of other nodes come from: the API server, or the mesh, "
         "where each node publishes its own",
     )
@@ -72,11 +76,16 @@ class Config(StoreOptions):
     )
     staging: Staging = option(
         Staging.NONE,
+        chart="networkPolicy.staging",
+        harmless=True,
         help=f"which policies the annotation {ANNOTATION} turns into reports: none (false), "
         "all but ClusterNetworkPolicies of the Admin tier (true), or all policies (admin)",
     )
     strict_node_egress: bool = option(
-        False, help="NetworkPolicies also judge the connections of a pod to its own node"
+        False,
+        chart="networkPolicy.strictNodeEgress",
+        harmless=True,
+        help="NetworkPolicies also judge the connections of a pod to its own node",
     )
     verify_interval: timedelta = option(
         timedelta(seconds=60),

@@ -53,5 +53,6 @@ class Config(CommonOptions):
     administrators: tuple[str, ...] = option(
         (),
         env="WEAVE_REMOTE_ADMINISTRATORS",
+        chart="api.remote.administrators",
         help="common names of clients that may change something; all others only read",
     )

@@ -86,31 +86,41 @@ class Config(StoreOptions, RangeOptions):
         (DEFAULT_RANGE,),
         env="IPALLOC_RANGE",
         parse=parse_range,
+        chart="ipam.ranges",
+        harmless=True,
         help="address ranges for pods, one per family, the same on all nodes",
     )
     migration_from: tuple[Prefix, ...] = option(
         (),
         parse=parse_range,
+        chart="migration.from",
+        harmless=True,
         help="pod CIDRs of an old network that runs on the same nodes during a migration",
     )
     nickname: str = option(
-        "", help="name of this node if nodes share a store; default: the host's name"
+        "", chart="", help="name of this node if nodes share a store; default: the host's name"
     )
     mtu: int = option(
         0,
         env="WEAVE_MTU",
         parse=parse_mtu,
+        chart="mtu",
+        harmless=True,
         help="MTU of the overlay; 0: that of the underlay minus the tunnel headers",
     )
     no_masq_local: bool = option(
         True,
         env="NO_MASQ_LOCAL",
         parse=parse_bool,
+        chart="noMasqLocal",
+        harmless=True,
         help="keep the address of an outside client that connects to a pod through its node",
     )
     non_masquerade_cidrs: tuple[Prefix, ...] = option(
         (),
         parse=Prefix.parse,
+        chart="nonMasqueradeCidrs",
+        harmless=True,
         help="networks that route the pod range to the nodes; packets between them and pods keep "
         "their addresses",
     )
@@ -118,44 +128,62 @@ class Config(StoreOptions, RangeOptions):
         False,
         env="WEAVE_DIRECT",
         parse=parse_bool,
+        chart="direct",
+        harmless=True,
         help="use no tunnel to peers on the same link that allow it, too, once probes pass",
     )
     encryption: Mode = option(
         Mode.OFF,
         env="WEAVE_ENCRYPTION",
+        chart="encryption",
+        harmless=True,
         help="experimental encryption between nodes: off, permissive (if the peer can) or on; "
         "with WEAVE_PASSWORD the default is on",
     )
     trusted_subnets: tuple[Prefix, ...] = option(
         (),
         parse=Prefix.parse,
+        chart="trustedSubnets",
+        harmless=True,
         help="subnets of the underlay; packets of pods are not encrypted between two nodes that "
         "both trust all addresses of the other one",
     )
     gateway_pods: tuple[Gateway, ...] = option(
         (),
         parse=parse_gateway,
+        chart="gatewayPods",
+        harmless=True,
         help="NAMESPACE/POD=NETWORK: the pod may send with source addresses of the network; "
         "* in POD is any text",
     )
     reserve_mtu: bool = option(
         False,
         parse=parse_bool,
+        chart="reserveMtu",
+        harmless=True,
         help="leave room for encryption in the MTU of pods while encryption is off; then the MTU "
         "stays the same when it is turned on; with WEAVE_PASSWORD the default is true",
     )
     sleeve_socket: Path | None = option(
         None,
         parse=parse_socket,
+        chart="encryption",
+        harmless=True,
         help="unix socket for the experimental process weave_sleeve, which encrypts packets if the "
         "kernel has no WireGuard; default: none",
     )
     multicast: bool = option(
-        True, parse=parse_bool, help="carry multicast and broadcast between pods"
+        True,
+        parse=parse_bool,
+        chart="multicast.enabled",
+        harmless=True,
+        help="carry multicast and broadcast between pods",
     )
     fast_path: FastPath = option(
         FastPath.OFF,
         env="WEAVE_FAST_PATH",
+        chart="fastPath",
+        harmless=True,
         help="experimental fast path for known connections: off, or auto (if the kernel can)",
     )
     fast_path_delay: timedelta = option(
@@ -172,6 +200,8 @@ class Config(StoreOptions, RangeOptions):
     proc_sys: Path = option(
         Path("/proc/sys"),
         parse=parse_proc_sys,
+        chart="",
+        harmless=True,
         help="directory of writable kernel settings; in a container, a mount of the host's",
     )
     drift: Drift = option(
