@@ -99,9 +99,16 @@ class Recorder:
     def __init__(self):
         self.body = {"metadata": {"resourceVersion": "1"}}
 
-    async def request(self, _method, _path, body=None):
-        self.body = body or self.body
+    async def request(self, method, _path, body=None, **_options):
+        if method == "PATCH":
+            added = (step for step in body if step["op"] == "add")
+            self.body["data"] |= {s["path"].removeprefix("/data/"): s["value"] for s in added}
+        else:
+            self.body = body or self.body
         return self.body
+
+    def close(self):
+        pass
 
 
 async def coordination(values, folder):
