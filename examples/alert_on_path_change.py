@@ -1,4 +1,5 @@
-"""Reports when packets of pods take another way to a node, or no longer arrive there.
+"""Reports when packets of pods take another way to a node, lose their encryption, or no longer
+arrive there.
 
 Change `alert` to send the text to a system of your own.
 """
@@ -14,15 +15,15 @@ def alert(text: str) -> None:
     print(text, flush=True)
 
 
+def in_words(path: weave_client.Path) -> str:
+    encrypted = "encrypted" if path.is_encrypted else ""
+    return ", ".join(filter(None, (path.transport, path.state, encrypted, path.fault)))
+
+
 async def paths(node: weave_client.AsyncNode) -> dict[str, str]:
-    """The path to each node in words: `{"n2": "vxlan, established"}`."""
+    """The path to each node in words: `{"n2": "wireguard, established, encrypted"}`."""
     names = {peer.name: peer.nickname for peer in await node.peers()}
-    return {
-        names.get(path.peer, path.peer): ", ".join(
-            filter(None, (path.kind, path.state, path.fault))
-        )
-        for path in await node.paths()
-    }
+    return {names.get(path.peer, path.peer): in_words(path) for path in await node.paths()}
 
 
 async def main() -> None:

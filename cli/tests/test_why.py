@@ -45,6 +45,21 @@ def test_why_says_that_the_path_is_encrypted(pods: FakeNode, weave: Weave) -> No
     )
 
 
+@pytest.mark.parametrize(
+    ("cause", "text"),
+    [
+        (pb.PATH_CAUSE_REFUSED_HERE, "dropped by inet fw forward"),
+        # A router of a former release.
+        (pb.PATH_CAUSE_UNSPECIFIED, "refused here by inet fw forward"),
+    ],
+)
+def test_why_knows_a_refusal_of_this_host_by_its_cause(pods, weave, cause, text):
+    path = pods.answers["router", "GetStatus"].paths[0]
+    path.state, path.cause, path.last_error = pb.PATH_STATE_FAILED, cause, text
+
+    assert f"packets to and from n2 are {text}" in weave("why", "shop/web", REMOTE).out
+
+
 def test_why_says_that_the_path_is_in_a_trusted_subnet(pods: FakeNode, weave: Weave) -> None:
     pods.answers["router", "GetStatus"].paths[0].trusted = True
 

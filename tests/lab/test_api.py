@@ -93,6 +93,7 @@ SOLUTIONS = list(solutions())
 EXPECTED = {
     "List allocations": r"web-1\b.*\b10\.\d+\.\d+\.\d+",
     "Watch peers": r"n2\b.*\btrue",
+    "Read the paths to other nodes": r"vxlan.*established",
     "Follow connections that policies block": r"default/db-1 .*egress denied",
     "Follow all connections of pods": r"default/db-1\b.*egress denied",
     "Explain a policy": r"egress denied: NetworkPolicy default/a-policy",

@@ -11,7 +11,7 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
-from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
+from weave_client import ANSWER_TIMEOUT_S, Node, Path, ServiceError, errors_of, read_path
 
 _REQUESTS: Mapping[str, Any] = {
     "gossip": gossip_pb2.GetStatusRequest,
@@ -55,6 +55,11 @@ def ask(node: Node, *services: str, brief: Collection[str] = ()) -> Answers:
         if service == "cni" and service in answers and answers[service].enforces_policy:
             asked.append("npc")
     return Answers(**answers, problems=problems)
+
+
+def paths_of(answers: Answers) -> tuple[Path, ...]:
+    """The path to each peer that the router knows."""
+    return tuple(map(read_path, answers.router.paths)) if answers.router else ()
 
 
 def nicknames_of(answers: Answers) -> dict[str, str]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 
-from weave.router.v1 import router_pb2
 from weave_cli import text
-from weave_cli.answers import Answers
+from weave_cli.answers import Answers, paths_of
 from weave_cli.report import report
-from weave_cli.states import path_kind, path_state
+from weave_cli.states import path_state
+from weave_client import Path
 
 _COLUMNS = (
     "NODE",
@@ -52,17 +52,17 @@ FORMATS: dict[str, Callable[[Answers], str]] = {"json": as_json, "yaml": as_yaml
 
 
 def _rows(answers: Answers) -> Iterator[Sequence[str]]:
-    paths = {path.peer: path for path in answers.router.paths} if answers.router else {}
+    paths = {path.peer: path for path in paths_of(answers)}
     families = answers.ipam.families if answers.ipam else []
     shares = {share.peer: share.addresses for family in families[:1] for share in family.shares}
     for peer in answers.gossip.peers if answers.gossip else []:
         path = paths.get(peer.name)
         way = (
             (
-                path_kind(path),
+                path.label,
                 path_state(path),
                 str(path.mtu or _UNKNOWN),
-                _rtt(path.rtt_s),
+                _rtt(path.round_trip.total_seconds()),
                 _loss(path),
             )
             if path
@@ -74,9 +74,9 @@ def _rows(answers: Answers) -> Iterator[Sequence[str]]:
         yield peer.nickname, peer.name, reachable, underlay, *way, owned
 
 
-def _loss(path: router_pb2.GetStatusResponse.Path) -> str:
+def _loss(path: Path) -> str:
     """The loss since the latest failure. It says nothing during a failure."""
-    is_tested = path.state == router_pb2.PATH_STATE_ESTABLISHED
+    is_tested = path.state == "established"
     return f"{path.loss_percent}%" if is_tested else _UNKNOWN
 
 

@@ -7,17 +7,17 @@ from collections.abc import Mapping
 
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
-from weave.router.v1 import router_pb2
 from weave_cli import text
-from weave_cli.answers import Answers, nicknames_of
+from weave_cli.answers import Answers, nicknames_of, paths_of
 from weave_cli.states import LIVE, link_state, path_kind, takes_spare_port
+from weave_client import Path
 
 
 def connections(answers: Answers) -> str:
     """One line for each mesh connection, with the packet path to that peer."""
     if answers.gossip is None:
         return answers.problems["gossip"]
-    paths = {path.peer: path for path in answers.router.paths} if answers.router else {}
+    paths = {path.peer: path for path in paths_of(answers)}
     nicknames = nicknames_of(answers)
     lines = [
         f"{'->' if connection.outbound else '<-'} {connection.address:<21} "
@@ -58,9 +58,9 @@ def paths(answers: Answers) -> str:
         return answers.problems["router"]
     nicknames = nicknames_of(answers)
     return "\n".join(
-        f"{text.peer(path.peer, nicknames.get(path.peer, '')):<37} {path_kind(path):<6} "
+        f"{text.peer(path.peer, nicknames.get(path.peer, '')):<37} {path.label:<6} "
         f"{' '.join(_path_attributes(path, nicknames))}".rstrip()
-        for path in answers.router.paths
+        for path in paths_of(answers)
     )
 
 
@@ -85,7 +85,7 @@ def ipam(answers: Answers) -> str:
 
 def _connection_info(
     connection: gossip_pb2.Connection,
-    path: router_pb2.GetStatusResponse.Path | None,
+    path: Path | None,
     nicknames: Mapping[str, str],
 ) -> str:
     name = text.peer(connection.peer, connection.nickname) if connection.peer else ""
@@ -95,7 +95,7 @@ def _connection_info(
             attributes.append(f"rtt={text.rtt(connection.rtt_s)}")
         attributes.append(f"mesh={_encrypted(connection.encrypted)}")
         # As in Weave Net, this word is about packets of pods.
-        pods = f"{_encrypted(path.encrypted):<11} " if path else ""
+        pods = f"{_encrypted(path.is_encrypted):<11} " if path else ""
         return " ".join([f"{pods}{path_kind(path):<6} {name}", *attributes])
     if not connection.last_error:
         return name
@@ -106,22 +106,20 @@ def _connection_info(
     return connection.last_error
 
 
-def _path_attributes(
-    path: router_pb2.GetStatusResponse.Path, nicknames: Mapping[str, str]
-) -> list[str]:
-    reasons = [f"({each})" for each in (path.last_error, path.not_encrypted_reason) if each]
-    if path.state == router_pb2.PATH_STATE_FAILED:
+def _path_attributes(path: Path, nicknames: Mapping[str, str]) -> list[str]:
+    reasons = [f"({each})" for each in (path.fault, path.not_encrypted_reason) if each]
+    if path.state == "failed":
         return reasons
     attributes = [f"mtu={path.mtu}"] if path.mtu else []
     if takes_spare_port(path):
         attributes.append(f"port={path.udp_port}")
-    if path.rtt_s:
-        attributes.append(f"rtt={text.rtt(path.rtt_s)}")
+    if path.round_trip:
+        attributes.append(f"rtt={text.rtt(path.round_trip.total_seconds())}")
     if path.loss_percent:
         attributes.append(f"loss={path.loss_percent}%")
     if path.via:
         attributes.append(f"via={text.peer(path.via, nicknames.get(path.via, ''))}")
-    if path.trusted:
+    if path.is_trusted:
         attributes.append("(trusted subnet)")
     return attributes + reasons
 

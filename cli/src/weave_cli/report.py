@@ -16,6 +16,7 @@ from weave.router.v1 import router_pb2
 from weave_cli import text
 from weave_cli.answers import Answers
 from weave_cli.states import LIVE, link_state, path_kind, path_state
+from weave_client import Path, read_path
 from weave_model.prefix import Prefix
 
 Json = dict[str, Any]
@@ -44,13 +45,13 @@ def _mesh(
 ) -> Json:
     if gossip is None:
         return {}
-    paths = {path.peer: path for path in router.paths} if router else {}
+    paths = {path.peer: path for path in map(read_path, router.paths)} if router else {}
     return {
         "Protocol": "weave",
         "ProtocolMinVersion": gossip.min_protocol,
         "ProtocolMaxVersion": gossip.max_protocol,
         # As in Weave Net, this is about packets of pods.
-        "Encryption": bool(paths) and all(path.encrypted for path in paths.values()),
+        "Encryption": bool(paths) and all(path.is_encrypted for path in paths.values()),
         "MeshEncryption": gossip.encrypted,
         "TrustedSubnets": list(router.trusted_subnets) if router else [],
         "PeerDiscovery": gossip.discovery,
@@ -100,9 +101,7 @@ def _peer(peer: gossip_pb2.GetStatusResponse.PeerLinks) -> Json:
     }
 
 
-def _connection(
-    connection: gossip_pb2.Connection, path: router_pb2.GetStatusResponse.Path | None
-) -> Json:
+def _connection(connection: gossip_pb2.Connection, path: Path | None) -> Json:
     is_live = connection.state in LIVE
     live = f"{path_kind(path)} {connection.peer}".strip()
     return {
@@ -112,7 +111,7 @@ def _connection(
         "Info": live if is_live or not connection.last_error else connection.last_error,
         "Attrs": {
             "name": path_kind(path),
-            "encrypted": bool(path and path.encrypted),
+            "encrypted": bool(path and path.is_encrypted),
             "mesh_encrypted": connection.encrypted,
             "mtu": path.mtu if path else 0,
             "rtt": connection.rtt_s,
@@ -159,21 +158,23 @@ def _data_path(router: router_pb2.GetStatusResponse | None) -> Json:
         "Paths": [
             {
                 "Peer": path.peer,
-                "Kind": path_kind(path),
+                "Kind": path.label,
+                "Transport": path.transport,
                 "State": path_state(path),
                 "Via": path.via,
                 "UnderlayAddress": path.underlay_address,
                 "UDPPort": path.udp_port,
                 "MTU": path.mtu,
-                "RTT": path.rtt_s,
+                "RTT": path.round_trip.total_seconds(),
                 "LossPercent": path.loss_percent,
-                "LastError": path.last_error,
-                "Encrypted": path.encrypted,
+                "LastError": path.fault,
+                "Cause": path.cause.value,
+                "Encrypted": path.is_encrypted,
                 "NotEncryptedReason": path.not_encrypted_reason,
-                "Trusted": path.trusted,
+                "Trusted": path.is_trusted,
                 "NotTrustedReason": path.not_trusted_reason,
             }
-            for path in router.paths
+            for path in map(read_path, router.paths)
         ],
     }
 

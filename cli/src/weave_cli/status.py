@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from weave.router.v1 import documents_pb2
 from weave_cli import text
-from weave_cli.answers import Answers
+from weave_cli.answers import Answers, paths_of
 from weave_cli.states import (
-    PATH_KINDS,
+    PATH_LABELS,
     PATH_STATES,
     SPARE_PORT,
     STATES,
-    path_kind,
     state_name,
     takes_spare_port,
 )
@@ -85,8 +84,9 @@ def _encryption(answers: Answers) -> str:
     links = "encrypted" if answers.gossip and answers.gossip.encrypted else "are NOT encrypted"
     if answers.router is None:
         return f"mesh links {links}; pod packets: unknown"
-    encrypted = [path.encrypted for path in answers.router.paths]
-    trusted = sum(path.trusted for path in answers.router.paths)
+    paths = paths_of(answers)
+    encrypted = [path.is_encrypted for path in paths]
+    trusted = sum(path.is_trusted for path in paths)
     pods = "are NOT encrypted"
     if any(encrypted):
         pods = "encrypted" if all(encrypted) else f"encrypted to {sum(encrypted)} peers only"
@@ -101,9 +101,10 @@ def _data_path(answers: Answers) -> list[str]:
     router = answers.router
     if router is None:
         return [text.field("DataPath", answers.problems["router"])]
+    paths = paths_of(answers)
     # A working path shows its kind, any other path its state.
-    words = [PATH_STATES.get(path.state, path_kind(path)) for path in router.paths]
-    names = (*PATH_KINDS.values(), "wireguard", *PATH_STATES.values())
+    words = [path.state if path.state in PATH_STATES else path.label for path in paths]
+    names = (*PATH_LABELS, *PATH_STATES)
     by_word = text.counted([(words.count(name), name) for name in names])
     addresses = " ".join(router.overlay_addresses) or "none yet"
     if not router.exposed:
@@ -117,8 +118,8 @@ def _data_path(answers: Answers) -> list[str]:
     ]
     if router.migration_from:
         lines.append(text.field("Migration", f"from {' '.join(router.migration_from)}"))
-    if spare := sum(map(takes_spare_port, router.paths)):
-        used = f"UDP {SPARE_PORT} on {spare} of {len(router.paths)} paths: open the usual ports"
+    if spare := sum(map(takes_spare_port, paths)):
+        used = f"UDP {SPARE_PORT} on {spare} of {len(paths)} paths: open the usual ports"
         lines.append(text.field("SparePort", used))
     lines += [
         text.field("Firewall", f"added a rule to chain {chain}: pods skip its catch-all refusal")

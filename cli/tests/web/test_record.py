@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import datetime as dt
 import json
 import random
 from dataclasses import replace
@@ -171,3 +172,29 @@ async def test_recorder_keeps_a_state_at_each_event() -> None:
     assert [node["is_reachable"] for node in before["nodes"]] == [True, True, True]
     assert [node["is_reachable"] for node in after["nodes"]] == [True, True, False]
     assert after["events"][0]["text"] == "the node is unreachable"
+
+
+async def test_page_gets_the_label_and_the_milliseconds_of_a_path() -> None:
+    simulated = SimulatedCluster(2)
+    cluster = await simulated.cluster()
+    changes = {"round_trip": dt.timedelta(microseconds=432), "transport": "wireguard"}
+    path = replace(cluster.paths[0], is_encrypted=True, **changes)
+    recorder = Recorder(simulated)
+
+    recorder.record(replace(cluster, paths=(path,)))
+
+    assert json.loads(recorder.live.whole())["paths"] == [
+        {
+            "peer": path.peer,
+            "kind": "wireguard",
+            "transport": "wireguard",
+            "state": "established",
+            "via": "",
+            "is_encrypted": True,
+            "mtu": 1450,
+            "round_trip_ms": 0.4,
+            "loss_percent": 0,
+            "fault": "",
+            "cause": "",
+        }
+    ]

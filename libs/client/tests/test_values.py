@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import datetime as dt
 
+import pytest
+
 import weave_client
 from libs.client.tests.both_clients import Ask, peer, peer_events
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
+from weave.router.v1 import router_pb2 as pb
 from weave.types.v1 import types_pb2
+from weave_client import Cause, read_path
 from weave_client.testing.answers import BLOCKED, CONTAINER, N1, N2, N3
 from weave_client.testing.node import FakeNode
 
@@ -57,8 +61,67 @@ def test_paths_have_words_for_kind_and_state(ask: Ask) -> None:
         round_trip=dt.timedelta(microseconds=430),
         loss_percent=2,
         fault="",
+        transport="vxlan",
+        underlay_address="10.99.0.2",
+        udp_port=6784,
     )
     assert (broken.state, broken.fault) == ("failed", "no answer through the tunnel")
+
+
+def test_path_tells_wireguard_from_plain_vxlan() -> None:
+    path = read_path(
+        pb.GetStatusResponse.Path(
+            kind=pb.PATH_KIND_VXLAN, transport=pb.TRANSPORT_WIREGUARD, encrypted=True
+        )
+    )
+
+    assert (path.kind, path.transport, path.label) == ("vxlan", "wireguard", "wireguard")
+
+
+def test_path_has_a_cause_for_each_code_whatever_the_text() -> None:
+    codes = [*pb.PathCause.values()[1:], 99]
+
+    paths = [pb.GetStatusResponse.Path(cause=code, last_error="refused here") for code in codes]
+
+    assert [Cause.NONE, *(read_path(path).cause for path in paths)] == list(Cause)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("", Cause.NONE),
+        ("refused here by inet fw forward", Cause.REFUSED_HERE),
+        ("probes are refused by inet fw output", Cause.PROBES_REFUSED),
+        ("no answer through the tunnel", Cause.NO_ANSWER),
+        ("no answer through the tunnel yet", Cause.NO_ANSWER_YET),
+        ("the peer accepts only encrypted packets", Cause.NEEDS_ENCRYPTION),
+        ("something else", Cause.OTHER),
+    ],
+)
+def test_path_of_a_former_router_gets_the_cause_of_its_text(text: str, cause: Cause) -> None:
+    assert read_path(pb.GetStatusResponse.Path(last_error=text)).cause is cause
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_encrypted", "transport"),
+    [
+        (pb.PATH_KIND_VXLAN, False, "vxlan"),
+        (pb.PATH_KIND_VXLAN, True, "wireguard"),
+        (pb.PATH_KIND_SLEEVE, True, "wireguard"),
+        (pb.PATH_KIND_RELAY, True, "relay"),
+        (pb.PATH_KIND_NONE, False, "blocked"),
+    ],
+)
+def test_path_of_a_former_router_gets_the_transport_of_its_kind(kind, is_encrypted, transport):
+    told = pb.GetStatusResponse.Path(kind=kind, encrypted=is_encrypted)
+
+    assert read_path(told).transport == transport
+
+
+def test_path_can_be_made_with_the_arguments_of_former_releases() -> None:
+    path = weave_client.Path(N2, "vxlan", "established", "", False, 1450, dt.timedelta(), 0, "")
+
+    assert (path.cause, path.label) == (Cause.NONE, "vxlan")
 
 
 def test_path_keeps_the_number_of_a_kind_that_this_release_does_not_know(

@@ -132,6 +132,8 @@ async def test_node_is_not_ready_when_no_rule_can_be_added(
     bench: PlayedBench, wall: Accept, words: str
 ) -> None:
     bench.walls, bench.closed = [WALLS[0], wall], {wall}
+    told = []
+    bench.node.on_change = lambda: told.append(bench.node.facts().refusals.of_pods)
 
     await look(bench)
 
@@ -140,12 +142,12 @@ async def test_node_is_not_ready_when_no_rule_can_be_added(
         f"{probably}chain {words} refuses packets of pods; let it accept those with mark {MARK}"
     )
     assert bench.node.not_ready() == f"{reason}, after the rules that must apply to pods"
-    assert bench.node.data_path.blocked_by == words
+    assert told == [words]
 
     bench.walls = []
     await look(bench)
     assert not bench.node.not_ready()
-    assert not bench.node.data_path.blocked_by
+    assert told == [words, ""]
 
 
 async def test_check_reports_a_host_that_does_not_route(bench: PlayedBench) -> None:

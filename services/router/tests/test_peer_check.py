@@ -109,7 +109,7 @@ async def test_look_reports_no_fault_when_a_peer_answers_no_ping(rig: Rig) -> No
     rig.bench.mute = {silent}
 
     assert silent in await rig.look()
-    assert not rig.node.data_path.barred
+    assert not rig.node.data_path.refusals.of_peers
     assert not list(rig.node.problems)
     assert silent not in await rig.look(at_once=True)
     rig.now += SILENCE_S
@@ -122,20 +122,31 @@ async def test_look_adds_a_rule_to_a_chain_that_refuses_tunnels(rig: Rig) -> Non
     await rig.look()
 
     assert rig.node.data_path.refusing == {WALL}
-    assert not rig.node.data_path.barred
+    assert not rig.node.data_path.refusals.of_peers
 
 
 async def test_look_reports_barred_peers_while_no_rule_can_be_added(rig: Rig) -> None:
     rig.bench.wall, rig.bench.can_help = WALL, False
 
     await rig.look()
-    assert set(rig.node.data_path.barred.values()) == {"inet wall forward"}
+    assert set(rig.node.data_path.refusals.of_peers.values()) == {"inet wall forward"}
     assert "inet wall forward refuses packets" in rig.node.problems.stopping()
 
     rig.bench.wall = None
     await rig.look()
-    assert not rig.node.data_path.barred
+    assert not rig.node.data_path.refusals.of_peers
     assert not rig.node.problems.stopping()
+
+
+async def test_look_wakes_the_paths_only_when_a_refusal_begins_or_ends(rig: Rig) -> None:
+    told = []
+    rig.node.on_change = lambda: told.append(bool(rig.node.facts().refusals.of_peers))
+    rig.bench.can_help = False
+
+    for rig.bench.wall in (None, WALL, WALL, None, None):
+        await rig.look(at_once=True)
+
+    assert told == [True, False]
 
 
 async def test_look_pings_no_address_outside_the_range(rig: Rig) -> None:

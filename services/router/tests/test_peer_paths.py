@@ -8,20 +8,23 @@ from services.router.tests.played_paths import AT_B, OVERLAY, B, C, Rig, encrypt
 from services.router.tests.router_world import SECRET
 from services.router.tests.worlds import SELF, V4
 from weave.gossip.v1 import gossip_pb2
+from weave.router.v1 import router_pb2 as pb
 from weave_model.prefix import Prefix
 from weave_router.codec import read_peer
 from weave_router.core import naming
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
+from weave_router.core.paths.effects import Replan
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint
-from weave_router.core.planner.peer_path import Path, PathKind, PathState, Transport
+from weave_router.core.planner.peer_path import Cause, Path, PathKind, PathState, Transport
 from weave_router.core.state import FdbEntry, KernelState, Link, LinkKind
 from weave_router.core.trust import Consent, Trust
 from weave_router.core.unencrypted import Reason
 from weave_router.path_report import PATIENCE_S
+from weave_router.service import write_path
 
 RELAYED, DIRECT = Path(PathKind.RELAY, via=B), Path(PathKind.DIRECT, link="eth0")
 NEAR = {B: Endpoint((OVERLAY[B],), 1450, is_direct=True), C: Endpoint((OVERLAY[C],), 1450)}
@@ -110,6 +113,61 @@ def test_direct_path_is_established_and_measured_while_the_tunnel_is_blocked():
 
     assert (rig[B].health.state, rig[B].health.error) == (PathState.ESTABLISHED, "")
     assert rig.paths.quality(B).rtt_s > 0
+
+
+def status(rig, peer):
+    found = write_path(rig.node, peer, rig[peer])
+    return found.state, found.cause, found.last_error
+
+
+def test_path_fails_while_a_chain_of_this_host_refuses_its_packets():
+    rig, works = Rig(), (pb.PATH_STATE_ESTABLISHED, pb.PATH_CAUSE_UNSPECIFIED, "")
+    refused = pb.PATH_STATE_FAILED, pb.PATH_CAUSE_REFUSED_HERE, "refused here by inet fw forward"
+    rig.run(1)
+    replans = len(rig.sent(Replan))
+
+    rig.node.data_path.bar([B], {B: "inet fw forward"})
+    rig.run(0.1)
+    assert (status(rig, B), status(rig, C)) == (refused, works)
+
+    rig.node.data_path.bar([B], {})
+    rig.node.data_path.block("inet fw forward")
+    rig.run(0.1)
+    assert (status(rig, B), status(rig, C)) == (refused, refused)
+
+    rig.node.data_path.block("")
+    rig.run(0.1)
+    assert (status(rig, B), status(rig, C)) == (works, works)
+    assert len(rig.sent(Replan)) == replans
+
+
+def test_silent_path_is_unknown_while_a_chain_of_this_host_refuses_the_probes():
+    rig = Rig()
+    rig.cut(B)
+    rig.cut(C)
+    rig.until(lambda: rig[B].health.cause is Cause.NO_ANSWER)
+
+    rig.node.data_path.stop_probes("inet fw output")
+    rig.run(0.1)
+
+    text = "probes are refused by inet fw output"
+    assert status(rig, B) == (pb.PATH_STATE_UNKNOWN, pb.PATH_CAUSE_PROBES_REFUSED, text)
+
+
+def test_each_cause_has_a_code():
+    assert [f"PATH_CAUSE_{cause.name}" for cause in Cause] == pb.PathCause.keys()[1:]
+
+
+def test_snapshot_stays_as_it_was_when_a_path_fails():
+    rig = Rig()
+    rig.run(1)
+    before = rig.paths.snapshot()
+
+    rig.cut(B)
+    rig.until(lambda: rig.paths.snapshot().verdicts[B].state is State.DOWN)
+
+    assert before.verdicts[B].state is State.UP
+    assert before.wanted.paths[B].health.cause is None
 
 
 def test_mtu_of_a_peer_below_the_minimum_is_ignored():

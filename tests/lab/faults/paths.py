@@ -11,7 +11,7 @@ from tests.lab import encrypted_lab
 from tests.lab.faults.scene import launch_npc
 from tests.lab.test_fast_path import ON as FLOW_CACHE
 from weave.router.v1 import router_pb2 as pb
-from weave_cli.states import path_kind, path_state
+from weave_client import read_path
 from weave_lab import Lab, LabSpec
 from weave_router.kernel.host.wireguard import WireguardDevices
 
@@ -56,10 +56,10 @@ class Path:
             with encrypted_lab.router_of(lab.node(name)) as router:
                 status = router.GetStatus(pb.GetStatusRequest(), wait_for_ready=True, timeout=60)
             is_taken = any(
-                (path_kind(each), path_state(each)) == (self.kind, "established")
+                (each.label, each.state) == (self.kind, "established")
                 and each.underlay_address == lab.node(other).address
                 and self.port in (0, each.udp_port)
-                for each in status.paths
+                for each in map(read_path, status.paths)
             )
             lacks_cache = "WEAVE_FAST_PATH" in self.environment and status.fast_path.reason
             if not is_taken or lacks_cache or not status.ready:

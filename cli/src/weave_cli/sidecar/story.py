@@ -10,7 +10,8 @@ from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2, router_pb2
 from weave_cli import text
 from weave_cli.answers import Answers, nicknames_of
-from weave_cli.states import LIVE, path_kind, path_state, takes_spare_port
+from weave_cli.states import LIVE, path_state, takes_spare_port
+from weave_client import read_path
 
 
 class Line(NamedTuple):
@@ -69,17 +70,17 @@ def _data_path(
     yield Line(f"Encryption of pod traffic: {mode}")
     if router.mtu:
         yield Line(f"MTU of pods: {router.mtu}")
-    for path in router.paths:
+    for path in map(read_path, router.paths):
         words = [
-            f"->[{text.peer(path.peer, nicknames.get(path.peer, ''))}]: path {path_kind(path)}",
+            f"->[{text.peer(path.peer, nicknames.get(path.peer, ''))}]: path {path.label}",
             path_state(path),
-            "encrypted" if path.encrypted else "unencrypted",
+            "encrypted" if path.is_encrypted else "unencrypted",
             f"MTU {path.mtu}" if path.mtu else "",
             f"via {text.peer(path.via, nicknames.get(path.via, ''))}" if path.via else "",
             f"port {path.udp_port}" if takes_spare_port(path) else "",
-            path.last_error,
+            path.fault,
             path.not_encrypted_reason,
         ]
-        yield Line(", ".join(filter(None, words)), path.state == router_pb2.PATH_STATE_FAILED)
+        yield Line(", ".join(filter(None, words)), path.state == "failed")
     for problem in router.problems:
         yield Line(problem.text, is_warning=True)

@@ -47,7 +47,7 @@ def _paths(before: Cluster, after: Cluster, time_s: float) -> Iterator[Event]:
     own = next((node.name for node in after.nodes if node.is_self), "")
     for path in after.paths:
         former = old.get(path.peer, path)
-        is_changed = (former.kind, former.via) != (path.kind, path.via)
+        is_changed = (former.label, former.via) != (path.label, path.via)
         # A path that fails is a problem already.
         if not is_changed or path.peer not in names or path.state == "failed":
             continue
@@ -56,5 +56,5 @@ def _paths(before: Cluster, after: Cluster, time_s: float) -> Iterator[Event]:
         elif former.via:
             text = f"packets of pods on {own} take the direct path again"
         else:
-            text = f"path from {own}: {former.kind} became {path.kind}"
+            text = f"path from {own}: {former.label} became {path.label}"
         yield Event(time_s, "change", names[path.peer], text)

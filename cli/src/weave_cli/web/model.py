@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from weave_client import Path
+
 
 @dataclass(frozen=True, slots=True)
 class Pod:
@@ -28,23 +30,6 @@ class Node:
     address: str
     # None: unknown.
     pods: int | None
-
-
-@dataclass(frozen=True, slots=True)
-class Path:
-    """The way of pod packets from this node to another one. See `weave_client.Path`."""
-
-    peer: str
-    kind: str
-    state: str
-    via: str
-    is_encrypted: bool
-    mtu: int
-    # 0: unknown.
-    round_trip_ms: float
-    # Among the latest 100 test packets.
-    loss_percent: int
-    fault: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,10 +7,9 @@ from dataclasses import dataclass, field, replace
 
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
-from weave.router.v1 import documents_pb2, router_pb2
-from weave_cli.answers import Answers
-from weave_cli.states import path_kind, path_state
-from weave_cli.web.model import Arc, Cluster, Limit, Node, Path, Ring
+from weave.router.v1 import documents_pb2
+from weave_cli.answers import Answers, paths_of
+from weave_cli.web.model import Arc, Cluster, Limit, Node, Ring
 from weave_cli.web.problems import Published, problems
 from weave_model.prefix import Prefix
 
@@ -35,7 +34,7 @@ def read(answers: Answers, documents: Documents) -> Cluster:
     cluster = Cluster(
         nodes=nodes,
         links=_links(gossip, nodes),
-        paths=tuple(map(_path, answers.router.paths)) if answers.router else (),
+        paths=paths_of(answers),
         limits=tuple(_limits(documents.paths, nodes)),
         rings=tuple(map(_ring, answers.ipam.families)) if answers.ipam else (),
     )
@@ -76,20 +75,6 @@ def _links(
     }
     return tuple(
         sorted((one, other) for one, other in seen if one < other and (other, one) in seen)
-    )
-
-
-def _path(path: router_pb2.GetStatusResponse.Path) -> Path:
-    return Path(
-        peer=path.peer,
-        kind=path_kind(path),
-        state=path_state(path),
-        via=path.via,
-        is_encrypted=path.encrypted,
-        mtu=path.mtu,
-        round_trip_ms=round(path.rtt_s * 1000, 1),
-        loss_percent=path.loss_percent,
-        fault=path.last_error,
     )
 
 

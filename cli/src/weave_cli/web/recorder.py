@@ -11,13 +11,14 @@ from collections.abc import Callable
 import msgspec
 
 from weave_cli.failure import Failure
+from weave_cli.states import path_state
 from weave_cli.web.events import events
 from weave_cli.web.history import History
 from weave_cli.web.live import Live
 from weave_cli.web.model import Cluster, Event
 from weave_cli.web.source import Source
 from weave_cli.web.traffic import Traffic
-from weave_client import ServiceError
+from weave_client import Path, ServiceError
 
 PERIOD_S = 1.0
 MAX_EVENTS = 200
@@ -62,7 +63,9 @@ class Recorder:
         parts = {
             each.name: msgspec.json.encode(getattr(cluster, each.name))
             for each in dataclasses.fields(cluster)
+            if each.name != "paths"
         }
+        parts["paths"] = msgspec.json.encode([_for_page(path) for path in cluster.paths])
         parts["events"] = msgspec.json.encode(list(self._events))
         parts["has_all_flows"] = msgspec.json.encode(self._source.has_all_flows)
         parts["flows_fault"] = msgspec.json.encode(self._flows_fault)
@@ -82,3 +85,20 @@ class Recorder:
             except (Failure, ServiceError) as error:
                 self._flows_fault = str(error)
             await asyncio.sleep(_FLOWS_PAUSE_S)
+
+
+def _for_page(path: Path) -> dict[str, object]:
+    """A path as JSON. The rounded time changes less often, so fewer updates are sent."""
+    return {
+        "peer": path.peer,
+        "kind": path.label,
+        "transport": path.transport,
+        "state": path_state(path),
+        "via": path.via,
+        "is_encrypted": path.is_encrypted,
+        "mtu": path.mtu,
+        "round_trip_ms": round(path.round_trip.total_seconds() * 1000, 1),
+        "loss_percent": path.loss_percent,
+        "fault": path.fault,
+        "cause": path.cause,
+    }

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from weave.router.v1 import router_pb2 as pb
 from weave_cli import text
-from weave_cli.states import path_kind, takes_spare_port
+from weave_cli.states import takes_spare_port
 from weave_cli.why import masquerade, offline
 from weave_cli.why.connection import far_router
-from weave_cli.why.facts import Case, Path, Place, nickname, path_to
+from weave_cli.why.facts import Case, Place, nickname, path_to
 from weave_cli.why.steps import Result, Step, passes, stops, stops_some, unclear
+from weave_client import Cause, Path, read_path
 from weave_model.footprint import FOOTPRINT
 
 # The share of the table of tracked connections that is in use at its limit.
@@ -113,12 +113,13 @@ def path(case: Case) -> Iterator[Step]:
     for end in case.ends:
         if end.place is not Place.REMOTE_POD:
             continue
-        name, found = nickname(case.answers, end.peer), path_to(case.answers, end.peer)
-        if found is None:
+        name, told = nickname(case.answers, end.peer), path_to(case.answers, end.peer)
+        if told is None:
             yield unclear("path", f"the router does not know a path to {name}")
             continue
-        yield _path(case, name, found)
-        if found.state != pb.PATH_STATE_FAILED and not _is_in_mesh(case, end.peer):
+        found = read_path(told)
+        yield _path(case, name, found, _ports(told.wireguard_device))
+        if found.state != "failed" and not _is_in_mesh(case, end.peer):
             error = _last_error(case, end.peer)
             text = f"the agents do not reach {name}{error}: new pods may be unknown here"
             yield unclear("mesh", text, "See `weave status connections`")
@@ -127,15 +128,15 @@ def path(case: Case) -> Iterator[Step]:
 def _path_without_router(case: Case, in_kernel: Step) -> Iterator[Step]:
     """The other router still probes this node."""
     yield in_kernel
-    back = case.path_back
-    if case.remote and back and back.state == pb.PATH_STATE_FAILED:
-        text = f"{case.node_of(case.remote)} does not reach this node: {back.last_error}"
+    back = read_path(case.path_back) if case.path_back else None
+    if case.remote and back and back.state == "failed":
+        text = f"{case.node_of(case.remote)} does not reach this node: {back.fault}"
         yield stops("path", text, "Look at the firewalls on and between the nodes")
 
 
-def _path(case: Case, name: str, found: Path) -> Step:
+def _path(case: Case, name: str, found: Path, ports: str) -> Step:
     if (
-        found.transport == pb.TRANSPORT_BLOCKED
+        found.transport == "blocked"
         and found.not_encrypted_reason
         and _is_in_mesh(case, found.peer)
     ):
@@ -143,34 +144,34 @@ def _path(case: Case, name: str, found: Path) -> Step:
         if case.is_far_router_down:
             return far_router(case, held, "path")
         return stops("path", held, "See `weave encryption status`")
-    if found.state == pb.PATH_STATE_FAILED:
-        if found.last_error.startswith("refused here"):
-            return stops("path", f"packets to and from {name} are {found.last_error}")
+    if found.state == "failed":
+        if found.cause is Cause.REFUSED_HERE:
+            return stops("path", f"packets to and from {name} are {found.fault}")
         if _is_in_mesh(case, found.peer) and case.is_far_router_down:
-            return far_router(case, f"its tunnel is silent: {found.last_error}", "path")
+            return far_router(case, f"its tunnel is silent: {found.fault}", "path")
         if _is_in_mesh(case, found.peer):
             return stops(
                 "path",
-                f"packets of pods do not reach {name}, but its agent answers: {found.last_error}",
-                f"Open UDP {_ports(found)} between the two nodes, in both directions",
+                f"packets of pods do not reach {name}, but its agent answers: {found.fault}",
+                f"Open UDP {ports} between the two nodes, in both directions",
             )
         return stops(
             "path",
             f"{name} is unreachable: neither its agent nor its tunnel answers",
             "Check the machine, and the network between the nodes",
         )
-    if found.state != pb.PATH_STATE_ESTABLISHED:
-        return unclear("path", f"the path to {name} is not tested: {found.last_error}")
+    if found.state != "established":
+        return unclear("path", f"the path to {name} is not tested: {found.fault}")
     way = (
         f"through {nickname(case.answers, found.via)}"
         if found.via
-        else f"by the {path_kind(found)} path"
+        else f"by the {found.label} path"
     )
     way += f" on UDP {found.udp_port}" if takes_spare_port(found) else ""
-    trip = f", {text.rtt(found.rtt_s)}" if found.rtt_s else ""
+    trip = f", {text.rtt(found.round_trip.total_seconds())}" if found.round_trip else ""
     lost = f"; {found.loss_percent} % of the test packets are lost" if found.loss_percent else ""
-    clear = ", not encrypted (trusted subnet)" if found.trusted else ""
-    secret = ", encrypted" if found.encrypted else clear
+    clear = ", not encrypted (trusted subnet)" if found.is_trusted else ""
+    secret = ", encrypted" if found.is_encrypted else clear
     return passes(
         "path", f"packets reach {name} {way}{secret}{trip}, up to {found.mtu} bytes{lost}"
     )
@@ -184,16 +185,16 @@ def size(case: Case) -> Iterator[Step]:
         yield stops_some("size", f"{text}, and only smaller ones arrive", advice)
 
 
-def _ports(found: Path) -> str:
+def _ports(wireguard_device: str) -> str:
     """The usual ports of a tunnel. WireGuard changes between two with each key rotation."""
-    ports = FOOTPRINT.wireguard_ports if found.wireguard_device else (FOOTPRINT.vxlan_port,)
+    ports = FOOTPRINT.wireguard_ports if wireguard_device else (FOOTPRINT.vxlan_port,)
     return " and ".join(map(str, ports))
 
 
 def _claimed_address(case: Case, peer: str) -> str:
     """Says that another node has the underlay address of a peer, too. Empty: packets reach it."""
     router, found = case.answers.router, path_to(case.answers, peer)
-    if found is None or found.state != pb.PATH_STATE_FAILED:
+    if found is None or read_path(found).state != "failed":
         return ""
     problems = router.problems if router else ()
     texts = (each.text for each in problems if each.kind == "address-claimed-twice")

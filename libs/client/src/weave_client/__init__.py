@@ -10,16 +10,29 @@
 """
 
 from weave_client.asynchronous import AsyncNode
+from weave_client.calls import read_path
 from weave_client.channels import ANSWER_TIMEOUT_S, RUN_DIR, Certificates
 from weave_client.errors import NotAnswering, NotFound, ServiceError, errors_of
 from weave_client.synchronous import Node
-from weave_client.values import Allocation, Decision, Drop, End, Flow, Flows, Path, Peer, Verdict
+from weave_client.values import (
+    Allocation,
+    Cause,
+    Decision,
+    Drop,
+    End,
+    Flow,
+    Flows,
+    Path,
+    Peer,
+    Verdict,
+)
 
 __all__ = [
     "ANSWER_TIMEOUT_S",
     "RUN_DIR",
     "Allocation",
     "AsyncNode",
+    "Cause",
     "Certificates",
     "Decision",
     "Drop",
@@ -34,4 +47,5 @@ __all__ = [
     "ServiceError",
     "Verdict",
     "errors_of",
+    "read_path",
 ]

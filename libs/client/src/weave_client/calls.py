@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import functools
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
@@ -13,6 +14,7 @@ from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_client.values import (
     Allocation,
+    Cause,
     Decision,
     Drop,
     End,
@@ -24,6 +26,18 @@ from weave_client.values import (
 )
 
 V = TypeVar("V")
+
+# Routers up to f2279f30 send no cause. Their faults begin with these words.
+_FORMER_FAULTS = (
+    ("the peer has no underlay address", Cause.NO_ADDRESS),
+    ("the peer accepts only encrypted packets", Cause.NEEDS_ENCRYPTION),
+    ("the peer has not published its mode", Cause.MODE_UNKNOWN),
+    ("no answer through the tunnel yet", Cause.NO_ANSWER_YET),
+    ("no answer through the tunnel", Cause.NO_ANSWER),
+    ("the tunnel only carries packets below", Cause.TOO_NARROW),
+    ("refused here", Cause.REFUSED_HERE),
+    ("probes are refused", Cause.PROBES_REFUSED),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +104,7 @@ def paths() -> Call[tuple[Path, ...]]:
     """The paths to all other peers."""
 
     def read(answer: router_pb2.GetStatusResponse) -> tuple[Path, ...]:
-        return tuple(map(_path, answer.paths))
+        return tuple(map(read_path, answer.paths))
 
     return Call("router", "GetStatus", router_pb2.GetStatusRequest(), read)
 
@@ -160,10 +174,12 @@ def _peer(
     )
 
 
-def _path(found: router_pb2.GetStatusResponse.Path) -> Path:
+def read_path(found: router_pb2.GetStatusResponse.Path) -> Path:
+    """The path in a message of a router, also of a former release."""
+    kind = _word(router_pb2.PathKind, found.kind, "PATH_KIND_")
     return Path(
         peer=found.peer,
-        kind=_word(router_pb2.PathKind, found.kind, "PATH_KIND_"),
+        kind=kind,
         state=_word(router_pb2.PathState, found.state, "PATH_STATE_"),
         via=found.via,
         is_encrypted=found.encrypted,
@@ -171,7 +187,33 @@ def _path(found: router_pb2.GetStatusResponse.Path) -> Path:
         round_trip=dt.timedelta(seconds=found.rtt_s),
         loss_percent=found.loss_percent,
         fault=found.last_error,
+        cause=_cause(found),
+        transport=_transport(found, kind),
+        underlay_address=found.underlay_address,
+        udp_port=found.udp_port,
+        not_encrypted_reason=found.not_encrypted_reason,
+        is_trusted=found.trusted,
+        not_trusted_reason=found.not_trusted_reason,
     )
+
+
+def _cause(found: router_pb2.GetStatusResponse.Path) -> Cause:
+    if found.cause:
+        word = _word(router_pb2.PathCause, found.cause, "PATH_CAUSE_")
+        return Cause.__members__.get(word.upper(), Cause.OTHER)
+    if not found.last_error:
+        return Cause.NONE
+    known = (cause for text, cause in _FORMER_FAULTS if found.last_error.startswith(text))
+    return next(known, Cause.OTHER)
+
+
+def _transport(found: router_pb2.GetStatusResponse.Path, kind: str) -> str:
+    if found.transport:
+        return _word(router_pb2.Transport, found.transport, "TRANSPORT_")
+    # Routers up to 7e9261b2 send none.
+    if found.encrypted and kind in ("vxlan", "sleeve"):
+        return "wireguard"
+    return "blocked" if kind == "none" else kind
 
 
 def _drop(found: npc_pb2.WatchDropsResponse) -> Drop:
@@ -220,6 +262,7 @@ def _sorted(found: Iterable[Peer]) -> tuple[Peer, ...]:
     return tuple(sorted(found, key=lambda peer: peer.name))
 
 
+@functools.cache
 def _word(enum: Any, value: int, prefix: str) -> str:
     """`vxlan` for PATH_KIND_VXLAN. A newer service may use values without a name here."""
     names = {number: name for name, number in enum.items()}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import enum
 from dataclasses import dataclass
 
 
@@ -36,13 +37,30 @@ class Peer:
     underlay_addresses: tuple[str, ...]
 
 
+class Cause(enum.StrEnum):
+    """The fault of a path. `PathCause` in router.proto describes each."""
+
+    NONE = ""
+    NO_ADDRESS = "no_address"
+    NEEDS_ENCRYPTION = "needs_encryption"
+    MODE_UNKNOWN = "mode_unknown"
+    NO_ANSWER_YET = "no_answer_yet"
+    NO_ANSWER = "no_answer"
+    TOO_NARROW = "too_narrow"
+    REFUSED_HERE = "refused_here"
+    PROBES_REFUSED = "probes_refused"
+    # The router is of another release, and has a fault that this one does not know.
+    OTHER = "other"
+
+
 @dataclass(frozen=True, slots=True)
 class Path:
     """The way of pod packets from this node to another one."""
 
     # The name of the peer.
     peer: str
-    # "vxlan", "direct" or "relay". "none" if there is no way.
+    # "vxlan", "direct", "relay", "sleeve" or "tcp". "none" if there is no way. It is "vxlan" also
+    # inside the kernel's WireGuard: `transport` tells them apart.
     kind: str
     # "established", "pending", "failed", or "unknown" if a firewall refuses the probes.
     state: str
@@ -54,8 +72,30 @@ class Path:
     round_trip: dt.timedelta
     # Among the latest 100 test packets.
     loss_percent: int
-    # The current fault. Empty if there is none.
+    # The current fault, for people. Empty if there is none. Programs decide by `cause`.
     fault: str
+    cause: Cause = Cause.NONE
+    # What the router sends, whether or not it arrives: "vxlan" or "direct" in plaintext,
+    # "wireguard" by the kernel or by sleeve, "tcp", "relay", or nothing if it is "blocked".
+    transport: str = ""
+    # Of the peer. Empty if it is unknown.
+    underlay_address: str = ""
+    # The port of the peer that packets go to. 0 if they take a relay, TCP or no tunnel.
+    udp_port: int = 0
+    # Why no encrypted packets pass. Empty if they do, or need not.
+    not_encrypted_reason: str = ""
+    # Packets are not encrypted, because both nodes are in trusted subnets.
+    is_trusted: bool = False
+    # Empty if the peer is trusted, or this node trusts nobody.
+    not_trusted_reason: str = ""
+
+    @property
+    def label(self) -> str:
+        """The word that `weave status` and the web UI show: `kind`, or "wireguard" if the kernel
+        encrypts the packets. "?" if the router names no kind."""
+        if self.kind == "vxlan" and self.is_encrypted:
+            return "wireguard"
+        return "?" if self.kind == "unspecified" else self.kind
 
 
 @dataclass(frozen=True, slots=True)

@@ -72,7 +72,7 @@ class Adoption:
             underlay=node.own.underlay,
             overlay=node.own.overlay or (),
             hidden=not node.own.exposed,
-            encryption=node.paths.own.stored,
+            encryption=node.paths.snapshot().stored,
             loosened=node.fast_path.loosened,
         )
         if facts != self._facts:

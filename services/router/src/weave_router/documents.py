@@ -92,7 +92,7 @@ def endpoint(node: Node) -> bytes | None:
     if not node.data_path.stands and not node.data_path.inherits:
         # For other nodes the document is the sign that the tunnel answers.
         return None
-    if node.paths.own.is_pending:
+    if node.paths.snapshot().is_pending:
         # Without the key in it, other nodes would stop sending encrypted packets.
         return None
     mac = naming.tunnel_mac(node.own.name)

@@ -59,7 +59,7 @@ class FastPathKeeper:
         self._node.fast_path.learn_presence(is_there=True)
         if self._node.settings.fast_path is FastPath.OFF:
             self._node.fast_path.learn_found(Found(_OPTION_OFF))
-        may_encrypt = self._node.paths.own.mode is not Mode.OFF
+        may_encrypt = self._node.paths.snapshot().mode is not Mode.OFF
         if may_encrypt or self._node.settings.fast_path is FastPath.OFF:
             await self._try_to_remove()
 

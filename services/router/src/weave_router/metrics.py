@@ -170,7 +170,8 @@ class RouterCollector(Collector):
         )
         node = self._router.node
         counts = Counter((p.health.state, p.kind, p.health.is_encrypted) for p in paths.values())
-        words = {False: ""} if node.paths.own.mode is Mode.OFF else {False: "", True: "yes"}
+        is_off = node.paths.snapshot().mode is Mode.OFF
+        words = {False: ""} if is_off else {False: "", True: "yes"}
         for state, kind, (is_encrypted, word) in product(PathState, PathKind, words.items()):
             family.add_metric([state.value, kind.value, word], counts[state, kind, is_encrypted])
         return family

@@ -10,6 +10,7 @@ from weave_model.peer import PeerName
 from weave_router.core.encryption import Mode, Stage
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import describe
+from weave_router.core.paths.peer_paths import Snapshot
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.rules.closed_ports import SPARE_PORT
@@ -37,7 +38,7 @@ class PathReport:
         # Called when the first tunnel enters a state, or the last one leaves it.
         self.on_states: Callable[[], None] = lambda: None
         self._node = node
-        self._wanted = node.paths.wanted
+        self._wanted = node.paths.snapshot().wanted
         self._verdicts: Mapping[PeerName, Verdict] = {}
         self._on_fallback_port: set[PeerName] = set()
         self._unencrypted_since: dict[PeerName, float] = {}
@@ -45,16 +46,16 @@ class PathReport:
 
     def update(self, now: float) -> None:
         """Takes the latest decision."""
-        node, paths = self._node, self._node.paths
-        before, after, lasting = self._wanted, paths.wanted, self._lasting_reasons(now)
+        node, paths = self._node, self._node.paths.snapshot()
+        before, after, lasting = self._wanted, paths.wanted, self._lasting_reasons(paths, now)
         if after.stored.mode is not before.stored.mode:
-            log.info("encryption: %s", paths.own.mode, extra={"chosen": paths.own.chosen.value})
+            log.info("encryption: %s", paths.mode, extra={"chosen": paths.chosen.value})
         if before.devices and after.devices != before.devices:
-            is_changing = paths.own.progress.is_changing
+            is_changing = paths.progress.is_changing
             log.info("encryption: %s", "changing keys" if is_changing else "keys have changed")
         lines = defaultdict(list)
-        for peer, path in after.paths.items():
-            for line in self._lines(peer, path, lasting.get(peer)):
+        for peer in after.paths:
+            for line in self._lines(peer, paths, lasting.get(peer)):
                 lines[line].append(node.mesh.title(peer))
         for line, titles in lines.items():
             for title in titles if len(titles) <= _MAX_LINES else [f"{len(titles)} peers"]:
@@ -66,9 +67,10 @@ class PathReport:
         node.problems.tell("encryption", [Problem("not-encrypted", *f) for f in self._faults(now)])
         node.problems.tell("claims", node.mesh.describe_claims(node.own.name, paths.owners))
 
-    def _lines(self, peer: PeerName, path: PeerPath, reason: Reason | None) -> Iterator[str]:
+    def _lines(self, peer: PeerName, paths: Snapshot, reason: Reason | None) -> Iterator[str]:
         was, known = self._wanted.paths.get(peer, _NEW), self._verdicts.get(peer, _UNKNOWN)
-        verdict, title = self._node.paths.verdicts.get(peer, known), self._node.mesh.title
+        path, verdict = paths.wanted.paths[peer], paths.verdicts.get(peer, known)
+        title = self._node.mesh.title
         if verdict.state is not known.state and State.DOWN in (verdict.state, known.state):
             is_lost = verdict.state is State.DOWN
             yield "no answer through the tunnel" if is_lost else "the tunnel answers again"
@@ -92,12 +94,12 @@ class PathReport:
             self._on_fallback_port ^= {peer}
             yield f"using UDP {endpoint.port}"
 
-    def _lasting_reasons(self, now: float) -> dict[PeerName, Reason]:
+    def _lasting_reasons(self, paths: Snapshot, now: float) -> dict[PeerName, Reason]:
         node = self._node
         found = {
             peer: reason
             for peer, path in node.peer_paths().items()
-            if peer in node.mesh.present and node.paths.own.chosen is not Mode.OFF
+            if peer in node.mesh.present and paths.chosen is not Mode.OFF
             # A missing key of this node is a problem already.
             if (reason := path.health.not_encrypted) and reason is not Reason.NO_OWN_KEY
         }
@@ -107,15 +109,14 @@ class PathReport:
         }
 
     def _faults(self, now: float) -> Iterator[tuple[str, bool]]:
-        own, facts, paths = self._node.paths.own, self._node.paths.facts, self._wanted.paths
-        is_in_use = any(path.stage.is_encrypted for path in paths.values())
-        yield from own.faults(facts, now, is_in_use=is_in_use)
+        facts, paths = self._node.paths.snapshot().facts, self._wanted.paths
+        yield from self._node.paths.faults(now)
         for reason in Reason:
             if peers := [peer for peer, each in self._lasting.items() if each is reason]:
                 yield f"no encrypted packets pass to {self._named(peers)}: {reason.value}", False
         present = facts.present - {self._node.own.name}
         told = present.intersection(paths, facts.endpoints)
-        gets_key = own.mode is not Mode.OFF and own.names and not (own.failure or own.lacks_secret)
+        gets_key = self._node.paths.gets_key
         if not gets_key and (held := sorted(p for p in told if paths[p].stage is Stage.HOLD)):
             text = (
                 f"no packets pass to {self._named(held)}: nodes in mode `on` accept only encrypted "

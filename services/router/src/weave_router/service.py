@@ -207,7 +207,7 @@ class RouterService(RouterServicer):
         reason = router.not_ready()
         # The next answer will have newer counters.
         router.fast_path.refresh()
-        paths = {} if request.brief else node.peer_paths()
+        paths, snapshot = {} if request.brief else node.peer_paths(), node.paths.snapshot()
         return pb.GetStatusResponse(
             ready=not reason,
             reason=reason,
@@ -227,13 +227,13 @@ class RouterService(RouterServicer):
                 for entry in router.node.data_path.drift.entries
             ],
             opened_chains=router.reconciler.opened_chains,
-            blocked_by=node.data_path.blocked_by,
-            encryption=codec.write_mode(node.paths.own.mode),
+            blocked_by=node.data_path.refusals.of_pods,
+            encryption=codec.write_mode(snapshot.mode),
             sends_clear=node.sends_clear,
-            chosen_encryption=codec.write_mode(node.paths.own.chosen),
+            chosen_encryption=codec.write_mode(snapshot.chosen),
             fast_path=_fast_path(node.fast_path.found),
-            changes_keys=node.paths.own.progress.is_changing,
-            key_round=node.paths.own.progress.round,
+            changes_keys=snapshot.progress.is_changing,
+            key_round=snapshot.progress.round,
             trusted_subnets=map(str, node.paths.subnets),
             problems=[
                 pb.GetStatusResponse.Problem(kind=p.kind, text=p.text, stops_pods=p.stops_pods)
@@ -298,8 +298,10 @@ def _item(record: Record, standing: Standing) -> pb.ListAttachmentsResponse.Item
 def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusResponse.Path:
     """The status of a path."""
     health, hop, inside, endpoint = path.health, path.hop, path.wireguard, path.endpoint
-    facts, quality, vtep = node.paths.facts, node.paths.quality(peer), path.vtep(hop)
+    snapshot = node.paths.snapshot()
+    facts, quality, vtep = snapshot.facts, node.paths.quality(peer), path.vtep(hop)
     kind, is_tunnel, offer = path.kind.name, path.kind is PathKind.VXLAN, facts.offer(peer)
+    cause = health.cause.name if health.cause else "UNSPECIFIED"
     if is_tunnel and inside and health.is_encrypted:
         kind = "TCP" if inside.is_tcp else "SLEEVE" if inside.is_sleeve else kind
     return pb.GetStatusResponse.Path(
@@ -308,7 +310,7 @@ def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusRespon
         transport=pb.Transport.Value(f"TRANSPORT_{path.transport.name}"),
         state=pb.PathState.Value(f"PATH_STATE_{health.state.name}"),
         via=str(path.route.via or ""),
-        device=path.device(min(node.families), node.paths.wanted.paths),
+        device=path.device(min(node.families), snapshot.wanted.paths),
         tunnel_device=hop.device if hop else "",
         wireguard_device=inside.device if inside else "",
         vtep=write_address(vtep) if vtep else "",
@@ -319,6 +321,7 @@ def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusRespon
         rtt_s=quality.rtt_s,
         loss_percent=quality.loss_percent,
         last_error=health.error,
+        cause=pb.PathCause.Value(f"PATH_CAUSE_{cause}"),
         encrypted=health.is_encrypted,
         not_encrypted_reason=health.not_encrypted.value if health.not_encrypted else "",
         trusted=health.is_trusted,

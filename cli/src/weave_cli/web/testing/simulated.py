@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from weave_cli.answers import Answers
-from weave_cli.web.model import Arc, Cluster, Limit, Node, Path, Pod, Ring
+from weave_cli.web.model import Arc, Cluster, Limit, Node, Pod, Ring
 from weave_cli.web.problems import problems
-from weave_client import Decision, End, Flow, Flows, Verdict
+from weave_client import Cause, Decision, End, Flow, Flows, Path, Verdict
 
 UNIVERSE = "10.32.0.0/12"
 # As in the mesh, see docs/adr/0006.
@@ -179,6 +179,7 @@ class SimulatedCluster:
         is_cut = any({0, number} == cut.ends for cut in self._cuts)
         others = set(range(1, len(self._nodes))) - self._away - {number}
         is_lost = number in self._away or (is_cut and not others)
+        round_trip_ms = 0.0 if is_lost else round(self._random.uniform(0.3, 0.9), 1)
         return Path(
             peer=self._nodes[number].peer,
             kind="none" if is_lost else "relay" if is_cut else "vxlan",
@@ -186,9 +187,11 @@ class SimulatedCluster:
             via=self._nodes[min(others)].peer if is_cut and not is_lost else "",
             is_encrypted=False,
             mtu=0 if is_lost else 1450,
-            round_trip_ms=0.0 if is_lost else round(self._random.uniform(0.3, 0.9), 1),
+            round_trip=dt.timedelta(milliseconds=round_trip_ms),
             loss_percent=0 if is_lost or number % 2 else 3,
             fault="no answer through the tunnel" if is_lost or is_cut else "",
+            cause=Cause.NO_ANSWER if is_lost or is_cut else Cause.NONE,
+            transport="blocked" if is_lost else "relay" if is_cut else "vxlan",
         )
 
     def _flow(self) -> Flow:

@@ -177,6 +177,7 @@ def router_status() -> router_pb2.GetStatusResponse:
                 peer=N3,
                 kind=router_pb2.PATH_KIND_VXLAN,
                 last_error="no answer through the tunnel",
+                cause=router_pb2.PATH_CAUSE_NO_ANSWER,
                 state=router_pb2.PATH_STATE_FAILED,
             ),
         ],

@@ -134,6 +134,54 @@ PATH_STATE_UNKNOWN: PathState.ValueType  # 4
 """Unknown, because a firewall refuses the probes. Packets of pods may pass."""
 Global___PathState: _TypeAlias = PathState  # noqa: Y015
 
+class _PathCause:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _PathCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PathCause.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    PATH_CAUSE_UNSPECIFIED: _PathCause.ValueType  # 0
+    """There is no fault, or the router is of a release that sends no cause."""
+    PATH_CAUSE_NO_ADDRESS: _PathCause.ValueType  # 1
+    """The peer has no underlay address of its own in a family of this node."""
+    PATH_CAUSE_NEEDS_ENCRYPTION: _PathCause.ValueType  # 2
+    """The peer accepts only encrypted packets, and this node cannot send them."""
+    PATH_CAUSE_MODE_UNKNOWN: _PathCause.ValueType  # 3
+    """The peer has not published its mode of encryption."""
+    PATH_CAUSE_NO_ANSWER_YET: _PathCause.ValueType  # 4
+    """The first probes of the tunnel are on their way."""
+    PATH_CAUSE_NO_ANSWER: _PathCause.ValueType  # 5
+    """The probes of the tunnel are lost. A relay may carry the packets."""
+    PATH_CAUSE_TOO_NARROW: _PathCause.ValueType  # 6
+    """The tunnel only carries packets below the smallest MTU of the overlay."""
+    PATH_CAUSE_REFUSED_HERE: _PathCause.ValueType  # 7
+    """A firewall of this node drops the packets of pods."""
+    PATH_CAUSE_PROBES_REFUSED: _PathCause.ValueType  # 8
+    """A firewall of this node drops the probes."""
+
+class PathCause(_PathCause, metaclass=_PathCauseEnumTypeWrapper):
+    """The fault of a path. Programs decide by it, because the text in `last_error` may change."""
+
+PATH_CAUSE_UNSPECIFIED: PathCause.ValueType  # 0
+"""There is no fault, or the router is of a release that sends no cause."""
+PATH_CAUSE_NO_ADDRESS: PathCause.ValueType  # 1
+"""The peer has no underlay address of its own in a family of this node."""
+PATH_CAUSE_NEEDS_ENCRYPTION: PathCause.ValueType  # 2
+"""The peer accepts only encrypted packets, and this node cannot send them."""
+PATH_CAUSE_MODE_UNKNOWN: PathCause.ValueType  # 3
+"""The peer has not published its mode of encryption."""
+PATH_CAUSE_NO_ANSWER_YET: PathCause.ValueType  # 4
+"""The first probes of the tunnel are on their way."""
+PATH_CAUSE_NO_ANSWER: PathCause.ValueType  # 5
+"""The probes of the tunnel are lost. A relay may carry the packets."""
+PATH_CAUSE_TOO_NARROW: PathCause.ValueType  # 6
+"""The tunnel only carries packets below the smallest MTU of the overlay."""
+PATH_CAUSE_REFUSED_HERE: PathCause.ValueType  # 7
+"""A firewall of this node drops the packets of pods."""
+PATH_CAUSE_PROBES_REFUSED: PathCause.ValueType  # 8
+"""A firewall of this node drops the probes."""
+Global___PathCause: _TypeAlias = PathCause  # noqa: Y015
+
 @_typing.final
 class Attachment(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -1356,6 +1404,7 @@ class GetStatusResponse(_message.Message):
         MTU_FIELD_NUMBER: _builtins.int
         RTT_S_FIELD_NUMBER: _builtins.int
         LAST_ERROR_FIELD_NUMBER: _builtins.int
+        CAUSE_FIELD_NUMBER: _builtins.int
         STATE_FIELD_NUMBER: _builtins.int
         ENCRYPTED_FIELD_NUMBER: _builtins.int
         NOT_ENCRYPTED_REASON_FIELD_NUMBER: _builtins.int
@@ -1382,7 +1431,8 @@ class GetStatusResponse(_message.Message):
         mtu: _builtins.int
         rtt_s: _builtins.float
         last_error: _builtins.str
-        """The current fault of the path. Empty: there is none."""
+        """The current fault of the path, for people. Empty: there is none."""
+        cause: Global___PathCause.ValueType
         state: Global___PathState.ValueType
         encrypted: _builtins.bool
         """Packets of pods to this peer are encrypted between the nodes."""
@@ -1433,6 +1483,7 @@ class GetStatusResponse(_message.Message):
             mtu: _builtins.int = ...,
             rtt_s: _builtins.float = ...,
             last_error: _builtins.str = ...,
+            cause: Global___PathCause.ValueType = ...,
             state: Global___PathState.ValueType = ...,
             encrypted: _builtins.bool = ...,
             not_encrypted_reason: _builtins.str = ...,
@@ -1453,7 +1504,7 @@ class GetStatusResponse(_message.Message):
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["device", b"device", "encrypted", b"encrypted", "endpoint_address", b"endpoint_address", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "transport", b"transport", "trusted", b"trusted", "tunnel_device", b"tunnel_device", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via", "vtep", b"vtep", "wireguard_device", b"wireguard_device"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "device", b"device", "encrypted", b"encrypted", "endpoint_address", b"endpoint_address", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "transport", b"transport", "trusted", b"trusted", "tunnel_device", b"tunnel_device", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via", "vtep", b"vtep", "wireguard_device", b"wireguard_device"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

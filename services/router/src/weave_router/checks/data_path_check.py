@@ -99,7 +99,8 @@ class DataPathCheck:
         while not await self._passes():
             journeys, chains = await in_thread(self._trace)
             if is_hopeless:
-                node.data_path.block(names(chains))
+                if node.data_path.block(names(chains)):
+                    node.on_change()
                 text = _explain(journeys, chains, node.universes)
                 return [Problem("forward-blocked", text, stops_pods=True)]
             # Each chain may hide the next one. Objects that other programs removed must be restored
@@ -108,7 +109,8 @@ class DataPathCheck:
             tried |= chains
             node.data_path.accept_in(chains)
             await self._reconciled()
-        node.data_path.block("")
+        if node.data_path.block(""):
+            node.on_change()
         if tried:
             log.info("%s refused packets of pods; now a rule there accepts them", names(tried))
         return []

@@ -63,10 +63,10 @@ class OutsideCheck:
 
     def _targets(self) -> list[Prefix]:
         """Underlay addresses of peers whose tunnels work."""
-        node = self._node
+        node, verdicts = self._node, self._node.paths.snapshot().verdicts
         found: dict[Family, list[Prefix]] = {a.family: [] for a in node.own.overlay or ()}
         for peer in node.mesh.peers or ():
-            verdict = node.paths.verdicts.get(peer.name)
+            verdict = verdicts.get(peer.name)
             if verdict is not None and verdict.state is State.UP:
                 for address in peer.underlay:
                     if len(found.get(address.family, range(_MAX_TARGETS))) < _MAX_TARGETS:

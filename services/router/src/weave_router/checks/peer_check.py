@@ -32,7 +32,7 @@ _SOURCE = "tunnel rules"
 
 
 class PeerCheck:
-    """Keeps `node.data_path.barred` up to date. Belongs to one event loop."""
+    """Keeps `node.data_path.refusals.of_peers` up to date. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class PeerCheck:
         """Tests some of the peers that are due. `at_once`: also before the interval ends. Raises
         NftablesError or OSError."""
         node, now = self._node, self._clock()
-        if now < self._next_at and not at_once and not node.data_path.barred:
+        if now < self._next_at and not at_once and not node.data_path.refusals.of_peers:
             return
         self._next_at = now + PERIOD_S
         asked = self._chosen(now)
@@ -69,7 +69,8 @@ class PeerCheck:
         for peer in asked:
             is_mute = peer in silent and not tried
             self._due_at[peer] = now + (SILENCE_S if is_mute else 0)
-        node.data_path.bar(asked, dict.fromkeys(silent, names(tried)) if tried else {})
+        if node.data_path.bar(asked, dict.fromkeys(silent, names(tried)) if tried else {}):
+            node.on_change()
         node.problems.tell(_SOURCE, self._describe(asked))
 
     def _chosen(self, now: float) -> dict[PeerName, tuple[Prefix, ...]]:
@@ -79,7 +80,8 @@ class PeerCheck:
         # A peer may publish any address as its own. Packets that leave the
         # overlay meet other rules.
         inside = [universe for universe in node.universes if universe.family in families]
-        up = [peer for peer, verdict in node.paths.verdicts.items() if verdict.state is State.UP]
+        verdicts = node.paths.snapshot().verdicts
+        up = [peer for peer, verdict in verdicts.items() if verdict.state is State.UP]
         self._due_at = {peer: self._due_at.get(peer, 0.0) for peer in up}
         waiting = sorted((at, peer) for peer, at in self._due_at.items() if at <= now)
         return {
@@ -110,7 +112,7 @@ class PeerCheck:
         return frozenset(chain for chain in found if chain is not None)
 
     def _describe(self, asked: Collection[PeerName]) -> Iterable[Problem]:
-        barred = self._node.data_path.barred
+        barred = self._node.data_path.refusals.of_peers
         if barred:
             chains = ", ".join(sorted(set(barred.values())))
             text = f"chain {chains} refuses packets between pods and other nodes"

@@ -61,17 +61,18 @@ class TunnelCheck:
 
         `at_once`: rules have changed, so the cause is searched again.
         """
-        node = self._node
+        node, paths = self._node, self._node.paths.snapshot()
         if self._health is None:
             self._health = TunnelHealth(had_peers=node.data_path.inherits)
-        held = (p for p, path in node.paths.wanted.paths.items() if path.stage is Stage.HOLD)
+        held = (p for p, path in paths.wanted.paths.items() if path.stage is Stage.HOLD)
         probed = node.mesh.present.difference(held)
-        seen = {p: v.state for p, v in node.paths.verdicts.items() if p in probed}
+        seen = {p: v.state for p, v in paths.verdicts.items() if p in probed}
         working = [state for peer, state in seen.items() if peer in node.mesh.endpoints]
         standing = self._health.judge(seen.values(), working, self._clock())
         if standing is not Standing.SILENT:
             self._problem, self._listened_at = None, -PAUSE_S
-            node.data_path.stop_probes("")
+            if node.data_path.stop_probes(""):
+                node.on_change()
         elif at_once or self._clock() - self._listened_at >= PAUSE_S:
             self._problem = await self._cause()
             self._listened_at = self._clock()
@@ -87,7 +88,8 @@ class TunnelCheck:
             # Nothing here refuses the tunnel packets. The packets inside meet other rules.
             inside = await self._watch(self._probes(), LISTEN_S, asyncio.Event())
             chains = refusing_probes(inside)
-            self._node.data_path.stop_probes(chains)
+            if self._node.data_path.stop_probes(chains):
+                self._node.on_change()
             if chains:
                 return _untested(chains)
         return explain(around, ports, tried_addresses(self._node))
@@ -134,16 +136,17 @@ class TunnelCheck:
 
 def outer_ports(node: Node) -> list[int]:
     """The UDP ports that the packets of tunnels use between the nodes."""
-    encrypted = {path.stage.is_encrypted for path in node.paths.applied.paths.values()}
+    paths = node.paths.snapshot()
+    encrypted = {path.stage.is_encrypted for path in paths.applied.paths.values()}
     ports = [] if encrypted == {True} else [TUNNEL_PORT]
     if any(encrypted):
-        ports += sorted(map(wireguard_port, node.paths.own.progress.rounds))
+        ports += sorted(map(wireguard_port, paths.progress.rounds))
     return ports
 
 
 def tried_addresses(node: Node) -> list[str]:
     """Where the packets of tunnels to the present peers go, in turn."""
-    paths, outside, tried = node.peer_paths(), node.paths.facts.outside(), list[Prefix]()
+    paths, outside, tried = node.peer_paths(), node.paths.snapshot().facts.outside(), list[Prefix]()
     for peer in node.others:
         if peer.name in node.mesh.present and (path := paths.get(peer.name)):
             tried += (

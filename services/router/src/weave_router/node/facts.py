@@ -9,10 +9,9 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.gateways import Gateway
 from weave_router.core.attach.ports import Port
-from weave_router.core.paths.tunnel_health import NO_ANSWER
+from weave_router.core.paths.tunnel_health import Refusals
 from weave_router.core.planner.flow_cache import FastPath, Found
 from weave_router.core.planner.overlap import HostRoute
-from weave_router.core.planner.peer_path import PathState, PeerPath
 from weave_router.core.rules.old_network import BRIDGES, OldNetwork
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
@@ -139,12 +138,8 @@ class DataPath:
     drift: DriftNotes = field(default_factory=DriftNotes)
     # Foreign forward chains that dropped a packet of these pods.
     refusing: frozenset[Accept] = frozenset()
-    # Those of them that still drop packets of pods.
-    blocked_by: str = ""
-    # Peers to or from which packets of pods are dropped here, and the chains that drop them.
-    barred: Mapping[PeerName, str] = field(default_factory=dict)
-    # Chains that refuse the probes of all tunnels, so the probes show nothing.
-    untested_by: str = ""
+    # Those of them that still drop packets, and the chains that drop probes.
+    refusals: Refusals = field(default_factory=Refusals)
 
     def adopt(self, found: KernelState) -> None:
         """Takes over what the previous process left in the kernel."""
@@ -154,18 +149,6 @@ class DataPath:
             # A rule of the administrator may need the mark.
             self.refusing |= {LEGACY_CHAIN}
         self.inherits = bool(found.routes)
-
-    def corrected(self, peer: PeerName, path: PeerPath) -> PeerPath:
-        """The path, with the chains of this host that refuse its packets or its probes."""
-        state = path.health.state
-        if chains := self.blocked_by or self.barred.get(peer):
-            state, error = PathState.FAILED, f"refused here by {chains}"
-        elif self.untested_by and path.health.error == NO_ANSWER:
-            state = PathState.UNKNOWN if state is PathState.FAILED else state
-            error = f"probes are refused by {self.untested_by}"
-        else:
-            return path
-        return replace(path, health=replace(path.health, state=state, error=error))
 
     def complete(self) -> None:
         """Devices, rules and routes to all other nodes are complete."""
@@ -187,19 +170,25 @@ class DataPath:
         """These chains dropped a packet of a pod, so each gets a rule that accepts such packets."""
         self.refusing |= chains
 
-    def block(self, chains: str) -> None:
-        """These chains drop packets of pods in spite of such a rule. Empty: none does."""
-        self.blocked_by = chains
+    def block(self, chains: str) -> bool:
+        """These chains drop packets of pods in spite of such a rule. Empty: none does. Returns
+        whether that is new."""
+        return self._learn(replace(self.refusals, of_pods=chains))
 
-    def bar(self, tested: Collection[PeerName], barred: Mapping[PeerName, str]) -> None:
+    def bar(self, tested: Collection[PeerName], barred: Mapping[PeerName, str]) -> bool:
         """Takes the result of a test of some peers: which of them are barred, and by which
-        chains."""
-        kept = {peer: chains for peer, chains in self.barred.items() if peer not in tested}
-        self.barred = {**kept, **barred}
+        chains. Returns whether that is new."""
+        kept = {p: chains for p, chains in self.refusals.of_peers.items() if p not in tested}
+        return self._learn(replace(self.refusals, of_peers={**kept, **barred}))
 
-    def stop_probes(self, chains: str) -> None:
-        """These chains refuse the probes of all tunnels. Empty: none does."""
-        self.untested_by = chains
+    def stop_probes(self, chains: str) -> bool:
+        """These chains refuse the probes of all tunnels. Empty: none does. Returns whether that
+        is new."""
+        return self._learn(replace(self.refusals, of_probes=chains))
+
+    def _learn(self, found: Refusals) -> bool:
+        is_new, self.refusals = found != self.refusals, found
+        return is_new
 
 
 @dataclass(slots=True)

@@ -251,10 +251,9 @@ class Node:
             has_spare_port=True,
         )
 
-    def peer_paths(self) -> dict[PeerName, PeerPath]:
+    def peer_paths(self) -> Mapping[PeerName, PeerPath]:
         """The path to each peer, for status and metrics. Empty while the node is not set up."""
-        paths = {} if self.lacks() else self.paths.wanted.paths
-        return {peer: self.data_path.corrected(peer, path) for peer, path in paths.items()}
+        return {} if self.lacks() else self.paths.wanted.paths
 
     def facts(self) -> Facts:
         """What the paths depend on."""
@@ -273,6 +272,7 @@ class Node:
             endpoints=mesh.endpoints,
             reaches=mesh.reaches,
             knows_endpoints=mesh.knows_endpoints,
+            refusals=self.data_path.refusals,
         )
 
     def inputs(self) -> Inputs:

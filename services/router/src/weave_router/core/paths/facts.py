@@ -10,6 +10,7 @@ from weave_model.prefix import Family, Prefix
 from weave_model.ring import RingView
 from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.paths.path_choice import Reach
+from weave_router.core.paths.tunnel_health import Refusals
 from weave_router.core.planner.inputs import Endpoint, Options, Peer
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.trust import covers
@@ -39,6 +40,7 @@ class Facts:
     endpoints: Mapping[PeerName, Endpoint] = field(default_factory=dict)
     reaches: Mapping[PeerName, Reach] = field(default_factory=dict)
     knows_endpoints: bool = False
+    refusals: Refusals = field(default_factory=Refusals)
 
     @property
     def knows_mesh(self) -> bool:

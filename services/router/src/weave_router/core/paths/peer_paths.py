@@ -77,6 +77,29 @@ class Decision:
     paths: Mapping[PeerName, PeerPath] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """What other parts may know of the machine. Later inputs do not change it."""
+
+    facts: Facts
+    wanted: Decision
+    applied: Decision
+    verdicts: Mapping[PeerName, Verdict]
+    # The owners of the underlay addresses that several peers claim.
+    owners: Mapping[Prefix, PeerName]
+    # The mode of this node, and the one that it changes to. An input may be ahead of `wanted`.
+    stored: StoredMode
+    chosen: Mode
+    progress: Progress
+    # The WireGuard devices wait for their peers.
+    is_pending: bool
+
+    @property
+    def mode(self) -> Mode:
+        """The mode of this node."""
+        return self.stored.mode
+
+
 @dataclass(slots=True)
 class _Memory:
     """What the next decision must know about a peer."""
@@ -106,7 +129,7 @@ class _TcpNeed:
 
 
 class PeerPaths:
-    """The paths of one node. Other parts read the attributes, and only the driver calls inputs."""
+    """The paths of one node. Other parts use the outputs, and only the driver calls inputs."""
 
     def __init__(
         self,
@@ -327,6 +350,33 @@ class PeerPaths:
         times = (each.next_at() for each in (*self._probers.values(), self._trials) if each)
         return min([self._poll_at, *(at for at in times if at is not None)])
 
+    def snapshot(self) -> Snapshot:
+        """The present state. It copies nothing, so it costs the same with any number of peers."""
+        own = self.own
+        return Snapshot(
+            self.facts,
+            self.wanted,
+            self.applied,
+            self.verdicts,
+            self.owners,
+            own.stored,
+            own.chosen,
+            own.progress,
+            own.is_pending,
+        )
+
+    def faults(self, now: float) -> list[tuple[str, bool]]:
+        """Why the node does not encrypt as it should, and whether that stops its pods."""
+        is_in_use = any(path.stage.is_encrypted for path in self.wanted.paths.values())
+        return list(self.own.faults(self.facts, now, is_in_use=is_in_use))
+
+    @property
+    def gets_key(self) -> bool:
+        """Whether the node has a key, or nothing keeps it from getting one."""
+        own = self.own
+        is_hindered = own.failure is not None or own.lacks_secret
+        return own.mode is not Mode.OFF and bool(own.names) and not is_hindered
+
     @property
     def sends_clear(self) -> bool:
         """Whether the FDB may send plaintext to a peer that is not trusted."""
@@ -529,15 +579,14 @@ class PeerPaths:
         verdict = self.verdicts.get(name, _UNKNOWN)
         is_trusted = route.via is None and Trust.CLEAR in (memory.trust, memory.applied_trust)
         reason = self._why_not_encrypted(name, route.via)
-        state, error = path_state(
+        state, cause = path_state(
             path,
             verdict,
             has_ipv6=any(universe.family is Family.IPV6 for universe in options.universes),
             is_unproven=self._lacks_encrypted_probe(route.via or name),
         )
         return Health(
-            state,
-            error,
+            *self.facts.refusals.judge(name, state, cause),
             mtu=0 if path.kind is PathKind.NONE else route.mtu or verdict.limit or options.mtu,
             is_narrowed=0 < route.mtu < (verdict.limit or inf),
             is_encrypted=reason is None,

@@ -8,12 +8,15 @@ opened for UDP 6784.
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
 
+from weave_model.peer import PeerName
 from weave_router.core.encryption import Stage
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.peer_path import (
+    Cause,
     PathKind,
     PathState,
     PeerPath,
@@ -24,7 +27,6 @@ from weave_router.core.planner.peer_path import (
 PATIENCE_S = 12.0
 # Nodes that start together are not ready at the same moment.
 FIRST_PATIENCE_S = 4.0
-NO_ANSWER = "no answer through the tunnel"
 
 
 class Standing(enum.Enum):
@@ -69,26 +71,49 @@ class TunnelHealth:
 
 def path_state(
     path: PeerPath, verdict: Verdict, *, has_ipv6: bool, is_unproven: bool
-) -> tuple[PathState, str]:
+) -> tuple[PathState, Cause | None]:
     """The state of a path, and its fault. `is_unproven`: the first hop is inside WireGuard, but no
     probe has passed there yet. `has_ipv6`: pods use IPv6, which never takes a direct path."""
-    kind, state, error = path.kind, PathState.FAILED, ""
+    kind, state, cause = path.kind, PathState.FAILED, None
     is_outdated = is_unproven and kind is PathKind.VXLAN and verdict.state is State.UP
     if kind is PathKind.NONE:
-        error = "the peer has no underlay address of its own in a family of this node"
+        cause = Cause.NO_ADDRESS
     elif path.stage is Stage.HOLD:
-        error = "the peer accepts only encrypted packets"
+        cause = Cause.NEEDS_ENCRYPTION
     elif path.stage is Stage.WAIT:
-        error = "the peer has not published its mode, and may accept only encrypted packets"
+        cause = Cause.MODE_UNKNOWN
         state = state if verdict.state is State.DOWN else PathState.PENDING
     elif verdict.state is State.UNKNOWN or is_outdated:
-        state, error = PathState.PENDING, f"{NO_ANSWER} yet"
+        state, cause = PathState.PENDING, Cause.NO_ANSWER_YET
     elif kind is not PathKind.DIRECT or has_ipv6:
         if verdict.state is State.DOWN:
-            error = NO_ANSWER
+            cause = Cause.NO_ANSWER
         elif verdict.too_small:
-            error = "the tunnel only carries packets below the smallest MTU of the overlay"
+            cause = Cause.TOO_NARROW
     if kind is PathKind.RELAY:
         # A relay is chosen only if both halves of the path answer.
-        return PathState.PENDING if is_unproven else PathState.ESTABLISHED, error
-    return state if error else PathState.ESTABLISHED, error
+        return PathState.PENDING if is_unproven else PathState.ESTABLISHED, cause
+    return state if cause else PathState.ESTABLISHED, cause
+
+
+@dataclass(frozen=True, slots=True)
+class Refusals:
+    """The names of foreign chains of this host that drop packets. Empty: none does."""
+
+    # They drop all packets of pods, in spite of a rule that accepts them.
+    of_pods: str = ""
+    # They drop the packets of pods to or from one peer.
+    of_peers: Mapping[PeerName, str] = field(default_factory=dict)
+    # They drop the probes of all tunnels, so the probes show nothing.
+    of_probes: str = ""
+
+    def judge(
+        self, peer: PeerName, state: PathState, cause: Cause | None
+    ) -> tuple[PathState, Cause | None, str]:
+        """Takes what the probes show. Returns state and fault of the path, and the chains."""
+        if chains := self.of_pods or self.of_peers.get(peer):
+            return PathState.FAILED, Cause.REFUSED_HERE, chains
+        if self.of_probes and cause is Cause.NO_ANSWER:
+            state = PathState.UNKNOWN if state is PathState.FAILED else state
+            return state, Cause.PROBES_REFUSED, self.of_probes
+        return state, cause, ""

@@ -46,6 +46,20 @@ class PathState(enum.Enum):
     UNKNOWN = "unknown"
 
 
+class Cause(enum.Enum):
+    """The fault of a path, with its text. router.proto has a code of the same name for each."""
+
+    NO_ADDRESS = "the peer has no underlay address of its own in a family of this node"
+    NEEDS_ENCRYPTION = "the peer accepts only encrypted packets"
+    MODE_UNKNOWN = "the peer has not published its mode, and may accept only encrypted packets"
+    NO_ANSWER_YET = "no answer through the tunnel yet"
+    NO_ANSWER = "no answer through the tunnel"
+    TOO_NARROW = "the tunnel only carries packets below the smallest MTU of the overlay"
+    # Former releases of `weave why` know this fault by its first two words.
+    REFUSED_HERE = "refused here by {chains}"
+    PROBES_REFUSED = "probes are refused by {chains}"
+
+
 @dataclass(frozen=True, slots=True)
 class Path:
     """The route to a peer. `via` is the relay, `link` the underlay device of a direct path."""
@@ -88,7 +102,9 @@ class Health:
     """What probes and sessions show about a path."""
 
     state: PathState = PathState.PENDING
-    error: str = ""
+    cause: Cause | None = None
+    # The chains of this host that are to blame.
+    chains: str = ""
     mtu: int = 0
     # It carries less than both ends allow.
     is_narrowed: bool = False
@@ -96,6 +112,11 @@ class Health:
     is_encrypted: bool = False
     is_trusted: bool = False
     not_encrypted: Reason | None = None
+
+    @property
+    def error(self) -> str:
+        """The fault in words. Empty: there is none."""
+        return self.cause.value.format(chains=self.chains) if self.cause else ""
 
 
 @dataclass(frozen=True, slots=True)
