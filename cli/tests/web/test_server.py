@@ -22,6 +22,7 @@ from weave_cli.web.questions import MAX_RUNNING, Questions
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server, read_files
 from weave_cli.web.testing.simulated import SimulatedCluster
+from weave_runtime.testing.lost_errors import lost_errors
 from weave_runtime.testing.waiting import in_virtual_time
 
 KEY = "secret"
@@ -120,6 +121,21 @@ async def test_long_question_is_asked_once_until_its_answer_is_there() -> None:
     answers.append(await questions.answer("a", ask))
 
     assert (answers, len(asked)) == ([None, None, "yes"], 1)
+
+
+async def test_failed_question_leaves_no_error_when_its_browser_is_gone() -> None:
+    async def ask() -> None:
+        await asyncio.sleep(0.01)
+        raise OSError("npc is down")
+
+    with lost_errors() as lost:
+        questions = Questions()
+        assert await questions.answer("a", ask, wait_s=0) is None
+        await asyncio.wait(asyncio.all_tasks() - {asyncio.current_task()})
+        del questions
+        await asyncio.sleep(0)
+
+    assert lost == []
 
 
 async def test_only_a_few_questions_run_at_once() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 
 import pytest
@@ -18,6 +18,7 @@ from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.cutter import Cutter
 from weave_npc.kernel.connections import Alike
+from weave_runtime.testing.lost_errors import lost_errors
 from weave_runtime.testing.waiting import eventually
 
 KEY, ADDRESS = PodKey("shop", "db"), Prefix.parse("10.1.0.1")
@@ -84,6 +85,26 @@ async def test_forbidden_connection_is_cut_when_the_kernel_lists_connections_aga
         await eventually(lambda: cutter.cut == 2)
 
     assert connections.is_cut
+
+
+async def test_failed_part_leaves_no_error_when_its_reader_has_left(
+    enforcement: Enforcement,
+) -> None:
+    class Breaking(OneGroup):
+        def involving(self, addresses: Collection[Prefix]) -> Iterator[list[Alike]]:
+            yield []
+            raise OSError(errno.ENOBUFS, "no buffer space available")
+
+    async with running(enforcement, Breaking()) as cutter:
+        await eventually(lambda: cutter._opened is not None)
+        with lost_errors() as lost:
+            async with aclosing(cutter.involving({ADDRESS})) as parts:
+                assert await anext(parts) == []
+                # The thread takes this job after that of the next part.
+                await asyncio.wrap_future(cutter._opened[0].submit(int))
+            await asyncio.sleep(0)
+
+    assert lost == []
 
 
 async def test_connection_continues_if_its_policy_never_comes_into_force(

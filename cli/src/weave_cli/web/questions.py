@@ -35,7 +35,9 @@ class Questions:
                     return_when=asyncio.FIRST_COMPLETED,
                 )
                 return None
-            self._running[question] = asyncio.create_task(ask())
+            self._running[question] = begun = asyncio.create_task(ask())
+            # The browser may never come back for the error, and asyncio would log that as a defect.
+            begun.add_done_callback(lambda done: done.cancelled() or done.exception())
         work = self._running[question]
         await asyncio.wait({work}, timeout=wait_s)
         if not work.done():

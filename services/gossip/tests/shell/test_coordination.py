@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
 from typing import Any
 
 import pytest
+import redis.asyncio
 
 from services.gossip.tests.shell.coordination_places import (
     api_server,
@@ -21,6 +23,7 @@ from weave_gossip.coordination.file import FileCoordination
 from weave_gossip.coordination.redis import RedisCoordination
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Invalid
+from weave_runtime.testing.lost_errors import lost_errors
 
 __all__ = ["api_server", "open_shared", "outage", "redis_server"]
 
@@ -207,6 +210,34 @@ async def test_warning_names_a_redis_that_may_lose_values(caplog: pytest.LogCapt
         await coordination.close()
 
     assert "may lose agreed values: set appendonly yes, appendfsync always" in caplog.text
+
+
+async def test_follower_leaves_no_error_when_the_client_loses_its_cancellation(
+    redis_server: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client does so while it connects again, as it does after `close`."""
+    is_reading = asyncio.Event()
+
+    async def get_message(*_: object, **__: object) -> None:
+        is_reading.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        raise redis.ConnectionError("Connection closed by server.")
+
+    monkeypatch.setattr(redis.asyncio.client.PubSub, "get_message", get_message)
+    coordination = RedisCoordination(f"unix://{redis_server.path}", "stopping")
+
+    with lost_errors() as lost:
+        follower = asyncio.create_task(coordination.follow())
+        await is_reading.wait()
+        await coordination.close()
+        follower.cancel()
+        await asyncio.gather(follower, return_exceptions=True)
+        assert follower.cancelled()
+        del follower
+        await asyncio.sleep(0)
+
+    assert lost == []
 
 
 async def test_error_explains_a_redis_that_refuses_connections() -> None:

@@ -88,6 +88,8 @@ class Cutter:
                     following = loop.run_in_executor(thread, next, parts, None)
                     yield found
             finally:
+                # Nobody waits for this part any more, nor for its error.
+                following.cancel()
                 # The kernel answers no other question before this one is read completely.
                 await loop.run_in_executor(thread, deque, parts, 0)
 

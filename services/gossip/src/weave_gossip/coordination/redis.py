@@ -158,7 +158,8 @@ class RedisCoordination:
         finally:
             if publication is not None:
                 publication.cancel()
-                await asyncio.wait({publication})
+                # A client that is connecting again loses the cancellation, and raises its error.
+                await asyncio.gather(publication, return_exceptions=True)
 
     async def _refresh(self) -> dict[str, Entry]:
         async with self._serial:
