@@ -7,6 +7,7 @@ import pytest
 from tests.kernel import packets
 from weave_model.prefix import Prefix
 from weave_router.core.planner import sets
+from weave_router.core.settings import Settings
 
 pytestmark = pytest.mark.kernel
 
@@ -33,10 +34,10 @@ def routed(whole):
     chain = "type filter hook forward priority 0; ct state invalid drop;"
     for node in whole.nodes[:2]:
         node.foreign(f"table inet proxy {{ chain c {{ {chain} }}; }}")
-        node.options(unmasqueraded=NETWORKS, no_masq_local=False)
+        node.options(settings=Settings(non_masquerade_cidrs=NETWORKS, no_masq_local=False))
     yield whole.outsider
     for node in whole.nodes[:2]:
-        node.options(unmasqueraded=(), no_masq_local=True)
+        node.options(settings=Settings())
 
 
 def address_of(pod, hosts):

@@ -15,10 +15,11 @@ from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.planner.plan import plan
 from weave_router.core.rules.closed_ports import wireguard_port
+from weave_router.core.settings import Settings
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.underlay import Underlay, Uplink
 from weave_router.kernel.host.wireguard import WireguardDevices
-from weave_router.node.facts import OwnPeer, Settings
+from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
 
 _RTT_S = 0.002
@@ -30,7 +31,10 @@ class Router:
         self.others = {each.name: each for each in cluster.hosts if each is not host}
         self.paths = paths = PeerPaths(host.option, host.subnets, rng)
         own = OwnPeer(host.name, (host.address,), (host.overlay,))
-        self.node = node = Node(Settings((UNIVERSE,), reserves_mtu=True), own, paths=paths)
+        settings = Settings(
+            ipalloc_range=(UNIVERSE,), reserve_mtu=True, trusted_subnets=host.subnets
+        )
+        self.node = node = Node(settings, own, paths=paths)
         node.host.learn_underlay(Underlay((Uplink(host.address, "eth0", 1500, 24),)))
         node.data_path.adopt(host.kernel)
         # For the invariants: the peers that answered an encrypted probe, the choice under which

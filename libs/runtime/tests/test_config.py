@@ -39,6 +39,11 @@ class Options:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Wider(Options):
+    slow: bool = option(False, after="quick", help="be slow")
+
+
+@dataclass(frozen=True, kw_only=True)
 class Strict:
     name: str = option(help="must be given")
     low: int = option(1, help="lower end")
@@ -268,3 +273,9 @@ def test_described_options_show_choices_as_they_are_written() -> None:
     config = load(CommonOptions, [*paths, "--otlp-signals=metrics,flows"], {})
 
     assert "otlp-signals:[metrics flows]" in describe(config)
+
+
+def test_help_lists_an_option_after_the_one_that_it_names() -> None:
+    flags = [word for word in usage(Wider, "toy").split() if word.startswith("--")]
+
+    assert flags[:4] == ["--limit", "--quick", "--slow", "--wait"]

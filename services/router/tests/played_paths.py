@@ -13,8 +13,9 @@ from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.planner.underlay_search import TcpPath
+from weave_router.core.settings import Settings
 from weave_router.core.underlay import Underlay, Uplink
-from weave_router.node.facts import OwnPeer, Settings
+from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
 from weave_router.path_report import PathReport
 from weave_router.testing.wireguard import FakeWireguard
@@ -41,7 +42,8 @@ class Rig:
         self.now = 0.0
         self.paths = PeerPaths(mode, subnets, random.Random(1))
         own = OwnPeer(name, (OWN,), (Prefix.parse("10.32.0.1"),))
-        self.node = Node(Settings((V4,), direct=mode is Mode.OFF), own, paths=self.paths)
+        settings = Settings(ipalloc_range=(V4,), direct=mode is Mode.OFF, trusted_subnets=subnets)
+        self.node = Node(settings, own, paths=self.paths)
         self.node.host.underlay = Underlay((Uplink(OWN, "eth0", 1500, 24),))
         self.report = PathReport(self.node)
         self.wireguard = FakeWireguard(answering={B, C})

@@ -11,11 +11,11 @@ from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_router.config import Config, Drift
+from weave_router.config import Config
 from weave_router.core.attach.attachments import Attachment
 from weave_router.core.encryption import Mode
-from weave_router.core.planner.flow_cache import FastPath
 from weave_router.core.planner.inputs import Peer
+from weave_router.core.settings import Drift, FastPath
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import Binding
 from weave_router.records import Records

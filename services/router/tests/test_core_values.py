@@ -26,6 +26,7 @@ from weave_router.core.changes.drift import Baseline
 from weave_router.core.changes.partition import partition
 from weave_router.core.planner.overlap import overlaps
 from weave_router.core.rules import ruleset
+from weave_router.core.settings import Settings
 from weave_router.core.state import (
     Address,
     Binding,
@@ -258,7 +259,7 @@ def test_replacement_flushes_chains_before_it_deletes_them() -> None:
 
 def test_ruleset_follows_its_options() -> None:
     texts = {
-        ruleset.text(ruleset.RulesetOptions(exposed, no_masq, mark))
+        ruleset.text(ruleset.RulesetOptions(Settings(no_masq_local=no_masq), exposed, mark))
         for exposed in (True, False)
         for no_masq in (True, False)
         for mark in (True, False)

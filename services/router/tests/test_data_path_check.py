@@ -12,12 +12,13 @@ from weave_model.prefix import Family, Prefix
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.probe_place import ProbePlace, Trace
 from weave_router.core.rules.packet_trace import Journey, Place
+from weave_router.core.settings import Settings
 from weave_router.core.state import LEGACY_CHAIN, Accept, Address, Link
 from weave_router.core.underlay import Underlay, Uplink
 from weave_router.errors import KernelRefused
 from weave_router.kernel.pod_link import PodLink
 from weave_router.locks import NamedLocks
-from weave_router.node.facts import OwnPeer, Settings
+from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
 from weave_router.testing.kernel import FakeKernel
 
@@ -87,7 +88,7 @@ class PlayedBench:
 @pytest.fixture
 def bench() -> PlayedBench:
     underlay = Prefix.parse("10.99.0.1")
-    node = Node(Settings((V4,)), OwnPeer(SELF, underlay=(underlay,)))
+    node = Node(Settings(ipalloc_range=(V4,)), OwnPeer(SELF, underlay=(underlay,)))
     node.data_path.stands = True
     node.host.underlay = Underlay((Uplink(underlay, "eth0", 1500, 24),))
     node.own.overlay = (OVERLAY,)

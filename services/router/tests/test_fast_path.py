@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -15,10 +16,11 @@ from weave_model.prefix import Family, Prefix
 from weave_router import fast_path
 from weave_router.core.changes.diff import Add, Operation
 from weave_router.core.encryption import Mode
-from weave_router.core.planner.flow_cache import FastPath, FlowCache, wanted
+from weave_router.core.planner.flow_cache import FlowCache, wanted
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.planner.switches import TRACKING
+from weave_router.core.settings import FastPath
 from weave_router.core.state import Sysctl
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed
@@ -103,7 +105,8 @@ async def test_the_port_of_a_new_pod_is_known_as_new(
     """Other CNI plugins may still configure it."""
     async with world.router(fast_path=FastPath.AUTO) as router:
         await eventually(lambda: not router.node.fast_path.found.reason)
-        router.node.settings = replace(router.node.settings, fast_path_delay_s=delay_s)
+        delay = timedelta(seconds=delay_s)
+        router.node.settings = replace(router.node.settings, fast_path_delay=delay)
 
         await attach(router)
 

@@ -6,7 +6,7 @@ import pytest
 
 from weave_model.attachment import Workload
 from weave_router.config import Config
-from weave_router.core.attach.gateways import networks_behind
+from weave_router.core.gateways import networks_behind
 from weave_runtime.config import ConfigError, load
 
 

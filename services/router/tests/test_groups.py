@@ -14,10 +14,10 @@ from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.config import Config
 from weave_router.core.planner import groups
+from weave_router.core.settings import Settings
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
 from weave_router.multicast import codec
 from weave_router.multicast.keeper import Multicast
-from weave_router.node.facts import Settings
 from weave_router.node.node import Node
 
 P = Prefix.parse
@@ -90,7 +90,7 @@ async def test_multicast_is_off_when_the_kernel_lacks_dup(monkeypatch: pytest.Mo
         raise NftablesError("no such expression")
 
     monkeypatch.setattr(Nftables, "run", refuse)
-    node = Node(Settings((RING.universe,)))
+    node = Node(Settings(ipalloc_range=(RING.universe,)))
     multicast = Multicast(node, Config())
 
     multicast.start()

@@ -16,9 +16,9 @@ from weave_model.ring import RingView
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.settings import Settings
 from weave_router.core.underlay import Uplink
 from weave_router.documents import endpoint
-from weave_router.node.facts import Settings
 from weave_router.router import Router
 from weave_router.testing.host import FakeHost
 from weave_router.testing.kernel import FakeKernel
@@ -127,7 +127,7 @@ async def test_node_that_encrypts_does_without_direct_paths(world: World) -> Non
         router.driver.choose_mode(Mode.PERMISSIVE)
         await until_mode(router, Mode.PERMISSIVE)
         node = router.node
-        node.settings = Settings((V4,), direct=True)
+        node.settings = Settings(ipalloc_range=(V4,), direct=True)
         node.learn_endpoints({PEER: replace(node.mesh.endpoints[PEER], is_direct=True)})
 
         assert not path(router).accepts_direct
@@ -159,7 +159,7 @@ async def test_choice_is_refused_while_the_node_cannot_encrypt(world: World) -> 
         with pytest.raises(Conflict, match="WEAVE_PASSWORD"):
             router.driver.choose_mode(Mode.ON)
 
-        router.node.settings = Settings((V4,), direct=True)
+        router.node.settings = Settings(ipalloc_range=(V4,), direct=True)
         with pytest.raises(Conflict, match="`direct`"):
             router.driver.choose_mode(Mode.ON)
 

@@ -8,7 +8,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.planner.inputs import Peer
-from weave_router.node.facts import Settings
+from weave_router.core.settings import Settings
 from weave_router.node.node import Node
 
 UNIVERSE = Prefix.parse("10.32.0.0/12")
@@ -28,7 +28,7 @@ def names(node: Node) -> list[PeerName]:
 
 
 def node() -> Node:
-    made = Node(Settings((UNIVERSE,)))
+    made = Node(Settings(ipalloc_range=(UNIVERSE,)))
     made.mesh.learn_rings(ring(SELF, OTHER))
     made.mesh.learn_peers(PEERS.values())
     return made

@@ -11,7 +11,8 @@ from weave_router.checks.outside_check import PERIOD_S, SILENCE_S, OutsideCheck
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Peer
-from weave_router.node.facts import OwnPeer, Settings
+from weave_router.core.settings import Settings
+from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
 
 PEERS = [
@@ -22,7 +23,7 @@ PEERS = [
 
 @pytest.fixture
 def bench() -> PlayedBench:
-    node = Node(Settings((V4,)), OwnPeer(SELF, overlay=(Prefix.parse("10.32.0.1"),)))
+    node = Node(Settings(ipalloc_range=(V4,)), OwnPeer(SELF, overlay=(Prefix.parse("10.32.0.1"),)))
     node.mesh.learn_peers(PEERS)
     node.paths.verdicts = dict.fromkeys(NAMES[1:4], Verdict(State.UP))
     return PlayedBench(node)

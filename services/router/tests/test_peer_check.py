@@ -15,9 +15,10 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.rules.packet_trace import Journey, Place
+from weave_router.core.settings import Settings
 from weave_router.core.state import Accept
 from weave_router.kernel.pod_link import PodLink
-from weave_router.node.facts import OwnPeer, Settings
+from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
 
 WALL = Accept("inet", "wall", "forward")
@@ -86,7 +87,7 @@ class Rig:
 
 @pytest.fixture
 def rig() -> Rig:
-    node = Node(Settings((V4,)), OwnPeer(SELF, overlay=(Prefix.parse("10.32.0.1"),)))
+    node = Node(Settings(ipalloc_range=(V4,)), OwnPeer(SELF, overlay=(Prefix.parse("10.32.0.1"),)))
     peers = NAMES[1:4]
     node.paths.verdicts = dict.fromkeys(peers, Verdict(State.UP))
     node.mesh.endpoints = {

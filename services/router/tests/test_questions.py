@@ -16,8 +16,8 @@ from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
 from weave_router.answers.inspection import inspect
 from weave_router.core.attach.attachments import Attachment, Phase, Record
+from weave_router.core.settings import Settings
 from weave_router.errors import NoEntry, NoSuchNamespace
-from weave_router.node.facts import Settings
 from weave_router.node.node import Node
 from weave_router.questions import answer_questions
 from weave_runtime.testing.waiting import in_virtual_time
@@ -165,7 +165,7 @@ async def test_inspect_enters_no_sandbox_that_it_cannot_identify() -> None:
     key = AttachmentKey("weave", ContainerId("c1"), "eth0")
     # During an attach the router has not checked yet where the path leads.
     wanted = Attachment(key, (Prefix.parse("10.32.0.2"),), netns_path="/proc/self/ns/net")
-    node = Node(Settings(()))
+    node = Node(Settings(ipalloc_range=()))
     node.attachments.adopt(Record(wanted, "vethwe", Phase.PREPARING, 1450))
 
     with pytest.raises(NoEntry, match="not identified"):

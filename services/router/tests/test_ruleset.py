@@ -16,6 +16,7 @@ from weave_router.core.rules import ruleset
 from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.rules.ruleset import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
+from weave_router.core.settings import Settings
 
 GOLDEN = Path(__file__).parent / "golden"
 DEVICES = ("weave-wg", "weave-wg1")
@@ -45,17 +46,15 @@ OPTIONS = {
     "plain-host": RulesetOptions(exposed=False, multicast=True, gateways=GATEWAYS, subnets=SUBNETS),
     # Shows the order of the features in each chain.
     "everything": RulesetOptions(
+        Settings(no_masq_local=False, non_masquerade_cidrs=ROUTED, direct=True),
         exposed=False,
-        no_masq_local=False,
         mark_forwarded=True,
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
         fast_path=True,
         multicast=True,
-        unmasqueraded=ROUTED,
         old=OLD,
         gateways=GATEWAYS,
         subnets=SUBNETS,
-        direct=True,
     ),
 }
 

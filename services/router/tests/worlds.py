@@ -10,6 +10,7 @@ from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.attach.ports import Port
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.planner.peer_path import Path, PathKind
+from weave_router.core.settings import Settings
 from weave_router.testing.paths import with_path, with_peers
 
 NAMES = [PeerName(b"\x02\0\0\0\0" + bytes([number])) for number in range(1, 6)]
@@ -98,7 +99,7 @@ def inputs(draw: st.DrawFn) -> Inputs:
         1450,
         (V4, V6),
         exposed=draw(st.booleans()),
-        no_masq_local=draw(st.booleans()),
+        settings=Settings(no_masq_local=draw(st.booleans())),
     )
     known_rings = {V4.family: draw(rings(V4)), V6.family: draw(rings(V6))}
     overlay = (Prefix.host(Family.IPV4, V4.address + 1), Prefix.host(Family.IPV6, V6.address + 1))

@@ -9,6 +9,7 @@ from tests.kernel.cluster import Cluster, Node, Pod
 from tests.kernel.forgeries import PORT, dnat
 from tests.kernel.namespaces import Netns, join, netns
 from tests.kernel.traps.filters import Filters
+from weave_router.core.settings import Settings
 
 pytestmark = pytest.mark.kernel
 
@@ -116,8 +117,8 @@ def test_local_node_port_keeps_the_client_address(whole: Cluster, a: Node) -> No
             assert got is not None
             return got[1][0]
 
-    a.options(no_masq_local=False)
+    a.options(settings=Settings(no_masq_local=False))
     assert seen() != "10.99.0.200"
 
-    a.options(no_masq_local=True)
+    a.options(settings=Settings())
     assert seen() == "10.99.0.200"

@@ -35,6 +35,7 @@ class Spec:
     retired: str
     chart: str | None
     harmless: bool
+    after: str
 
 
 def option(
@@ -50,6 +51,7 @@ def option(
     retired: str = "",
     chart: str | None = None,
     harmless: bool = False,
+    after: str = "",
 ) -> Any:
     """Declares an option as a dataclass field.
 
@@ -63,9 +65,13 @@ def option(
     `chart` is the value of the Helm chart that sets the variable, such as "mesh.connLimit". It is
     empty if the chart sets the variable without a value. A bug report shows only variables that are
     `harmless`: they cannot hold a secret. `make chart` writes what follows from these two.
+
+    `--help` lists the options of base classes first. `after` names another field to follow.
     """
     show = (lambda _: REDACTED) if secret else show
-    spec = Spec(help, env, parse, show, secret, positional, former_env, retired, chart, harmless)
+    spec = Spec(
+        help, env, parse, show, secret, positional, former_env, retired, chart, harmless, after
+    )
     return dataclasses.field(default=default, repr=not spec.show, metadata={Spec: spec})
 
 

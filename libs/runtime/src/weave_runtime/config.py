@@ -199,11 +199,13 @@ def _plain(value: Any) -> str:
 
 def _options(config_class: type[Any]) -> list[_Option]:
     kinds = typing.get_type_hints(config_class)
-    return [
-        _Option(field.name, kinds[field.name], field.default, field.metadata[Spec])
-        for field in dataclasses.fields(config_class)
-        if Spec in field.metadata
-    ]
+    options: list[_Option] = []
+    for field in dataclasses.fields(config_class):
+        if spec := field.metadata.get(Spec):
+            names = [item.name for item in options]
+            place = names.index(spec.after) + 1 if spec.after else len(names)
+            options.insert(place, _Option(field.name, kinds[field.name], field.default, spec))
+    return options
 
 
 def _by_former_names(

@@ -13,7 +13,8 @@ from weave_router.core.attach.attachments import Phase
 from weave_router.core.changes.diff import Add
 from weave_router.core.encryption import Mode
 from weave_router.core.planner import flow_cache, switches
-from weave_router.core.planner.flow_cache import PAUSED, FastPath, FlowCache, Found
+from weave_router.core.planner.flow_cache import PAUSED, FlowCache, Found
+from weave_router.core.settings import FastPath
 from weave_router.core.state import Sysctl
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Kernel
@@ -154,7 +155,7 @@ class FastPathKeeper:
         """The ports that other CNI plugins may still configure. After a restart of the router all
         are new."""
         now = asyncio.get_running_loop().time()
-        end, known = now + self._node.settings.fast_path_delay_s, self._new_until
+        end, known = now + self._node.settings.fast_path_delay.total_seconds(), self._new_until
         self._new_until = {link: known.get(link, end) for link in links}
         return frozenset(link for link, until in self._new_until.items() if until > now)
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from weave_router.core.attach import ports
-from weave_router.core.planner.flow_cache import FastPath
+from weave_router.core.settings import FastPath
 from weave_router.core.state import Link
 from weave_router.fast_path import FastPathKeeper
 from weave_router.host import Host

@@ -11,7 +11,7 @@ from weave_router.attach.attacher import Attacher
 from weave_router.attach.attachment_check import AttachmentCheck
 from weave_router.attach.sandbox_guard import SandboxGuard
 from weave_router.attach.sandbox_repairs import SandboxRepairs
-from weave_router.config import Config, Drift
+from weave_router.config import Config
 from weave_router.core.attach.attachments import Record
 from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.driver import Driver
@@ -22,7 +22,6 @@ from weave_router.kernel.api import Kernel
 from weave_router.kernel_events import KernelEvents
 from weave_router.migration.progress import Migration
 from weave_router.multicast.keeper import Multicast
-from weave_router.node.facts import Settings
 from weave_router.node.node import Node
 from weave_router.reconciler import Reconciler
 from weave_router.records import Records
@@ -37,19 +36,7 @@ class Router:
 
     def __init__(self, config: Config, kernel: Kernel, records: Records) -> None:
         self.node = node = Node(
-            Settings(
-                config.ipalloc_range,
-                config.mtu,
-                reserves_mtu=config.reserve_mtu,
-                no_masq_local=config.no_masq_local,
-                unmasqueraded=config.non_masquerade_cidrs,
-                direct=config.direct,
-                fast_path=config.fast_path,
-                fast_path_delay_s=config.fast_path_delay.total_seconds(),
-                repairs_drift=config.drift is Drift.REPAIR,
-                resync_interval_s=config.resync_interval.total_seconds(),
-                gateways=config.gateway_pods,
-            ),
+            config,
             paths=PeerPaths(config.encryption, config.trusted_subnets),
             on_change=self._on_change,
         )

@@ -8,8 +8,8 @@ from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
-from weave_router.core.attach.gateways import networks_behind
 from weave_router.core.attach.view import Hop, Listener, View
+from weave_router.core.gateways import networks_behind
 from weave_router.errors import NoEntry
 from weave_router.kernel.pods import views
 from weave_router.node.node import Node
@@ -34,7 +34,7 @@ async def inspect(
 def _refused_gateway(node: Node, link: str, address: Prefix) -> str:
     """The pod at a link, if the guard drops its packets from this address."""
     for pod in (record.attachment for record in node.attachments if record.link == link):
-        allowed = *pod.addresses, *networks_behind(pod.workload, node.settings.gateways)
+        allowed = *pod.addresses, *networks_behind(pod.workload, node.settings.gateway_pods)
         if not any(network.contains(address) for network in allowed):
             named = pod.workload
             return f"{named.namespace}/{named.name}" if named.namespace else str(pod.key)

@@ -23,8 +23,8 @@ from weave_router.attach.sweeper import Sweeper
 from weave_router.core import naming
 from weave_router.core.attach import ports, sandbox
 from weave_router.core.attach.attachments import Attachment, Phase, Record, check_addresses
-from weave_router.core.attach.gateways import networks_behind
 from weave_router.core.attach.sandbox import Difference
+from weave_router.core.gateways import networks_behind
 from weave_router.errors import KernelRefused, NoDataPlane
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import Attached
@@ -215,7 +215,7 @@ class Attacher:
         if self._node.separated:
             # A route of the host may be in the place of this pod's route.
             self._node.on_change()
-        elif networks_behind(record.attachment.workload, self._node.settings.gateways):
+        elif networks_behind(record.attachment.workload, self._node.settings.gateway_pods):
             # Such a pod has rules of its own.
             self._node.on_change()
         if self._on_attached is not None:

@@ -7,36 +7,14 @@ from dataclasses import dataclass, field, replace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_router.core.attach.gateways import Gateway
 from weave_router.core.attach.ports import Port
 from weave_router.core.paths.tunnel_health import Refusals
-from weave_router.core.planner.flow_cache import FastPath, Found
+from weave_router.core.planner.flow_cache import Found
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.rules.old_network import BRIDGES, OldNetwork
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
 from weave_router.node.drift import DriftNotes
-
-
-@dataclass(frozen=True, slots=True)
-class Settings:
-    """What the operator has configured."""
-
-    ranges: tuple[Prefix, ...]
-    # 0: derived from the uplinks.
-    mtu: int = 0
-    # A derived MTU leaves room for encryption, also while that is off.
-    reserves_mtu: bool = False
-    no_masq_local: bool = True
-    # Networks that see the addresses of pods, and whose addresses the pods see.
-    unmasqueraded: tuple[Prefix, ...] = ()
-    direct: bool = False
-    fast_path: FastPath = FastPath.OFF
-    fast_path_delay_s: float = 240.0
-    # False: changes by other programs are only reported.
-    repairs_drift: bool = True
-    resync_interval_s: float = 60.0
-    gateways: tuple[Gateway, ...] = ()
 
 
 @dataclass(slots=True)

@@ -19,8 +19,9 @@ from weave_router.core.planner.inputs import Endpoint, Inputs, Options, Peer
 from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.planner.precedence import outranked, table
 from weave_router.core.planner.routes import blocks_by_owner
+from weave_router.core.settings import Settings
 from weave_router.core.unencrypted import why_no_tunnels
-from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer, Settings
+from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer
 from weave_router.node.mesh import Mesh
 from weave_router.problems import Problems
 
@@ -55,7 +56,7 @@ class Node:
     def universes(self) -> tuple[Prefix, ...]:
         """The address ranges, from the ring if it is known, else from the configuration."""
         if not self.mesh.rings:
-            return self.settings.ranges
+            return self.settings.ipalloc_range
         return tuple(view.universe for _, view in sorted(self.mesh.rings.items()))
 
     @property
@@ -101,7 +102,7 @@ class Node:
         """Room for later encryption is only left if the MTU stays large enough for IPv6."""
         encrypted = self._encrypted_mtu(family)
         settings = self.settings
-        reserves = settings.reserves_mtu and not settings.mtu and encrypted >= MIN_IPV6_MTU
+        reserves = settings.reserve_mtu and not settings.mtu and encrypted >= MIN_IPV6_MTU
         if reserves or self.paths.own.mode is not Mode.OFF:
             return encrypted
         return tunnel_mtu(family, self.host.underlay.narrowest(family).mtu)
@@ -221,21 +222,18 @@ class Node:
             underlay=tuple(u.address for u in self.host.underlay.uplinks) or self.own.underlay,
             mtu=self.mtu,
             universes=self.universes,
+            settings=self.settings,
             tunnel_mtus=self.tunnel_mtus,
             exposed=self.own.exposed,
-            no_masq_local=self.settings.no_masq_local,
-            unmasqueraded=self.settings.unmasqueraded,
             old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
             routes_choose_source=self.host.underlay.routes_choose_source,
             has_ipv6=self.host.has_ipv6,
-            direct=self.settings.direct,
             encryption=self.paths.own.mode,
             fast_path=self.fast_path.is_possible,
             multicast=self.has_multicast,
             wireguards=self.paths.own.names,
             encrypts_by_process=self.paths.own.is_sleeve,
-            trusted_subnets=self.paths.subnets,
         )
 
     def endpoint(self) -> Endpoint:
@@ -286,7 +284,7 @@ class Node:
             ports=(
                 *self.data_path.probe_ports,
                 *(
-                    ports.port(record, self.settings.gateways)
+                    ports.port(record, self.settings.gateway_pods)
                     for record in self.attachments
                     if record.phase is not Phase.PREPARING
                 ),

@@ -9,8 +9,8 @@ from weave_model.prefix import Family, Prefix
 from weave_model.subnets import subnets_of
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Phase, Record
-from weave_router.core.attach.gateways import Gateway, networks_behind
 from weave_router.core.changes.diff import Add, Change, Operation, Remove, UpdateSets
+from weave_router.core.gateways import Gateway, networks_behind
 from weave_router.core.state import (
     MAIN_TABLE,
     Binding,

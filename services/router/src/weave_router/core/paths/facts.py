@@ -70,7 +70,7 @@ class Facts:
     def direct_link(self, peer: Peer) -> str:
         """The device for packets to and from a peer without a tunnel. Empty: not allowed."""
         options, endpoint = self.options, self.endpoints.get(peer.name)
-        if not (options and options.direct and options.encryption is Mode.OFF):
+        if not (options and options.settings.direct and options.encryption is Mode.OFF):
             return ""
         address = next((a for a in peer.underlay if a.family is Family.IPV4), None)
         if address is None or endpoint is None or not endpoint.is_direct:

@@ -6,7 +6,6 @@ the tunnels, the peers behind them, and the devices where they run.
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
@@ -20,14 +19,6 @@ from weave_router.core.planner.peer_path import (
 
 # Why a paused fast path does nothing.
 PAUSED = "`weave fastpath off` has switched it off. `weave fastpath on` or a restart ends this"
-
-
-class FastPath(enum.Enum):
-    """Whether the node uses a fast path for known connections."""
-
-    OFF = "off"
-    # If the kernel can.
-    AUTO = "auto"
 
 
 @dataclass(frozen=True, slots=True)

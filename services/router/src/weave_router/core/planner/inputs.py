@@ -14,6 +14,7 @@ from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.rules.old_network import OldNetwork
+from weave_router.core.settings import Settings
 from weave_router.core.state import Accept
 
 
@@ -52,7 +53,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The options and the state of this node."""
+    """The settings of this node, and what is in effect on it."""
 
     name: PeerName
     # The node's underlay addresses, preferred first.
@@ -60,11 +61,9 @@ class Options:
     # MTU of pods, of the bridge and, unless `tunnel_mtus` has a smaller one, of tunnels.
     mtu: int
     universes: tuple[Prefix, ...]
+    settings: Settings = field(default_factory=Settings)
     tunnel_mtus: Mapping[Family, int] = field(default_factory=dict)
     exposed: bool = True
-    no_masq_local: bool = True
-    # Networks that see the addresses of pods, and whose addresses the pods see.
-    unmasqueraded: tuple[Prefix, ...] = ()
     old: OldNetwork = field(default_factory=OldNetwork)
     # Devices that connect the node to other hosts.
     uplinks: tuple[str, ...] = ()
@@ -72,8 +71,6 @@ class Options:
     routes_choose_source: bool = False
     # False if the kernel was started without IPv6.
     has_ipv6: bool = True
-    # Peers on the same link may be reached without a tunnel.
-    direct: bool = False
     encryption: Mode = Mode.OFF
     # Known connections have a fast path.
     fast_path: bool = False
@@ -82,8 +79,6 @@ class Options:
     wireguards: tuple[str, ...] = ()
     # A process does the work of the kernel's WireGuard (services/sleeve).
     encrypts_by_process: bool = False
-    # Peers in these subnets may get unencrypted packets.
-    trusted_subnets: tuple[Prefix, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

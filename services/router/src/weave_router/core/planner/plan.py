@@ -58,9 +58,8 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
         accepts=frozenset(b.where for b in _refusing(inputs, found) if _can_pass(b)),
         ruleset=ruleset.text(
             ruleset.RulesetOptions(
+                settings=options.settings,
                 exposed=options.exposed,
-                no_masq_local=options.no_masq_local,
-                unmasqueraded=options.unmasqueraded,
                 old=options.old,
                 # Needed even if the router cannot add the rule, because an administrator can.
                 mark_forwarded=bool(found.blockers or inputs.refusing),
@@ -68,10 +67,9 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                     options.wireguards,
                     refuses_clear=options.encryption is Mode.ON,
                     is_process=options.encrypts_by_process,
-                    trusts=bool(options.trusted_subnets),
+                    trusts=bool(options.settings.trusted_subnets),
                 ),
                 fast_path=options.fast_path,
-                direct=options.direct,
                 multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
                 subnets=subnets,

@@ -78,8 +78,8 @@ def masquerade(inputs: Inputs) -> Masquerade:
         tuple(contents["universe"] or ()),
         tuple(contents["local"] or ()),
         tuple(tunnelled),
-        hides_clients=not inputs.options.no_masq_local,
-        unmasqueraded=(*inputs.options.unmasqueraded, *inputs.options.old.ranges),
+        hides_clients=not inputs.options.settings.no_masq_local,
+        unmasqueraded=(*inputs.options.settings.non_masquerade_cidrs, *inputs.options.old.ranges),
     )
 
 
@@ -103,7 +103,9 @@ def _trusted(inputs: Inputs, found: KernelState) -> list[Prefix]:
     if inputs.paths is not None:
         wanted = {a for p in inputs.paths.values() if p.accepts_plaintext for a in p.underlay}
         known = known & wanted if inputs.keeps_tunnels else frozenset(wanted)
-    return [address for address in known if covers(inputs.options.trusted_subnets, [address])]
+    return [
+        address for address in known if covers(inputs.options.settings.trusted_subnets, [address])
+    ]
 
 
 def _tunnel_ends(inputs: Inputs, found: KernelState) -> frozenset[Element]:

@@ -139,7 +139,7 @@ def _of_host(options: Options) -> Iterable[Sysctl]:
     """Settings of the whole host. They are set and never restored."""
     families = {universe.family for universe in options.universes}
     yield from (Sysctl(path, "1") for family, path in HOST_FORWARDING.items() if family in families)
-    if options.direct:
+    if options.settings.direct:
         # A peer may send directly while the route back to it still uses the tunnel.
         for name in sorted(set(options.uplinks)):
             yield Sysctl(f"{_CONF}{name}/rp_filter", _LOOSE)

@@ -119,7 +119,7 @@ def _guard_fwd(options: RulesetOptions) -> list[str]:
         *when(is_kernel, f"oifname {encryption.names} udp dport {TUNNEL_PORT} drop"),
         f"{_TO_MESH_PORTS} jump mesh_fwd",
         # Before the next rule, which ends the chain for packets to the uplink.
-        *when(options.fast_path and options.direct, *fast_path.direct()),
+        *when(options.fast_path and options.settings.direct, *fast_path.direct()),
         *limits.where_pods_leave(),
         *when(options.fast_path, *fast_path.between_ours()),
     ]

@@ -7,22 +7,21 @@ from dataclasses import dataclass, field
 from weave_model.prefix import Prefix
 from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.rules.wireguard import Encryption
+from weave_router.core.settings import Settings
 
 
 @dataclass(frozen=True, slots=True)
 class RulesetOptions:
     """Options that change the rules themselves, not the elements of sets."""
 
+    settings: Settings = field(default_factory=Settings)
     exposed: bool = True
-    no_masq_local: bool = True
     mark_forwarded: bool = False
     encryption: Encryption = field(default_factory=Encryption)
     fast_path: bool = False
     multicast: bool = False
-    unmasqueraded: tuple[Prefix, ...] = ()
     old: OldNetwork = field(default_factory=OldNetwork)
     # The link of a pod, and a further network that it may send for.
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
     # The link of a pod, and a subnet that isolates it.
     subnets: frozenset[tuple[str, Prefix]] = frozenset()
-    direct: bool = False

@@ -51,7 +51,7 @@ def _guard(options: RulesetOptions) -> list[str]:
         spare_port.to_spare_port(),
         *when(encryption.devices, *from_spare_port()),
         *(f"{HEADER[f]} saddr @universe{f} goto from_elsewhere" for f in Family),
-        *unmasqueraded.entering(options.unmasqueraded),
+        *unmasqueraded.entering(options.settings.non_masquerade_cidrs),
     ]
 
 
@@ -83,7 +83,7 @@ def _from_tunnel(options: RulesetOptions) -> list[str]:
     """Only packets from blocks of other peers to pods pass."""
     return [
         *old_network.from_tunnel(options.old),
-        *unmasqueraded.arriving(options.unmasqueraded),
+        *unmasqueraded.arriving(options.settings.non_masquerade_cidrs),
         # The rules below accept these packets, too. Nearly all packets are for pods of this node.
         *(
             f"{WHOLE[f]} {HEADER[f]} saddr @remote{f} {HEADER[f]} daddr @local{f} accept"

@@ -87,7 +87,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
     encryption = options.encryption
     return [
         *(multicast.chains(subnets.foreign_scopes(options.subnets)) if options.multicast else ()),
-        *unmasqueraded.chains(options.unmasqueraded),
+        *unmasqueraded.chains(options.settings.non_masquerade_cidrs),
         *wireguard.chains(encryption),
         *limits.chains(options),
         *origins.chains(options),
@@ -175,13 +175,15 @@ def _last_nat(options: RulesetOptions) -> Chain:
         f"oifname {TUNNELS} {PROBES} return",
         # The router's own pods have the same addresses on every node.
         f"iifname {PROBE_PODS} oifname != {PODS} {masquerade}",
-        *unmasqueraded.exceptions(options.unmasqueraded),
+        *unmasqueraded.exceptions(options.settings.non_masquerade_cidrs),
         *(
             f"{HEADER[f]} saddr @local{f} {HEADER[f]} daddr != @universe{f} {masquerade}"
             for f in Family
         ),
         *(f"oifname {options.encryption.tunnels} {rule}" for rule in from_outside),
-        *when(not options.no_masq_local, *(f"oifname {PODS} {rule}" for rule in from_outside)),
+        *when(
+            not options.settings.no_masq_local, *(f"oifname {PODS} {rule}" for rule in from_outside)
+        ),
     ]
     return Chain("last_nat", rules, hook("nat", "postrouting", _LAST_NAT))
 
