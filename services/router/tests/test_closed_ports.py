@@ -104,7 +104,7 @@ def is_dropped(case: Case, chain: str = "new_out") -> bool:
         rest, fits = rule, True
         while test := TEST.match(rest):
             rest, fits = rest[test.end() :], fits and case.fits(test)
-        if fits and rest == "drop":
+        if fits and rest.startswith("drop comment "):
             return True
         if fits:
             assert rest.startswith("goto "), f"unknown rule: {rule}"
@@ -168,7 +168,7 @@ def test_no_masqueraded_packet_enters_the_tunnel_of_a_process() -> None:
     # Addresses are translated at 100.
     assert "postrouting priority 150" in hooked
     devices = 'oifname { "weave-wg", "weave-wg1" }'
-    assert rules == [
+    assert [rule.partition(" comment ")[0] for rule in rules] == [
         f"{devices} ct status snat udp dport 6784 drop",
         f"{devices} ct status dnat ct direction reply udp dport 6784 drop",
     ]

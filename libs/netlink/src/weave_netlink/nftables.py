@@ -114,6 +114,12 @@ def decide(code: Code, chain: str = "") -> bytes:
     return expression("immediate", big(1, 0), nest(2, verdict(code, chain)))
 
 
+def notes(comment: str) -> bytes:
+    """The user data of a rule with this comment, as nft writes it. Empty without a comment."""
+    text = comment.encode() + b"\0"
+    return bytes((0, len(text))) + text if comment else b""
+
+
 class Messages:
     """Requests about one table of family inet."""
 
@@ -142,10 +148,12 @@ class Messages:
         """Removes a chain. It must have no rules, and no rule or map may lead to it."""
         return self._request(Kind.DELETE_CHAIN, 0, f"chain {name}", wire.text(3, name))
 
-    def rule(self, chain: str, expressions: bytes) -> Request:
+    def rule(self, chain: str, expressions: bytes, comment: str = "") -> Request:
         """Appends a rule."""
         flags = wire.NLM_F_CREATE | wire.NLM_F_APPEND
-        parts = wire.text(2, chain), wire.attribute(4, expressions)
+        parts = [wire.text(2, chain), wire.attribute(4, expressions)]
+        if comment:
+            parts.append(wire.attribute(7, notes(comment)))
         return self._request(Kind.NEW_RULE, flags, f"rule of chain {chain}", *parts)
 
     def flush_chain(self, chain: str) -> Request:

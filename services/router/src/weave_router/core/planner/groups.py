@@ -17,6 +17,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, address_text
 from weave_model.ring import RingView
 from weave_router.core import naming
+from weave_router.core.rules.chain import drop
 from weave_router.core.rules.expressions import HEADER, hook
 from weave_router.core.rules.multicast import DEVICE, IS_MARKED, MARK, PORT, TO_GROUP
 
@@ -27,6 +28,9 @@ MAX_LOCAL, MAX_REMOTE = 2048, 8192
 TABLES = {family: f"{HEADER[family]} {DEVICE}" for family in Family}
 # The next hops that stand for peers. No host has such an address, so their routes hide nothing.
 HOPS = {Family.IPV4: Prefix.parse("0.128.0.0/9"), Family.IPV6: Prefix.parse("fe80:84::/105")}
+
+_COPIED = drop("", "each member of the group has its copy")
+_NO_MEMBERS = drop("", "the group has no members")
 
 _T = TypeVar("_T")
 
@@ -154,10 +158,10 @@ def commands(
     lines += [f"map groups {{ type ipv{family}_addr : verdict; }}"]
     for chain, group in named.items():
         if chain not in kept:
-            lines += [f"chain {chain} {{", *_copies(wanted, group, device), "drop", "}"]
+            lines += [f"chain {chain} {{", *_copies(wanted, group, device), _COPIED, "}"]
     # `dup` subtracts 1, so members see 255. Senders use 1, and mDNS may demand 255.
     ttl = "ip ttl set 0" if family is Family.IPV4 else "ip6 hoplimit set 0"
-    lines += ["chain spread {", f"meta mark set 0 {ttl} {ip} daddr vmap @groups", "drop", "}"]
+    lines += ["chain spread {", f"meta mark set 0 {ttl} {ip} daddr vmap @groups", _NO_MEMBERS, "}"]
     # After reassembly, so that policies see ports. After conntrack, which verifies the checksum:
     # members refuse a copy whose sum was computed for the outer packet.
     lines += ["chain sent {", hook("filter", "prerouting", -190)]
@@ -166,7 +170,12 @@ def commands(
     # Policies do not know the extra address as one of the node, so it must lead nowhere else.
     own = next(_bare(address) for address in wanted.own if address.family is family)
     lines += [f"{ip} daddr {own} {IS_MARKED} accept"]
-    lines += [f"{ip} daddr {own} ct state new,invalid,untracked drop"]
+    lines += [
+        drop(
+            f"{ip} daddr {own} ct state new,invalid,untracked",
+            "this address of the node is only for multicast",
+        )
+    ]
     lines += ["}", *(_guards(wanted) if family is wanted.own[0].family else ()), "}"]
     gone = {c: address_text(bytes.fromhex(c[2:])) for c in {*chains} - {*named} if c[:2] == "g_"}
     leads = {chain: _bare(group) for chain, group in named.items()} | gone
@@ -199,7 +208,7 @@ def _guards(wanted: Plan) -> list[str]:
         "chain to_device {",
         hook("filter", "input", -290),
         *(f"udp dport {PORT} {match} accept" for match in from_peer),
-        f"udp dport {PORT} drop",
+        drop(f"udp dport {PORT}", "only peers may send to the multicast tunnel"),
         "}",
     ]
 

@@ -24,6 +24,20 @@ class Chain(NamedTuple):
         return [f"chain {self.name} {{", *([self.hook] if self.hook else []), *self.rules, "}"]
 
 
+def drop(match: str, purpose: str) -> str:
+    """A rule that drops what matches; with an empty match, everything.
+
+    `purpose` is the reason in a few plain words, for `nft list ruleset` and `weave why`. nft takes
+    at most 128 bytes, and no quotation marks.
+    """
+    return f'{match} drop comment "{purpose}"'.lstrip()
+
+
+def reject(match: str, answer: str, purpose: str) -> str:
+    """Like `drop`, but the sender gets an answer, such as `icmp host-unreachable`."""
+    return f'{match} reject with {answer} comment "{purpose}"'.lstrip()
+
+
 def when(condition: object, *rules: str) -> Sequence[str]:
     """These rules if the condition is true, otherwise none."""
     return rules if condition else ()

@@ -20,7 +20,7 @@ from weave_router.core.rules import (
     spare_port,
     wireguard,
 )
-from weave_router.core.rules.chain import Chain, when
+from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
 from weave_router.core.rules.expressions import (
     ECHO,
@@ -43,6 +43,8 @@ NEIGHBOUR_DISCOVERY = (
 _TO_MESH_PORTS = f"th dport {closed_ports.ALL_PORTS[0]}-{closed_ports.ALL_PORTS[-1]}"
 # Before all other chains that translate addresses: the kernel stops at the first that does.
 _FIRST = -199
+_NOT_EXPOSED = "the host is not exposed to the pod network"
+_FORGED = "a forwarded packet must not pass for one of the tunnel"
 
 
 def chains(options: RulesetOptions) -> list[Chain]:
@@ -51,7 +53,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
         Chain("mesh_in", _mesh_in(options)),
         Chain("mesh_fwd", _mesh_fwd()),
-        Chain("loopback", ["ct status dnat accept", "drop"]),
+        Chain("loopback", _loopback()),
         Chain("redirects", _redirects()),
         Chain("guard_in", _guard_in(options), hook("filter", "input", -300)),
         Chain("guard_out", _guard_out(options), hook("filter", "output", -300)),
@@ -80,7 +82,10 @@ def _guard_in(options: RulesetOptions) -> list[str]:
         # Some hosts let packets from outside reach the loopback device (route_localnet).
         f"iifgroup {naming.POD_GROUP} ip daddr 127.0.0.0/8 goto loopback",
         # All neighbours there are permanent. Each sender of these would add another entry.
-        f"iifgroup {naming.TUNNEL_GROUP} icmpv6 type {NEIGHBOUR_DISCOVERY} drop",
+        drop(
+            f"iifgroup {naming.TUNNEL_GROUP} icmpv6 type {NEIGHBOUR_DISCOVERY}",
+            "the tunnel has no neighbour discovery",
+        ),
         *when(not options.exposed, *_unexposed_in(encryption)),
     ]
 
@@ -89,10 +94,14 @@ def _unexposed_in(encryption: Encryption) -> list[str]:
     return [
         f"iifname {TUNNELS} {PROBES} accept",
         f"iifname {TUNNELS} ip saddr @ends4 {ECHO} accept",
-        f"iifname {PODS} drop",
-        f"iifname {TUNNELS} drop",
-        *when(encryption.devices, f"iifname {encryption.names} drop"),
+        drop(f"iifname {PODS}", _NOT_EXPOSED),
+        drop(f"iifname {TUNNELS}", _NOT_EXPOSED),
+        *when(encryption.devices, drop(f"iifname {encryption.names}", _NOT_EXPOSED)),
     ]
+
+
+def _loopback() -> list[str]:
+    return ["ct status dnat accept", drop("", "pods must not reach the loopback device of a node")]
 
 
 def _mesh_in(options: RulesetOptions) -> list[str]:
@@ -102,7 +111,7 @@ def _mesh_in(options: RulesetOptions) -> list[str]:
         f"iifname {TUNNELS} goto mesh_ports",
         # They used a direct path, or their node was told not to track them.
         *(f"{HEADER[f]} saddr @remote{f} goto mesh_ports" for f in Family),
-        f"udp dport {TUNNEL_PORT} drop",
+        drop(f"udp dport {TUNNEL_PORT}", "the sender is no peer that may send plain VXLAN"),
         *spare_port.inward(),
     ]
 
@@ -116,7 +125,7 @@ def _guard_fwd(options: RulesetOptions) -> list[str]:
         *old_network.forged_sources(options.old, encryption),
         # The other node would take the packet for one of the tunnel, and inside it could have any
         # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
-        *when(is_kernel, f"oifname {encryption.names} udp dport {TUNNEL_PORT} drop"),
+        *when(is_kernel, drop(f"oifname {encryption.names} udp dport {TUNNEL_PORT}", _FORGED)),
         f"{_TO_MESH_PORTS} jump mesh_fwd",
         # Before the next rule, which ends the chain for packets to the uplink.
         *when(options.fast_path and options.settings.direct, *fast_path.direct()),
@@ -139,7 +148,7 @@ def _mesh_fwd() -> list[str]:
         # Another peer may send through this node.
         *(f"{HEADER[f]} saddr @peers{f} return" for f in Family),
         *(
-            f"{kind} {HEADER[f]} daddr {where}{f} drop"
+            drop(f"{kind} {HEADER[f]} daddr {where}{f}", _FORGED)
             for kind in forged
             for f in Family
             # A network of the hosts may be inside the universe.
@@ -167,7 +176,7 @@ def _guard_out(options: RulesetOptions) -> list[str]:
         *when(not options.exposed, *_unexposed_out()),
         # A forwarding entry can still name an address that has left the sets. Behind NAT, WireGuard
         # and any client can have these ports, too.
-        *when(encryption.refuses_clear, f"{vxlan} drop"),
+        *when(encryption.refuses_clear, drop(vxlan, wireguard.MUST_ENCRYPT)),
         f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump redirects",
     ]
 
@@ -181,13 +190,13 @@ def _unexposed_out() -> Iterator[str]:
     for devices in (PODS, TUNNELS):
         yield f"oifname {devices} icmp type {errors} accept"
         yield f"oifname {devices} icmpv6 type {errors6} accept"
-        yield f"oifname {devices} drop"
+        yield drop(f"oifname {devices}", _NOT_EXPOSED)
 
 
 def _redirects() -> list[str]:
     """They would tell pods on the same node to send to each other directly."""
     return [
-        f"oifname {devices} {redirect} drop"
+        drop(f"oifname {devices} {redirect}", "pods must get no ICMP redirects")
         for devices in (PODS, TUNNELS, f'"{naming.BRIDGE}"')
         for redirect in ("icmp type redirect", "icmpv6 type nd-redirect")
     ]
@@ -196,11 +205,12 @@ def _redirects() -> list[str]:
 def _new_from() -> list[str]:
     """A device whose group and name do not match cannot open a connection. Others could pass for
     ours, or ours for others."""
+    mismatch = "the name of the device does not match its group"
     return [
-        f"iifname {PODS} iifgroup != {naming.POD_GROUP} drop",
-        f"iifname {TUNNELS} iifgroup != {naming.TUNNEL_GROUP} drop",
+        drop(f"iifname {PODS} iifgroup != {naming.POD_GROUP}", mismatch),
+        drop(f"iifname {TUNNELS} iifgroup != {naming.TUNNEL_GROUP}", mismatch),
         # A pod may have put this device on the node. In the group of pods it has no binding.
-        f"iifgroup {naming.TUNNEL_GROUP} iifname != {TUNNELS} drop",
+        drop(f"iifgroup {naming.TUNNEL_GROUP} iifname != {TUNNELS}", mismatch),
         *limits.at_the_beginning(),
     ]
 
@@ -213,8 +223,11 @@ def _new_out(options: RulesetOptions) -> list[str]:
         # Masqueraded, packets of any container would come from this node. The tunnel's own packets
         # come here, too, if another table sets a tracking zone.
         *(
-            f"{HEADER[f]} daddr @peers{f} {HEADER[f]} saddr != @peers{f} "
-            f"fib saddr type != local udp dport {_span(closed_ports.VXLAN_PORTS)} drop"
+            drop(
+                f"{HEADER[f]} daddr @peers{f} {HEADER[f]} saddr != @peers{f} "
+                f"fib saddr type != local udp dport {_span(closed_ports.VXLAN_PORTS)}",
+                "only nodes may send to the tunnel of a peer",
+            )
             for f in Family
         ),
         # Packets from a tunnel are matched by source, since the tunnel's own packets have its
@@ -243,7 +256,10 @@ def _closing(row: Closed, family: Family) -> list[str]:
 
 def _drops(ports: Ports) -> list[str]:
     names = {closed_ports.UDP: "udp", closed_ports.TCP: "tcp"}
-    return [f"{names[each]} dport {_span(numbers)} drop" for each, numbers in ports.items()]
+    purpose = "pods must not reach the ports that nodes use for the mesh"
+    return [
+        drop(f"{names[each]} dport {_span(numbers)}", purpose) for each, numbers in ports.items()
+    ]
 
 
 def _span(ports: range) -> str:

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Mapping
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core.rules import multicast, old_network
-from weave_router.core.rules.chain import Chain, when
+from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, ICMPV6
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
@@ -89,7 +89,10 @@ def hold_back(addresses: Iterable[Prefix]) -> str:
 
 def at_the_beginning() -> list[str]:
     """Rules for the first packet of a connection on its way in."""
-    return [f"{HEADER[f]} saddr @held_back{f} counter name connections drop" for f in Family]
+    purpose = "the pod had too many connections, and may open no new ones for some seconds"
+    return [
+        drop(f"{HEADER[f]} saddr @held_back{f} counter name connections", purpose) for f in Family
+    ]
 
 
 def where_pods_leave() -> list[str]:
@@ -114,11 +117,12 @@ def _fragments(options: RulesetOptions) -> list[str]:
 
 
 def _too_many_fragments() -> list[str]:
+    purpose = "too many fragments arrive"
     return [
         # The node would reassemble them anyway.
-        "fib daddr type local counter name fragments drop",
+        drop("fib daddr type local counter name fragments", purpose),
         *(f"{HEADER[f]} daddr @universe{f} notrack accept" for f in Family),
-        "counter name fragments drop",
+        drop("counter name fragments", purpose),
     ]
 
 
@@ -136,24 +140,31 @@ def _strays() -> list[str]:
     """Packets without a connection. The kernel does not masquerade them, so they would leave with
     the address of the pod."""
     outside = {f: f"{HEADER[f]} daddr != @universe{f}" for f in Family}
+    purpose = "a packet without a connection would leave with the address of the pod"
     return [
-        *(f"ct state invalid {outside[f]} drop" for f in Family),
+        *(drop(f"ct state invalid {outside[f]}", purpose) for f in Family),
         # The kernel never tracks neighbour discovery and multicast listener reports. Other packets
         # are untracked because of a rule of the host.
-        f"ct state untracked meta l4proto {ICMPV6} {outside[Family.IPV6]} drop",
+        drop(f"ct state untracked meta l4proto {ICMPV6} {outside[Family.IPV6]}", purpose),
     ]
 
 
 def _neighbours(encryption: Encryption) -> list[str]:
     hops = {f: f"rt {HEADER[f]} nexthop" for f in Family}
-    shared, drop = _over(SHARED_NEXT_HOPS), "counter name neighbours drop"
+    shared, count = _over(SHARED_NEXT_HOPS), "counter name neighbours"
     return [
         # Their routes have no gateway, so each remote pod would count as a next hop.
         *when(encryption.is_process, *(f'oifname "{name}" accept' for name in encryption.devices)),
         *(f"{hops[f]} @next_hops{f} accept" for f in Family),
         *(f"{hops[f]} @peers{f} accept" for f in Family),
-        f"update @explorers {{ iifname {_over(NEXT_HOPS)} }} {drop}",
-        f"update @modest {{ iifname {_over(OWN_NEXT_HOPS)} }} {shared} {drop}",
+        drop(
+            f"update @explorers {{ iifname {_over(NEXT_HOPS)} }} {count}",
+            "the pod tries too many new next hops",
+        ),
+        drop(
+            f"update @modest {{ iifname {_over(OWN_NEXT_HOPS)} }} {shared} {count}",
+            "the pods of the node together try too many new next hops",
+        ),
         *(f"update @next_hops{f} {{ {hops[f]} }}" for f in Family),
     ]
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules.chain import Chain
+from weave_router.core.rules.chain import Chain, drop
 from weave_router.core.rules.expressions import HEADER
 
 DEVICE = "weave-groups"
@@ -71,7 +71,9 @@ def chains(foreign_scopes: Iterable[str]) -> list[Chain]:
     return [
         Chain("from_groups", _from_groups(foreign_scopes)),
         Chain("to_group", _to_group()),
-        Chain("reports", [_limited(JOINS), f"{_log(REPORT)} drop"]),
+        Chain(
+            "reports", [_limited(JOINS), drop(_log(REPORT), "membership reports end at the router")]
+        ),
         Chain("to_all", [_limited(BROADCASTS), f"limit rate 1/second {_log(BROADCAST)}"]),
         *(Chain(f"too_many_{limit}", _too_many(limit)) for limit in LIMITS),
     ]
@@ -81,7 +83,7 @@ def _from_groups(foreign_scopes: Iterable[str]) -> list[str]:
     return [
         *foreign_scopes,
         *(f"{_GROUPS[f]} {HEADER[f]} saddr @remote{f} {MARK} accept" for f in Family),
-        "drop",
+        drop("", "only multicast of pods of other nodes may come from this device"),
     ]
 
 
@@ -89,8 +91,10 @@ def _to_group() -> list[str]:
     return [
         "ip protocol 2 goto reports",
         "icmpv6 type { 131, 132, 143 } goto reports",
-        # A pod must not pose as the querier, router or neighbour of others.
-        "icmpv6 type 130-137 drop",
+        drop(
+            "icmpv6 type 130-137",
+            "a pod must not pose as the querier, router or neighbour of others",
+        ),
         f"{_TO_ALL} ip saddr @universe4 jump to_all",
         *(f"{_GROUPS[f]} {HEADER[f]} saddr @universe{f} {MARK}" for f in Family),
     ]
@@ -99,7 +103,7 @@ def _to_group() -> list[str]:
 def _too_many(limit: str) -> list[str]:
     return [
         f"update @{limit}_logged {{ iifname limit rate 1/second }} {_log(limit)}",
-        f"counter name {limit} drop",
+        drop(f"counter name {limit}", f"the pod sends too many {limit}"),
     ]
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
-from weave_router.core.rules.chain import Chain
+from weave_router.core.rules.chain import Chain, drop
 from weave_router.core.rules.closed_ports import ALL_PORTS
 from weave_router.core.rules.expressions import HEADER, hook
 from weave_router.core.rules.wireguard import Encryption
@@ -19,7 +19,8 @@ WEAVE_BRIDGE, FLANNEL_BRIDGE = BRIDGES = ("weave", "cni0")
 # Weave Net's sleeve and fastdp, and flannel's VXLAN.
 _TUNNEL_PORTS = ", ".join(str(port) for port in (6783, 6784, 8472) if port not in ALL_PORTS)
 _OWN_PORTS = f"{ALL_PORTS[0]}-{ALL_PORTS[-1]}"
-_SPOOFED = "counter name spoofed drop"
+_SPOOFED = "counter name spoofed"
+_OLD_TUNNEL = "new pods must not reach the tunnel of the old network"
 # kube-proxy's request for a masquerade.
 _MASQUERADE_MARK = 0x4000
 _BEFORE_IPTABLES = 90
@@ -49,7 +50,10 @@ def forged_tunnels(old: OldNetwork) -> Iterator[str]:
     source."""
     devices = _names([*BRIDGES, *old.tunnels])
     for _, ip, f in _ranges(old):
-        yield f"udp dport {_OWN_PORTS} iifname {devices} {ip} saddr @peers{f} {_SPOOFED}"
+        yield drop(
+            f"udp dport {_OWN_PORTS} iifname {devices} {ip} saddr @peers{f} {_SPOOFED}",
+            "a packet from the old network must not pass for one of a peer",
+        )
 
 
 def from_tunnel(old: OldNetwork) -> Iterator[str]:
@@ -72,7 +76,10 @@ def forged_sources(old: OldNetwork, encryption: Encryption) -> Iterator[str]:
     """For `guard_fwd`. Policies take such a source for an old pod."""
     elsewhere = f"iifname != {encryption.tunnels} iifname != {_all_devices(old)}"
     for prefix, ip, f in _ranges(old):
-        yield f"{ip} saddr {prefix} {ip} daddr @universe{f} {elsewhere} {_SPOOFED}"
+        yield drop(
+            f"{ip} saddr {prefix} {ip} daddr @universe{f} {elsewhere} {_SPOOFED}",
+            "the source is an old pod, but the packet comes from neither network",
+        )
 
 
 def leaving(old: OldNetwork) -> list[str]:
@@ -82,7 +89,7 @@ def leaving(old: OldNetwork) -> list[str]:
 
 def guard_in(old: OldNetwork) -> list[str]:
     """For `guard_in`: new pods cannot reach the old tunnel of this node."""
-    return [f"{_to_old_tunnel(f)} drop" for _, _, f in _ranges(old)]
+    return [drop(_to_old_tunnel(f), _OLD_TUNNEL) for _, _, f in _ranges(old)]
 
 
 def mesh_in(old: OldNetwork) -> list[str]:
@@ -93,7 +100,7 @@ def mesh_in(old: OldNetwork) -> list[str]:
 def new_out(old: OldNetwork) -> Iterator[str]:
     """For `new_out`: the same two for the ports of peers."""
     for prefix, ip, f in _ranges(old):
-        yield f"{_to_old_tunnel(f)} {ip} daddr @peers{f} drop"
+        yield drop(f"{_to_old_tunnel(f)} {ip} daddr @peers{f}", _OLD_TUNNEL)
         yield f"{ip} saddr {prefix} {ip} daddr @peers{f} goto mesh_ports"
 
 
@@ -111,7 +118,10 @@ def _to_old(old: OldNetwork) -> Iterator[str]:
     """Without the old network's route, packets would take the default route, unencrypted."""
     elsewhere = f'oif != "lo" oifname != {_all_devices(old)}'
     for prefix, ip, f in _ranges(old):
-        yield f"{ip} daddr {prefix} {ip} saddr @universe{f} {elsewhere} drop"
+        yield drop(
+            f"{ip} daddr {prefix} {ip} saddr @universe{f} {elsewhere}",
+            "the old network has no route to this pod",
+        )
 
 
 def _ranges(old: OldNetwork) -> list[tuple[Prefix, str, Family]]:

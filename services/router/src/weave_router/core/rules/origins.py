@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.rules import multicast, old_network, spare_port, unmasqueraded
-from weave_router.core.rules.chain import Chain, when
+from weave_router.core.rules.chain import Chain, drop, reject, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, hook
 from weave_router.core.rules.options import RulesetOptions
@@ -63,9 +63,9 @@ def _from_pod(options: RulesetOptions) -> list[str]:
         *(f"{WHOLE[f]} {bound[f]} accept" for f in Family),
         *(f"{bound[f]} goto fragments" for f in Family),
         # Every IPv6 stack sends these on its link from time to time. They are not spoofed.
-        "ip6 saddr { ::, fe80::/10 } drop",
+        drop("ip6 saddr { ::, fe80::/10 }", "link-local packets of pods are not needed"),
         *_from_gateways(options.gateways),
-        "counter name spoofed drop",
+        drop("counter name spoofed", "a pod may send only from its own addresses"),
     ]
 
 
@@ -90,10 +90,15 @@ def _from_tunnel(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         f"{PROBES} ip6 saddr @ends6 accept",
-        *(f"{HEADER[f]} saddr != @remote{f} drop" for f in Family),
+        *(
+            drop(
+                f"{HEADER[f]} saddr != @remote{f}",
+                "a packet from the tunnel needs a source in a block of another node",
+            )
+            for f in Family
+        ),
         *(f"{HEADER[f]} daddr @remote{f} goto transit" for f in Family),
-        # A tunnel leads only to pods.
-        *(f"{HEADER[f]} daddr != @local{f} drop" for f in Family),
+        *(drop(f"{HEADER[f]} daddr != @local{f}", "a tunnel leads only to pods") for f in Family),
         "goto fragments",
     ]
 
@@ -101,11 +106,12 @@ def _from_tunnel(options: RulesetOptions) -> list[str]:
 def _transit(encryption: Encryption) -> list[str]:
     """Packets that go on to another peer are not tracked, or `ct state invalid drop` of kube-proxy
     would break TCP on asymmetric relay paths. They are not relayed a second time."""
+    twice = "a packet is not relayed a second time"
     return [
         # Untracked packets do not reach `new_from`.
-        f"iifname != {encryption.tunnels} drop",
-        "ip daddr @relayed4 reject with icmp host-unreachable",
-        "ip6 daddr @relayed6 reject with icmpv6 addr-unreachable",
+        drop(f"iifname != {encryption.tunnels}", "only packets from a tunnel are relayed"),
+        reject("ip daddr @relayed4", "icmp host-unreachable", twice),
+        reject("ip6 daddr @relayed6", "icmpv6 addr-unreachable", twice),
         "notrack",
     ]
 
@@ -117,5 +123,8 @@ def _from_elsewhere(options: RulesetOptions) -> list[str]:
         *(f"{HEADER[f]} saddr @direct{f} accept" for f in Family),
         # The host's own packets, and networks of the host inside the range.
         "fib saddr . iif oif exists accept",
-        "counter name spoofed drop",
+        drop(
+            "counter name spoofed",
+            "the source is in the pod CIDR, but the packet comes from no pod or tunnel",
+        ),
     ]

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
+from weave_router.core.rules.chain import drop
 from weave_router.core.state import LEGACY_CHAIN, LEGACY_CHAINS, Accept
 
 # An address with a port.
@@ -141,7 +142,7 @@ def table(
     lines = [_head(is_owned=is_owned)]
     if dropped:
         for end in (Place.AFTER_INPUT, Place.AFTER_POSTROUTING):
-            rules[end] = [f"{dropped} drop"]
+            rules[end] = [drop(dropped, "this test packet must reach no program")]
     for place, match in starts:
         rules.setdefault(place, []).append(f"{match} meta nftrace set 1")
     if answers:

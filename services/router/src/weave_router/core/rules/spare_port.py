@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_model.prefix import Family
-from weave_router.core.rules.chain import Chain, PortChange, when
+from weave_router.core.rules.chain import Chain, PortChange, drop, when
 from weave_router.core.rules.closed_ports import (
     ALL_PORTS,
     SPARE_PORT,
@@ -18,7 +18,7 @@ from weave_router.core.rules.closed_ports import (
     WIREGUARD_PORTS,
 )
 from weave_router.core.rules.expressions import HEADER, WHOLE
-from weave_router.core.rules.wireguard import IS_WIREGUARD, Encryption
+from weave_router.core.rules.wireguard import IS_WIREGUARD, MUST_ENCRYPT, Encryption
 
 # The first bytes of a trial's datagram. Those of VXLAN and WireGuard have three zero bytes.
 TRIAL_MARK = b"weav"
@@ -52,12 +52,13 @@ def to_spare_port() -> str:
 def inward() -> list[str]:
     """For `mesh_in`. Only trials of peers reach the socket of the router."""
     allowed = (f"{IS_TRIAL} {HEADER[f]} saddr @spare{f} {_TRIAL_LIMIT} accept" for f in Family)
-    return [f"udp dport {SPARE_PORT} {rule}" for rule in (*allowed, "drop")]
+    others = drop("", "the fallback port is only for the tunnels and port probes of peers")
+    return [f"udp dport {SPARE_PORT} {rule}" for rule in (*allowed, others)]
 
 
 def outward(encryption: Encryption) -> list[str]:
     """For `guard_out`. Trusted peers use only the tunnel port."""
-    verdict = "drop" if encryption.refuses_clear else "notrack accept"
+    verdict = drop("", MUST_ENCRYPT) if encryption.refuses_clear else "notrack accept"
     return [
         f"udp dport {SPARE_PORT} {IS_VXLAN} {HEADER[f]} daddr @peers{f} {verdict}" for f in Family
     ]

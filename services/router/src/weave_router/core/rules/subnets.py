@@ -11,11 +11,12 @@ from collections.abc import Collection, Iterator
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.rules import multicast
-from weave_router.core.rules.chain import Chain
+from weave_router.core.rules.chain import Chain, drop
 from weave_router.core.rules.expressions import HEADER, hook
 
 _TTL = {Family.IPV4: "ip ttl", Family.IPV6: "ip6 hoplimit"}
 _SCOPED = 1
+_ISOLATED = "a subnet is isolated from the rest of the pod network"
 
 # The link of a pod, and a subnet that isolates it.
 Members = Collection[tuple[str, Prefix]]
@@ -33,13 +34,13 @@ def foreign_scopes(members: Members) -> Iterator[str]:
     """For `from_groups`: drops multicast from subnets that this node does not have."""
     for f in Family:
         others = (f"{HEADER[f]} saddr != {each}" for each in _links(members) if each.family is f)
-        yield " ".join([f"{_TTL[f]} {_SCOPED}", *others, "drop"])
+        yield drop(" ".join([f"{_TTL[f]} {_SCOPED}", *others]), _ISOLATED)
 
 
 def _from_subnet(members: Members) -> Iterator[str]:
     for subnet, links in _links(members).items():
         f, ip = subnet.family, HEADER[subnet.family]
-        yield f"iifname {links} {ip} daddr @universe{f} {ip} daddr != {subnet} drop"
+        yield drop(f"iifname {links} {ip} daddr @universe{f} {ip} daddr != {subnet}", _ISOLATED)
 
 
 def _to_subnet(members: Members) -> Iterator[str]:
@@ -49,8 +50,8 @@ def _to_subnet(members: Members) -> Iterator[str]:
         f, ip = subnet.family, HEADER[subnet.family]
         other_source = f"{ip} saddr @universe{f} {ip} saddr != {subnet} fib saddr type != local"
         copy = f"{ip} saddr {subnet} {multicast.TO_GROUP[f]}"
-        yield f"oifname {links} {other_source} drop"
-        yield f"{copy} oifgroup {naming.POD_GROUP} oifname != {links} drop"
+        yield drop(f"oifname {links} {other_source}", _ISOLATED)
+        yield drop(f"{copy} oifgroup {naming.POD_GROUP} oifname != {links}", _ISOLATED)
         yield f'{copy} oifname "{multicast.DEVICE}" {_TTL[f]} set {_SCOPED}'
 
 

@@ -7,13 +7,14 @@ from dataclasses import dataclass
 
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules.chain import Chain, PortChange
+from weave_router.core.rules.chain import Chain, PortChange, drop
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT, WIREGUARD_PORTS
 from weave_router.core.rules.expressions import HEADER, hook
 
 _AFTER_NAT = 150
 # A message begins with its type and three zero bytes. The header of UDP has 64 bits.
 IS_WIREGUARD = "@th,72,24 0"
+MUST_ENCRYPT = "packets between nodes must be encrypted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +41,7 @@ class Encryption:
     def verdicts(self) -> dict[str, str]:
         """What happens to unencrypted tunnel packets, by the stem of a set, in this order."""
         accepted = dict.fromkeys(self.clear_peers, "notrack accept")
-        return accepted | ({"peers": "drop"} if self.refuses_clear else {})
+        return accepted | ({"peers": drop("", MUST_ENCRYPT)} if self.refuses_clear else {})
 
     @property
     def names(self) -> str:
@@ -98,7 +99,10 @@ def _masqueraded(encryption: Encryption) -> list[str]:
     """The process takes a packet for one of the tunnel if it has the address of this node, as all
     masqueraded packets have. So do answers from behind a port of this node."""
     return [
-        f"oifname {encryption.names} {translated} udp dport {TUNNEL_PORT} drop"
+        drop(
+            f"oifname {encryption.names} {translated} udp dport {TUNNEL_PORT}",
+            "a translated packet must not pass for one of the tunnel",
+        )
         for translated in ("ct status snat", "ct status dnat ct direction reply")
     ]
 
@@ -108,13 +112,17 @@ def _guard_clear(encryption: Encryption) -> list[str]:
     allowed = (
         "{ " + ", ".join(f'"{d}"' for d in (*naming.VXLAN.values(), *encryption.devices)) + " }"
     )
+    unencrypted = "a packet to a pod would leave the node unencrypted"
     return [
         # A pod of this node may have an address in a block of another node.
         f"oifgroup {naming.POD_GROUP} accept",
-        *(f"{HEADER[f]} daddr @remote{f} oifname != {allowed} drop" for f in Family),
+        *(drop(f"{HEADER[f]} daddr @remote{f} oifname != {allowed}", unencrypted) for f in Family),
         # Addresses without a known owner. The host itself may have a network inside the universe.
         *(
-            f"iifgroup {naming.POD_GROUP} {HEADER[f]} daddr @universe{f} oifname != {allowed} drop"
+            drop(
+                f"iifgroup {naming.POD_GROUP} {HEADER[f]} daddr @universe{f} oifname != {allowed}",
+                unencrypted,
+            )
             for f in Family
         ),
     ]

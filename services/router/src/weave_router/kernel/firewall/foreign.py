@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from weave_netlink import wire
-from weave_netlink.nftables import Code, Kind, big, decide, expression, nest
+from weave_netlink.nftables import Code, Kind, big, decide, expression, nest, notes
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_router.core.rules import catch_all, ruleset
@@ -187,7 +187,7 @@ def _rule(where: Accept, spot: Spot) -> Request:
     bits = ruleset.MARK | ruleset.LEVEL_MARKS[spot.level]
     test = expression("cmp", big(1, 1), big(2, 0), nest(3, _value(bits)))
     body = nest(4, _load_mark(bits, 0), test, _action(where, spot))
-    comment = wire.attribute(7, bytes((0, len(_COMMENT))) + _COMMENT)
+    comment = wire.attribute(7, notes(ruleset.FOREIGN_COMMENT))
     position = wire.attribute(6, spot.before.to_bytes(8, "big")) if spot.before else b""
     parts = wire.text(2, spot.chain), body, comment, position
     flags = wire.NLM_F_CREATE | (0 if spot.before else wire.NLM_F_APPEND)
