@@ -150,6 +150,21 @@ def test_table_repairs_changes_of_other_programs(
     assert table.read(desired) == desired
 
 
+def test_table_gives_comments_to_the_rules_of_a_former_release(
+    host: PolicyHost, table: PolicyTable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as former:
+        former.setattr(base.BaseChain, "commented", lambda chain: [(r, "") for r in chain.rules])
+        table.ensure()
+    assert not table.base_is_right()
+
+    table.ensure()
+
+    assert table.base_is_right()
+    listing = host.space.run("nft", "list", "table", "inet", "weave-npc")
+    assert 'drop comment "network policies do not allow this ingress"' in listing
+
+
 def test_refused_table_names_the_missing_kernel_feature(
     host: PolicyHost, table: PolicyTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -49,6 +49,8 @@ _DROP, _ACCEPT, _RETURN = map(decide, (Code.DROP, Code.ACCEPT, Code.RETURN))
 # Names of sets: connections that were reported recently, and the same for staged policies.
 _SEEN = {_DROP: "seen", _RETURN: "staged-seen"}
 _PINGED = {_DROP: "pinged", _RETURN: "staged-pinged"}
+_IS_CUT = "a network policy no longer allows this connection"
+_IS_LOST = "conntrack has lost this connection, so network policies cannot judge it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +59,13 @@ class BaseChain:
 
     rules: tuple[bytes, ...]
     hook: tuple[int, int] | None = None
+    # Why its rules drop or reset, for `nft list ruleset` and `weave why`. At most 128 bytes.
+    purpose: str = ""
+
+    def commented(self) -> list[tuple[bytes, str]]:
+        """Each rule with its comment. Only those that drop or reset have one."""
+        ends = _DROP, expressions.reset()
+        return [(rule, self.purpose if rule.endswith(ends) else "") for rule in self.rules]
 
 
 def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
@@ -73,12 +82,12 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
     found = {
         # Without a rule that sets labels the kernel keeps none.
         "labels": BaseChain((expressions.set_cut_label(),)),
-        LOST: BaseChain(tuple(_lost())),
+        LOST: BaseChain(tuple(_lost()), purpose=_IS_LOST),
         STAGED: BaseChain(tuple(_staged())),
-        "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE)),
+        "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE), _IS_CUT),
         "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
         "to-pods": BaseChain((known, *targets), (_POSTROUTING, _DESTINATION)),
-        "to-this-node": BaseChain((cut, known, *to_node), (_INPUT, _SOURCE)),
+        "to-this-node": BaseChain((cut, known, *to_node), (_INPUT, _SOURCE), _IS_CUT),
     }
     return found | {DROPPED[direction]: _dropped(direction) for direction in Direction}
 
@@ -118,7 +127,8 @@ def _dropped(direction: Direction) -> BaseChain:
     """Counts, reports the first packet of each connection, and drops. Packets of
     this node itself may pass."""
     rules = [expressions.is_local() + _ACCEPT, expressions.count(DROPPED[direction])]
-    return BaseChain((*rules, *_told(direction, _DROP), _DROP))
+    purpose = f"network policies do not allow this {direction}"
+    return BaseChain((*rules, *_told(direction, _DROP), _DROP), purpose=purpose)
 
 
 def _staged() -> Iterator[bytes]:

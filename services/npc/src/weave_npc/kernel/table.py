@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
-from weave_netlink.nftables import Kind, Messages
+from weave_netlink.nftables import Kind, Messages, notes
 from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
@@ -55,7 +55,7 @@ class PolicyTable:
         requests += (messages.chain(name, chain.hook) for name, chain in chains.items())
         for name, chain in chains.items():
             requests.append(messages.flush_chain(name))
-            requests += (messages.rule(name, rule) for rule in chain.rules)
+            requests += (messages.rule(name, *rule) for rule in chain.commented())
         try:
             self._socket.commit(requests)
         except NetlinkError as error:
@@ -94,7 +94,8 @@ class PolicyTable:
         """Whether the fixed part of the table is as `ensure` creates it."""
         found = self._rules()
         return all(
-            found.get(name) == chain.rules for name, chain in base.chains(self._old_ranges).items()
+            found.get(name) == [(rule, notes(comment)) for rule, comment in chain.commented()]
+            for name, chain in base.chains(self._old_ranges).items()
         )
 
     def counters(self) -> dict[str, int]:
@@ -145,16 +146,17 @@ class PolicyTable:
         found: dict[str, Chain] = {}
         for name in self._names(Kind.GET_CHAIN, 3) - base.chains().keys():
             chain = desired.get(name, ())
-            is_right = tuple(map(rule_expressions, chain)) == rules.get(name, ())
+            is_right = list(map(rule_expressions, chain)) == [r for r, _ in rules.get(name, ())]
             found[name] = chain if is_right else (_FOREIGN,)
         return found
 
-    def _rules(self) -> dict[str, tuple[bytes, ...]]:
-        """The expressions of all rules, by chain."""
-        found: defaultdict[str, list[bytes]] = defaultdict(list)
+    def _rules(self) -> dict[str, list[tuple[bytes, bytes]]]:
+        """The expressions and the user data of all rules, by chain."""
+        found: defaultdict[str, list[tuple[bytes, bytes]]] = defaultdict(list)
         for attributes in self._dump(Kind.GET_RULE):
-            found[wire.read_text(attributes[2])].append(attributes.get(4, b""))
-        return {name: tuple(rules) for name, rules in found.items()}
+            rule = attributes.get(4, b""), attributes.get(7, b"")
+            found[wire.read_text(attributes[2])].append(rule)
+        return found
 
     def _names(self, kind: Kind, attribute: int) -> frozenset[str]:
         return frozenset(wire.read_text(each[attribute]) for each in self._dump(kind))
