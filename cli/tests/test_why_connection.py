@@ -73,6 +73,45 @@ def test_why_notices_that_answers_are_lost(
     assert f"fails: {words}" in weave("why", "shop/web", SERVER, "443").out
 
 
+def dropped(chain: str, rule: str) -> Packet:
+    """A rule with this text drops it."""
+    last = Packet.Chain(name=chain, verdict="drop", rule=rule)
+    return Packet(end=Packet.END_DROPPED, chains=[last])
+
+
+@pytest.mark.parametrize("table", ["inet weave", "inet weave-npc", "ip6 weave-groups"])
+@pytest.mark.parametrize(
+    ("rule", "words"),
+    [
+        ('tcp dport 443 drop comment "no pod may go there"', " on purpose: no pod may go there."),
+        # A former release writes no comments, and nft may be unable to list the rule.
+        ("tcp dport 443 drop", " by the rule `tcp dport 443 drop`."),
+        ("", "."),
+    ],
+)
+def test_why_does_not_advise_to_change_a_rule_of_ours(
+    outside: FakeNode, weave: Weave, table: str, rule: str, words: str
+) -> None:
+    traced(outside, SILENT, sent=dropped(f"{table} c", rule))
+
+    out = weave("why", "shop/web", SERVER, "443").out
+
+    assert f"fails: chain {table} c of this node drops the packet{words}" in out
+    assert "This rule belongs to weave-net" in out
+    assert "Change the firewall" not in out
+
+
+@pytest.mark.parametrize("chain", ["ip wall weave", "inet weavers c", "ip weave c"])
+def test_why_quotes_a_foreign_rule_with_its_comment(
+    outside: FakeNode, weave: Weave, chain: str
+) -> None:
+    traced(outside, SILENT, sent=dropped(chain, 'drop comment "closed"'))
+
+    out = weave("why", "shop/web", SERVER, "443").out
+
+    assert 'by the rule `drop comment "closed"`.\nChange the firewall that has this chain' in out
+
+
 def test_why_begins_no_connection_that_a_policy_denies(pods: FakeNode, weave: Weave) -> None:
     pods.answers["cni", "GetStatus"].enforces_policy = True
     pods.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)

@@ -149,6 +149,19 @@ def test_routers_survive_questions_that_make_no_sense(stage_on) -> None:
     assert "Traceback" not in made.far.log("router")
 
 
+@in_lab_of(PATHS[0])
+def test_why_says_the_purpose_of_a_rule_of_ours(stage_on) -> None:
+    purpose = "drops the packet on purpose: pods must not reach the ports that nodes use"
+    with stage_on(PATHS[0]).scene("n2") as made:
+        made.words, made.port = (made.words[0], made.far.address), 6783
+
+        status, text = made.why_names(made.near, purpose, CONCLUSION)
+
+    assert f"{CONCLUSION}chain inet weave mesh_ports of this node {purpose}" in text, text
+    assert "Change the firewall" not in text
+    assert status == 1
+
+
 @pytest.mark.parametrize(("path", "case"), matrix([*VARIATIONS, *FAULTS]))
 def test_verdict(stage_on, path: Path, case: Fault | Variation) -> None:
     check = names_the_cause if isinstance(case, Fault) else blames_nothing

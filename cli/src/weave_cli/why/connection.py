@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from weave.router.v1 import inspection_pb2
@@ -17,6 +18,8 @@ PART = "connection"
 _HERE = "this node"
 _ROUTES = "Look at the routes of this node, and at firewalls on the way"
 _FIREWALL = "Change the firewall that has this chain"
+_OWN_CHAIN = re.compile(r"((inet|netdev) weave|inet weave-(npc|ports)|ip6? weave-groups) ")
+_COMMENT = re.compile(r' comment "([^"]+)"$')
 
 
 def ends_there(case: Case) -> bool:
@@ -135,8 +138,7 @@ def fault(packet: Packet, node: str, what: str) -> Step | None:
     last = packet.chains[-1] if packet.chains else Packet.Chain()
     match packet.end:
         case Packet.END_DROPPED:
-            rule = f" by the rule `{last.rule}`" if last.rule else ""
-            return stops(PART, f"chain {last.name} of {node} drops {what}{rule}", _FIREWALL)
+            return _dropped(last, node, what)
         case Packet.END_UNROUTED:
             text = f"{node} does not route {what}: there is no route, or rp_filter drops it"
             return stops(PART, text, "Compare `ip rule` and `ip route` with `weave status`")
@@ -145,6 +147,18 @@ def fault(packet: Packet, node: str, what: str) -> Step | None:
             return stops(PART, text, "Look at the output of `iptables-legacy-save`")
         case _:
             return None
+
+
+def _dropped(chain: Packet.Chain, node: str, what: str) -> Step:
+    text = f"chain {chain.name} of {node} drops {what}"
+    reason = f" by the rule `{chain.rule}`" if chain.rule else ""
+    if not _OWN_CHAIN.match(chain.name):
+        return stops(PART, text + reason, _FIREWALL)
+    # The rules of a former release have no comments.
+    if comment := _COMMENT.search(chain.rule):
+        reason = f" on purpose: {comment[1]}"
+    advice = f"This rule belongs to weave-net. If it should not match, run `weave verify` on {node}"
+    return stops(PART, text + reason, advice)
 
 
 def _reply(case: Case, trace: Trace) -> Step:
