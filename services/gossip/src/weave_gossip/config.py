@@ -7,7 +7,7 @@ import socket
 from dataclasses import dataclass
 from pathlib import Path
 
-from weave_gossip.core.options import MeshOptions
+from weave_gossip.core.options import DEFAULT_CONN_LIMIT, MeshOptions
 from weave_gossip.underlay import show_addresses
 from weave_model.footprint import FOOTPRINT
 from weave_model.options import option, parse_count, parse_int
@@ -26,9 +26,6 @@ from weave_runtime.option_values import parse_folder
 from weave_runtime.options import MetricsOptions, StoreOptions
 
 DEFAULT_PORT = FOOTPRINT.port
-# Weave Net's default was 200. Here a mesh of up to 31 peers is a full mesh. In a larger one each
-# peer wants 14 links and accepts up to 20, see core/peering/overlay.py.
-DEFAULT_CONN_LIMIT = 30
 # An attacker can test guesses offline (docs/adr/0001), so the secret itself must be strong. Shorter
 # secrets than the first are refused, shorter ones than the second cause a warning.
 MIN_SECRET_CHARACTERS = 8

@@ -13,13 +13,17 @@ from weave_gossip.core.documents import Document
 from weave_gossip.core.facts import PeerFacts
 from weave_model.peer import PeerName
 
+# Weave Net's default was 200. Here a mesh of up to 31 peers is a full mesh. In a larger one each
+# peer wants 14 links and accepts up to 20, see peering/overlay.py.
+DEFAULT_CONN_LIMIT = 30
+
 
 @dataclass(frozen=True, slots=True)
 class MeshOptions:
     """Choices of the operator. Raises ValueError for values that the configuration must refuse."""
 
     # CONN_LIMIT: how many links this peer holds at most; 0: unlimited.
-    connection_limit: int = 30
+    connection_limit: int = DEFAULT_CONN_LIMIT
     # False: this peer dials only its targets, never addresses that it learnt from the mesh.
     discovery: bool = True
 
