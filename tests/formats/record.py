@@ -203,6 +203,9 @@ def record():
         sample["groups"] = groups()
     if importlib.util.find_spec("weave_host"):
         sample["host"] = host()
+        module = runpy.run_path(str(Path(__file__).with_name("small_formats.py")))
+        with tempfile.TemporaryDirectory() as folder:
+            sample["small"] = asyncio.run(module["small_formats"](Path(folder)))
     if (ROOT / "services/sleeve/packets/held.h").exists():
         module = runpy.run_path(str(Path(__file__).with_name("definitions.py")))
         sample["definitions"] = module["definitions"]()

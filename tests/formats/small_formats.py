@@ -1,0 +1,89 @@
+"""What the release of this interpreter writes for fixed values, in the formats that no lab of
+`record.py` stores. Releases from f2279f30 on have them."""
+
+import msgspec
+
+from weave_cli.launch import adoption, settings
+from weave_cli.web import problems
+from weave_cli.web.model import Problem
+from weave_cli.why import passing
+from weave_cni_shim.migration import SwitchedConflist
+from weave_gossip.kubernetes import receipts
+from weave_gossip.kubernetes.membership import Membership
+from weave_gossip.kubernetes.ranges import keeper
+from weave_gossip.kubernetes.ranges.choice import joined
+from weave_ipam import fence_book
+from weave_ipam.core.documents import Registration
+from weave_kubernetes.testing.api_server import FakeApiServer, node
+from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
+from weave_model.subnets import network_of
+from weave_npc import node_addresses
+from weave_router.migration import ranges
+from weave_runtime import cluster_ranges
+from weave_runtime.testing.store import FakeStore
+
+MAPS = "/api/v1/namespaces/ns/configmaps"
+PEER = PeerName(bytes.fromhex("020000000002"))
+RANGES = Prefix.parse("10.32.0.0/12"), Prefix.parse("fd00::/64")
+OLD_RANGES = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
+CLUSTER_RANGES = cluster_ranges.ClusterRanges(
+    RANGES, (Prefix.parse("10.43.0.0/16"),), (("service-overlap", "Services are inside"),)
+)
+VARIABLES = {"KUBE_PEERS": "host2 host3", "WEAVE_PASSWORD": 'an "example" ü'}
+SURVEY = adoption.Survey(
+    {"10.33.1.1/24": adoption.Container("/run/netns/a", "ethwe", "/run/netns/a", "boot/4026")},
+    ["10.32.1.1"],
+    "172.17.0.1",
+    is_removed=True,
+)
+MESSAGES = {
+    passing.TOPIC_QUESTIONS: passing.Question("7f", "shop/web", "n2", "53/UDP"),
+    passing.TOPIC_ANSWERS: passing.Answer("7f", 1, "STOP"),
+    problems.TOPIC: problems.Published("0.2.0", (Problem("npc", "it waits"),)),
+}
+
+
+async def small_formats(folder):
+    """`folder` is empty."""
+    registered = fence_book.register(b"", [Registration(PEER, 1, "node-2")])
+    return {
+        "files": files(folder / "files"),
+        "messages": {topic: msgspec.json.encode(each).decode() for topic, each in MESSAGES.items()},
+        "network": network_of(RANGES),
+        "ranges": {keeper.KEY: joined(RANGES), keeper.FORMER_KEY: joined(OLD_RANGES)},
+        "returns": {fence_book.overflow_of(PEER): registered.hex()},
+        **await of_kubernetes(folder),
+    }
+
+
+def files(folder):
+    (folder / "gossip").mkdir(parents=True)
+    (confs := folder.with_name("net.d")).mkdir()
+    (confs / "10-flannel.conf").write_text('{"type":"flannel","name":"cbr0"}')
+    SwitchedConflist(confs, folder, "{}", lambda: None, chain=tuple, begins=True)
+    ranges.store(folder, OLD_RANGES)
+    cluster_ranges.write(folder, CLUSTER_RANGES)
+    settings.save(VARIABLES, folder / settings.FILE.name)
+    settings.save(msgspec.to_builtins(SURVEY), folder / adoption.FILE.name)
+    peer = node_addresses._Peer("b", "uid-b", ("10.99.0.2",), True, ("10.40.0.1",))
+    (folder / node_addresses.CACHE).write_bytes(msgspec.json.encode({str(PEER): peer}))
+    found = (path for path in folder.rglob("*") if path.is_file())
+    return {str(path.relative_to(folder)): path.read_text() for path in found}
+
+
+async def of_kubernetes(folder):
+    store, demand = FakeStore(), receipts.demand_for("u")
+    async with FakeApiServer(folder).running() as server:
+        await receipts.write(server.client(), MAPS, "weave-net", demand, "uninstalled/n1")
+        [receipt] = server.objects.values()
+        other = node("b", "10.99.0.2")
+        other["status"]["addresses"].append({"type": "ExternalIP", "address": "203.0.113.2"})
+        await server.put("/api/v1/nodes/a", node("a", "127.0.0.1"))
+        await server.put("/api/v1/nodes/b", other)
+        await Membership(server.client(), "a", 6783, store).start()
+    metadata = {key: receipt["metadata"][key] for key in ("name", "labels", "ownerReferences")}
+    return {
+        "nodes": {key: value.decode() for key, value in (await store.load()).items()},
+        "receipt": {"demand": demand.decode(), "object": receipt | {"metadata": metadata}},
+    }

@@ -1,0 +1,104 @@
+"""The part `small` of the samples is read whole, and written alike."""
+
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from tests.formats import small_formats as given
+from tests.formats.recorded import SAMPLES, each_sample
+from weave_cli.launch import adoption, settings
+from weave_gossip.coordination.backend import Entry
+from weave_gossip.kubernetes import receipts
+from weave_gossip.kubernetes.membership import Membership
+from weave_gossip.kubernetes.ranges import keeper
+from weave_ipam import fence_book
+from weave_kubernetes.survey import prefixes
+from weave_kubernetes.testing.api_server import FakeApiServer
+from weave_model.prefix import Prefix
+from weave_model.subnets import subnets_of
+from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.core.facts import Node
+from weave_npc.node_addresses import NodeAddresses
+from weave_router.migration import ranges
+from weave_runtime import cluster_ranges
+from weave_runtime.testing.store import FakeStore
+
+of_each_release = each_sample("small")
+
+
+@pytest.fixture
+def folder(sample, tmp_path):
+    for name, text in sample["small"]["files"].items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    return tmp_path
+
+
+async def test_newest_sample_is_written(tmp_path):
+    *_, newest = (sample["small"] for sample in SAMPLES.values() if "small" in sample)
+
+    assert await given.small_formats(tmp_path) == newest
+
+
+@of_each_release
+def test_files_are_read(folder):
+    assert ranges.load(folder) == given.OLD_RANGES
+    assert cluster_ranges.read(folder) == given.CLUSTER_RANGES
+    assert settings.load(folder / settings.FILE.name) == given.VARIABLES
+    assert adoption.load(folder / adoption.FILE.name) == given.SURVEY
+
+
+@of_each_release
+def test_npc_knows_the_addresses_of_a_node_from_its_cache(folder):
+    enforcement, config = Enforcement(), SimpleNamespace(state_dir=folder, kube_node="a")
+    addresses = NodeAddresses(config, enforcement, lambda: None)
+
+    addresses.load()
+    addresses.put(Node("b", uid="uid-b"))
+
+    [node] = enforcement.world.nodes.values()
+    assert node.overlay == (Prefix.parse("10.40.0.1"),)
+    assert node.other_addresses == (Prefix.parse("10.99.0.2"),)
+
+
+@of_each_release
+def test_messages_and_the_name_of_a_network_are_read(sample):
+    messages = sample["small"]["messages"]
+
+    for topic, value in given.MESSAGES.items():
+        assert msgspec.json.decode(messages[topic], type=type(value)) == value
+    assert subnets_of(sample["small"]["network"]) == given.RANGES
+
+
+@of_each_release
+def test_values_of_coordination_are_read(sample):
+    texts, returns = sample["small"]["ranges"], sample["small"]["returns"]
+
+    assert keeper._recorded(Entry(1, texts[keeper.KEY].encode())) == given.RANGES
+    assert prefixes(texts[keeper.FORMER_KEY]) == given.OLD_RANGES
+    registered = bytes.fromhex(returns[fence_book.overflow_of(given.PEER)])
+    assert fence_book.life_of(registered, given.PEER) == 1
+
+
+@of_each_release
+async def test_receipt_is_read(sample, tmp_path):
+    receipt = sample["small"]["receipt"]
+    async with FakeApiServer(tmp_path).running() as server:
+        await server.client().request("POST", given.MAPS, receipt["object"])
+
+        found = await receipts.read(server.client(), given.MAPS, receipt["demand"].encode())
+
+    assert found == ["uninstalled/n1"]
+
+
+@of_each_release
+async def test_cached_nodes_are_read(sample):
+    store = FakeStore({key: text.encode() for key, text in sample["small"]["nodes"].items()})
+
+    kept = await Membership(None, "a", 6783, store)._kept()
+
+    assert [(n.name, n.uid, n.addresses, n.external) for n in kept.values()] == [
+        ("a", "uid-a", ("127.0.0.1",), ()),
+        ("b", "uid-b", ("10.99.0.2",), ("203.0.113.2",)),
+    ]
