@@ -12,7 +12,6 @@ import weave_client
 from tests.debian_kernel.underlay import ALL_UDP, counted, firewall
 from tests.lab.encrypted_lab import router_of, wire
 from tests.lab.kubernetes import FROM_WEB, Cluster
-from tests.upgrade.releases import WORKING_TREE
 from tests.waiting import wait_until
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
@@ -63,9 +62,9 @@ class MixedLab:
             node.stop("npc")
         for node in nodes:
             for service in self.services:
-                if service is NPC and is_restart and release is not WORKING_TREE:
-                    # A released npc that starts before ipam has its ring takes the pods of other
-                    # nodes for strangers (docs/upgrade.md). Today's npc gets no such help.
+                if service is NPC and is_restart and release.is_early:
+                    # If this npc starts before ipam has its ring, it takes the pods of other
+                    # nodes for strangers (docs/upgrade.md). Later ones get no such help.
                     self._wait_for_ring(node)
                 node.launch(service.name, environment=release.variables, python=release.python)
             if is_restart:

@@ -1,6 +1,7 @@
 """The two ends of an upgrade: the working tree, and a former commit built below build/upgrade."""
 
 import fcntl
+import os
 import shutil
 import subprocess
 import sys
@@ -8,7 +9,7 @@ import sysconfig
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.former_releases import ROOT, ReleaseError, unpack
+from scripts.former_releases import LAST_RELEASE, ROOT, ReleaseError, resolve, unpack
 
 
 @dataclass(frozen=True)
@@ -16,6 +17,8 @@ class Release:
     name: str
     tree: Path
     python: str
+    # It is older than f2279f30.
+    is_early: bool = False
 
     @property
     def executable(self):
@@ -37,10 +40,22 @@ class Release:
 WORKING_TREE = Release("the working tree", ROOT, sys.executable)
 
 
+def chosen():
+    """The commit that the run upgrades from. Raises ReleaseError."""
+    return resolve(os.environ.get("UPGRADE_FROM") or LAST_RELEASE)
+
+
+def is_early(commit):
+    """Whether it is older than f2279f30, the first release with names, multicast and a gateway
+    that answers ARP."""
+    command = ["git", "merge-base", "--is-ancestor", "f2279f30", commit]
+    return subprocess.run(command, cwd=ROOT, check=False).returncode != 0
+
+
 def built(commit):
     """Builds a commit, unless an earlier run has finished that."""
     tree = ROOT / "build/upgrade" / commit
-    release = Release(commit[:8], tree, str(tree / ".venv/bin/python"))
+    release = Release(commit[:8], tree, str(tree / ".venv/bin/python"), is_early(commit))
     _run("mkdir", "-p", tree.parent)
     with tree.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

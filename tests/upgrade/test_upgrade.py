@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.former_releases import LAST_RELEASE, ReleaseError, resolve
+from scripts.former_releases import ReleaseError
 from tests.debian_kernel.underlay import count, kinds
 from tests.lab.encrypted_lab import wire
 from tests.upgrade import releases
@@ -23,7 +23,7 @@ from weave_lab.command import check
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 
 try:
-    COMMIT = resolve(os.environ.get("UPGRADE_FROM") or LAST_RELEASE)
+    COMMIT = releases.chosen()
 except ReleaseError as error:
     raise pytest.Collector.CollectError(str(error)) from None
 
@@ -96,7 +96,7 @@ def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
                     check_state(step, state, cluster.state(node, client))
                     check_pods(node)
                 if scenario.flow_cache:
-                    if step.release is former:
+                    if step.release.is_early:
                         remove_gateway_table(*nodes)
                     wait_for_flow_cache(cluster, *nodes)
                 if not IS_FIRST:
