@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-ipam bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam explore-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -127,9 +127,6 @@ bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins
 soak: setup build ## Churn of pods, policies and nodes with random kills, as root; MINUTES=60 ARGS='--seed 1 --pod-source mesh'
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),60) $(ARGS)
 
-bench-ipam: setup ## Durable allocations per second; ARGS=--redis measures that store too
-	$(BIN)/python -m bench.ipam $(ARGS)
-
 bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
 	$(BIN)/python -m bench.web
 
@@ -185,9 +182,6 @@ sim-ipam: setup ## Random operations on the address rings of small clusters: SEE
 	$(if $(COMPILED)$(STATE),$(call compiled,ipam),$(BIN)/python) -m tests.sim_ipam \
 		--seed $(or $(SEED),107000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
 		--workers $(WORKERS) $(if $(STATE),--state $(abspath $(STATE))) $(ARGS)
-
-explore-ipam: setup ## Visit the states of the address ring of very small clusters, with the real core, compiled: MINUTES=3
-	$(call compiled,ipam) -m tests.explore_ipam --minutes $(or $(MINUTES),3)
 
 KERNEL_TESTS = .venv/bin/python -m pytest -q -p no:cacheprovider --color=no $(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py)
 
