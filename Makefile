@@ -229,18 +229,21 @@ release: setup ## Build all files of a release in build/release; needs root and 
 publish: setup ## Push the image for amd64 and arm64, and the chart, to REGISTRY=example.com/network; needs root and Go
 	$(BIN)/python -m scripts.release.publish '$(REGISTRY)' $(ARGS)
 
+# In a network namespace without a way out.
+ENCLOSED_PYTEST = $(BIN)/python -m tests.k8s.enclosure $(PYTEST) -p no:xdist -s -v
 IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$($(BIN)/python -m scripts.release.build_version).tgz" ] || scripts/build-images
 
-e2e: setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR
+e2e: setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; NIGHTLY=1 adds the repetitions
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
-	$(BIN)/python -m tests.k8s.former_release
-	$(PYTEST) -p no:xdist -s -v --timeout 600 -m 'not nightly' $(E2E) $(ARGS)
+	$(BIN)/python -m tests.k8s.downloads
+	$(ENCLOSED_PYTEST) --timeout 600 $(if $(NIGHTLY),,-m 'not nightly') $(E2E) $(ARGS)
 
 e2e-migration: setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
-	$(PYTEST) -p no:xdist -s -v --timeout 1500 tests/k8s/migration/move.py $(ARGS)
+	$(BIN)/python -m tests.k8s.cluster download
+	$(ENCLOSED_PYTEST) --timeout 1500 tests/k8s/migration/move.py $(ARGS)
 
 conformance-policy: images ## Conformance suites for network policies on the cluster of `make e2e`; ARGS='netpol --proxy iptables'
 	$(BIN)/python -m tests.k8s.conformance $(ARGS)

@@ -46,7 +46,7 @@ def publish(registry: str, architectures: list[str], *, is_plain: bool) -> None:
     helm = shutil.which("helm") or _run(sys.executable, "-m", "tests.k8s.binaries", "helm")
     _run("scripts/install-debian-packages", "image")
     version = build_version()
-    images = [_built(version, each) for each in architectures]
+    images = [built(version, each) for each in architectures]
     shutil.rmtree(FOLDER, ignore_errors=True)
     FOLDER.mkdir(parents=True)
     repository, digest = f"{registry}/weave-net", FOLDER / "digest"
@@ -68,7 +68,7 @@ def publish(registry: str, architectures: list[str], *, is_plain: bool) -> None:
     print(f"kubectl apply -f {FOLDER.relative_to(ROOT)}/weave-net.yaml")
 
 
-def _built(version: str, architecture: str) -> str:
+def built(version: str, architecture: str) -> str:
     """The local name of an image. One that `make release` or `make images` has built is used."""
     is_native = architecture == _run("buildah", "info", "--format", "{{.host.arch}}")
     name = f"localhost/weave-net:{version}{'' if is_native else f'-{architecture}'}"

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from tests.k8s.binaries import find
 
+KUBECONFIG = "kubeconfig-of-nodes"
 KUBELET = """
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -98,7 +99,7 @@ PATH={runtime}:$PATH containerd -c {folder}/containerd.toml >{folder}/containerd
 for try in $(seq 100); do [ -S /run/containerd/containerd.sock ] && break; sleep 0.1; done
 {imports}
 while :; do
-  {find("kubelet")} --config={folder}/kubelet.yaml --kubeconfig={folder.parent}/kubeconfig \\
+  {find("kubelet")} --config={folder}/kubelet.yaml --kubeconfig={folder.parent}/{KUBECONFIG} \\
     --hostname-override={name} --node-ip={address} >>{folder}/kubelet.log 2>&1 || true
   sleep 1
 done

@@ -1,9 +1,9 @@
 """A real Kubernetes of some nodes on one machine, and nothing is pulled.
 
-Each node is a network, mount and process namespace of its own with containerd and kubelet; one
-control plane runs on the host.
+Each node is a network, mount and process namespace of its own with containerd and kubelet. One
+control plane runs beside the clients, in the namespace of `enclosure`.
 
-    python -m tests.k8s.cluster up 3 | down | kubectl ARGS... | helm ARGS...
+    python -m tests.k8s.cluster up 3 | down | download | kubectl ARGS... | helm ARGS...
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import ssl
 import subprocess
 import sys
@@ -24,15 +25,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.k8s import boot, certificates, ordinary_hosts
+from tests.k8s import boot, certificates, enclosure, ordinary_hosts
 from tests.k8s.binaries import PACKAGES, find, find_all
 from tests.k8s.control_plane import ControlPlane, spawn
+from tests.k8s.enclosure import BRIDGE
 from tests.k8s.processor_time import share_with_containers
 from weave_lab import containerd, pause
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = Path("/var/tmp/weave-kube")
-BRIDGE = "wk0"
 UNDERLAY = "10.98.0"
 HOST = f"{UNDERLAY}.254"
 # The pod CIDR of many guides, and the Services of k3s. These are inside of Weave Net's range.
@@ -103,11 +104,16 @@ class KubeNode:
 
 
 class Cluster:
-    """A cluster. All its facts are on the disk, so any number of these objects may exist."""
+    """A cluster. All its facts are on the disk, so any number of these objects may exist.
+
+    Raises NotEnclosed in a process that can reach other machines.
+    """
 
     def __init__(self, count: int = 3, pods: str = PODS, services: str = SERVICES) -> None:
+        enclosure.require()
         self.nodes = [KubeNode(number) for number in range(1, count + 1)]
         self.kubeconfig = FOLDER / "kubeconfig"
+        self.kubeconfig_of_nodes = FOLDER / boot.KUBECONFIG
         self.images = FOLDER / "images"
         self._control_plane = ControlPlane(FOLDER, HOST, services)
         self._pods = pods
@@ -144,18 +150,7 @@ class Cluster:
 
     def up(self, images: Sequence[Path]) -> None:
         """Creates everything. The nodes are registered, and have no weave-net yet."""
-        find_all(list(PACKAGES))
-        self.down()
-        FOLDER.mkdir(mode=0o755)
-        certificates.write(FOLDER, [self._api_service, HOST, "127.0.0.1"])
-        (FOLDER / "tokens.csv").write_text(f"{TOKEN},admin,admin,system:masters\n")
-        self.kubeconfig.write_text(boot.kubeconfig(HOST, FOLDER, TOKEN))
-        pause.write_archive(self.images / "pause.tar")
-        for image in images:
-            (self.images / image.name).symlink_to(image)
-        run("ip", "link", "add", BRIDGE, "type", "bridge")
-        run("ip", "addr", "add", f"{HOST}/24", "dev", BRIDGE)
-        run("ip", "link", "set", BRIDGE, "up")
+        self.lay_out(images)
         self._control_plane.start_store()
         self.start_api_server()
         share_with_containers(len(self.nodes))
@@ -164,6 +159,23 @@ class Cluster:
         # Each node unpacks the images first.
         count = len(self.nodes)
         wait("nodes are registered", lambda: len(self.get("nodes")["items"]) == count, 240)
+
+    def lay_out(self, images: Sequence[Path]) -> None:
+        """Replaces any former cluster by the files and the underlay of this one."""
+        self.down()
+        enclosure.publish()
+        FOLDER.mkdir(mode=0o755)
+        certificates.write(FOLDER, [self._api_service, HOST, "127.0.0.1"])
+        (FOLDER / "tokens.csv").write_text(f"{TOKEN},admin,admin,system:masters\n")
+        # With loopback, a client that takes this file outside of the enclosure calls no stranger.
+        self.kubeconfig.write_text(boot.kubeconfig("127.0.0.1", FOLDER, TOKEN))
+        self.kubeconfig_of_nodes.write_text(boot.kubeconfig(HOST, FOLDER, TOKEN))
+        pause.write_archive(self.images / "pause.tar")
+        for image in images:
+            (self.images / image.name).symlink_to(image)
+        run("ip", "link", "add", BRIDGE, "type", "bridge")
+        run("ip", "addr", "add", f"{HOST}/24", "dev", BRIDGE)
+        run("ip", "link", "set", BRIDGE, "up")
 
     def down(self) -> None:
         """Removes everything. Can be repeated."""
@@ -176,9 +188,9 @@ class Cluster:
         for path in Path("/run/netns").glob("wk-*"):
             run("ip", "netns", "del", path.name, check=False)
         # Closing TCP sockets keep a deleted namespace, and so its veth, for a minute or more.
-        for path in Path("/sys/class/net", BRIDGE, "brif").glob("*"):
-            run("ip", "link", "del", path.name, check=False)
-        run("ip", "link", "del", BRIDGE, check=False)
+        for _, link in socket.if_nameindex():
+            if link.startswith("wk"):
+                run("ip", "link", "del", link, check=False)
         time.sleep(0.5)
         for group in sorted(Path("/sys/fs/cgroup").glob("**/k8s.io/**/"), reverse=True):
             # Only empty folders can be removed, so those of other runtimes stay.
@@ -285,6 +297,12 @@ class Cluster:
             os.kill(int((FOLDER / f"pid.{name}").read_text()), signal.SIGKILL)
 
 
+def download_programs() -> None:
+    """Gets the programs of a cluster. In the enclosure, this works only if they are there."""
+    find_all(list(PACKAGES))
+    ordinary_hosts.newer_containerd()
+
+
 def _uses(folder: Path) -> bool:
     """Whether a process runs whose command line contains the folder."""
     for path in Path("/proc").glob("[0-9]*/cmdline"):
@@ -301,12 +319,17 @@ def _mounts_below(folder: Path) -> list[str]:
 
 def main() -> None:
     """The command line."""
+    if sys.argv[1:2] in (["up"], ["download"]):
+        download_programs()
+    enclosure.enter()
     cluster = Cluster()
     match sys.argv[1:]:
         case ["up", *count]:
             cluster = Cluster(int(count[0]) if count else 3)
             cluster.up([ROOT / "build" / "images" / "weave-net.tar"])
             print(cluster.kubectl("get", "nodes", "-o", "wide"))
+        case ["download"]:
+            pass
         case ["down"]:
             cluster.down()
         case ["kubectl", *rest]:

@@ -20,7 +20,7 @@ def spawn(log: Path, pid: Path, *argv: str) -> None:
 
 
 class ControlPlane:
-    """Programs on the host. `folder` has their certificates, and gets their logs."""
+    """Programs beside the nodes. `folder` has their certificates, and gets their logs."""
 
     def __init__(self, folder: Path, host: str, services: str) -> None:
         self._folder = folder
@@ -70,7 +70,7 @@ class ControlPlane:
             f"--tls-cert-file={self._folder}/api.crt",
             f"--tls-private-key-file={self._folder}/api.key",
             f"--client-ca-file={self._folder}/ca.crt",
-            f"--bind-address={self._host}",
+            "--bind-address=0.0.0.0",
             f"--advertise-address={self._host}",
             f"--token-auth-file={self._folder}/tokens.csv",
             "--authorization-mode=Node,RBAC",

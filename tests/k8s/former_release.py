@@ -1,6 +1,6 @@
 """The image and the chart of a former release, built once by that release's own scripts.
 
-python -m tests.k8s.former_release      builds the commit in UPGRADE_FROM, or the last release
+It is the commit in UPGRADE_FROM, or the last release.
 """
 
 import os
@@ -33,7 +33,3 @@ def built():
         subprocess.run([tree / "scripts" / "build-images"], check=True)
         (tree / ".built").touch()
     return FormerRelease(tree / "charts/weave-net", tree / "build/images/weave-net.tar")
-
-
-if __name__ == "__main__":
-    built()

@@ -56,6 +56,8 @@ def give_folders(node, owner):
 
 def containerd_folder(node):
     """Where the programs of this node's runtime are."""
-    if not is_bare(node):
-        return "/usr/bin"
+    return newer_containerd() if is_bare(node) else "/usr/bin"
+
+
+def newer_containerd():
     return subprocess.check_output([_UNPACK, "forky", "containerd"], text=True).strip() + "/usr/bin"

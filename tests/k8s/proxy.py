@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from tests.k8s.binaries import find
-from tests.k8s.cluster import FOLDER, PODS, Cluster, KubeNode, wait
+from tests.k8s.cluster import PODS, Cluster, KubeNode, wait
 from tests.k8s.monitoring import FETCH
 
 MODES = ("nftables", "iptables")
@@ -28,7 +28,7 @@ def start(cluster: Cluster, mode: str) -> None:
             node,
             "kube-proxy",
             str(program),
-            f"--kubeconfig={FOLDER}/kubeconfig",
+            f"--kubeconfig={cluster.kubeconfig_of_nodes}",
             f"--proxy-mode={mode}",
             f"--cluster-cidr={PODS}",
             f"--hostname-override={node.name}",
@@ -44,7 +44,7 @@ def stop(cluster: Cluster) -> None:
     for node in cluster.nodes:
         # The process ids are those of the node's namespace, so no other kube-proxy is found.
         node.exec("pkill", "-9", "-x", "kube-proxy")
-        node.exec(str(program), "--cleanup", f"--kubeconfig={FOLDER}/kubeconfig")
+        node.exec(str(program), "--cleanup", f"--kubeconfig={cluster.kubeconfig_of_nodes}")
 
 
 def _is_ready(node: KubeNode) -> bool:

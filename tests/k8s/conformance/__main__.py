@@ -11,10 +11,10 @@ import time
 from contextlib import nullcontext
 from pathlib import Path
 
-from tests.k8s import proxy
+from tests.k8s import enclosure, proxy
 from tests.k8s.agents import CHART, wait_ready
-from tests.k8s.cluster import FOLDER, ROOT, Cluster
-from tests.k8s.conformance import image, suites
+from tests.k8s.cluster import FOLDER, ROOT, Cluster, download_programs
+from tests.k8s.conformance import image, programs, suites
 from tests.k8s.conformance.kills import EVERY_S, kills_of_npc
 from tests.k8s.conformance.results import Result, Verdict
 
@@ -35,6 +35,10 @@ def main() -> None:
     """The command line."""
     options = _parser().parse_args()
     mode = suites.Mode(options.quick, options.kill_npc, options.first_case)
+    download_programs()
+    programs.find_all()
+    suites.cluster_policy_definition()
+    enclosure.enter()
     cluster = Cluster()
     _LOGS.mkdir(parents=True, exist_ok=True)
     try:

@@ -47,7 +47,10 @@ def source(module: str) -> Path:
     return _SUITES.source(module)
 
 
+def find_all() -> list[Path]:
+    """All programs, built if need be. Raises Unavailable, CalledProcessError."""
+    return [program for each in _MODULES for program in each.find_all(list(each.packages))]
+
+
 if __name__ == "__main__":
-    for each in _MODULES:
-        for program in each.find_all(list(each.packages)):
-            print(program)
+    print(*find_all(), sep="\n")

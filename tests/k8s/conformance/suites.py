@@ -99,8 +99,12 @@ def cyclonus(cluster: Cluster, folder: Path, mode: Mode) -> Result:
 
 def define_cluster_policies(cluster: Cluster) -> None:
     """The cluster knows ClusterNetworkPolicy. npc looks for its definition when it starts."""
-    definition = programs.source(_CLUSTER_POLICY_API) / _CLUSTER_POLICY_DEFINITION
-    cluster.kubectl("apply", "--server-side", "-f", str(definition))
+    cluster.kubectl("apply", "--server-side", "-f", str(cluster_policy_definition()))
+
+
+def cluster_policy_definition() -> Path:
+    """The file with the CRD. The first call downloads it."""
+    return programs.source(_CLUSTER_POLICY_API) / _CLUSTER_POLICY_DEFINITION
 
 
 def kernel_has_sctp() -> bool:

@@ -38,7 +38,7 @@ def proxy_manifest(cluster, mode, cidr):
     settings = f"""\
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
-clientConnection: {{kubeconfig: {cluster.kubeconfig}}}
+clientConnection: {{kubeconfig: {cluster.kubeconfig_of_nodes}}}
 mode: {mode}
 clusterCIDR: {cidr}
 oomScoreAdj: 1000

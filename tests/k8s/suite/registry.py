@@ -1,7 +1,6 @@
 """`make publish` to a real registry, and an installation from there."""
 
 import json
-import os
 import re
 import socket
 import urllib.request
@@ -10,13 +9,11 @@ import pytest
 
 from tests.k8s.agents import agents, wait_ready
 from tests.k8s.cluster import REGISTRY, ROOT, KubeNode, run, wait
+from tests.k8s.downloads import ARCHITECTURES
 from tests.k8s.residue import clean_helm_uninstall
 from weave_model.version import VERSION
 
 pytestmark = pytest.mark.usefixtures("clean_cluster")
-
-# The build of an emulated image takes a quarter of an hour, so only the nightly run has both.
-ARCHITECTURES = (os.environ.get("ARCHITECTURES") or run("dpkg", "--print-architecture")).split()
 
 
 @pytest.fixture
