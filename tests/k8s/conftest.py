@@ -9,10 +9,9 @@ import pytest
 
 from tests.k8s import figures, redis_image
 from tests.k8s.cluster import ROOT, Cluster
+from tests.k8s.residue import cleaning_up
 from tests.k8s.workload import deploy, remove, running
 
-# Those that tests create.
-SECRETS = ("nodes", "page", "state")
 ARCHIVE = ROOT / "build" / "images" / "weave-net.tar"
 
 
@@ -40,11 +39,8 @@ def impatient(cluster):
 
 @pytest.fixture
 def clean_cluster(cluster: Cluster) -> Iterator[None]:
-    """A failed test leaves its objects, and the next one would fail because of them."""
-    yield
-    cluster.kubectl("delete", "deployments", "--all")
-    cluster.helm("uninstall", "weave-net", "--wait", "--ignore-not-found")
-    cluster.kubectl("delete", "secret", "-n", "kube-system", "--ignore-not-found", *SECRETS)
+    with cleaning_up(cluster):
+        yield
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from tests.k8s.agents import tainted_nodes
 from tests.k8s.cluster import Cluster, ClusterError, KubeNode, wait
@@ -16,6 +17,8 @@ KINDS = (
 # The hooks of Helm stay, so that their logs can be read after the uninstall
 # (charts/weave-net/README.md).
 KEPT = ("job.batch/weave-net-uninstall", "pod/weave-net-uninstall-", "pod/weave-net-test")
+# Those that tests create.
+SECRETS = ("nodes", "page", "state")
 # The parts that a pod network leaves on a node. All must be empty after an uninstall.
 LOOKS = {
     "conflist": ("sh", "-c", f"ls /etc/cni/net.d | grep -vx {LEFTOVER} || true"),
@@ -63,3 +66,14 @@ def clean_uninstall(cluster: Cluster, command: Callable[[], object]) -> float:
 def clean_helm_uninstall(cluster: Cluster) -> float:
     """The same with Helm."""
     return clean_uninstall(cluster, lambda: cluster.helm("uninstall", "weave-net", "--wait"))
+
+
+@contextmanager
+def cleaning_up(cluster: Cluster) -> Iterator[None]:
+    """A failed test leaves its objects, and the next one would fail because of them."""
+    try:
+        yield
+    finally:
+        cluster.kubectl("delete", "deployments", "--all")
+        cluster.helm("uninstall", "weave-net", "--wait", "--ignore-not-found")
+        cluster.kubectl("delete", "secret", "-n", "kube-system", "--ignore-not-found", *SECRETS)

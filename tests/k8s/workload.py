@@ -68,11 +68,11 @@ def create(cluster, name, replicas, *, host_network=False, probed=False, **spec)
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(deployment))
 
 
-def remove(cluster: Cluster, name: str) -> None:
-    """Deletes a deployment, if there is one, and waits until its pods are gone."""
-    cluster.kubectl("delete", "deployment", name, "--ignore-not-found")
-    what = f"pods of {name} are gone"
-    wait(what, lambda: not cluster.get("pods", "-l", f"app={name}")["items"], 180)
+def remove(cluster: Cluster, *names: str) -> None:
+    """Deletes those of these deployments that exist, and waits until their pods are gone."""
+    cluster.kubectl("delete", "deployment", *names, "--ignore-not-found")
+    apps = f"app in ({','.join(names)})"
+    wait(f"pods of {apps} are gone", lambda: not cluster.get("pods", "-l", apps)["items"], 180)
 
 
 def running(cluster: Cluster, name: str) -> list[Object]:
