@@ -7,6 +7,8 @@ PATH=$PATH:/usr/local/go/bin
 logs=build/ci/${0##*/}
 rm -rf "$logs"
 mkdir -p "$logs"
+# Each log lists its slow tests, and the summary the slowest of all.
+export PYTEST_ADDOPTS="--durations=0 --durations-min=2 ${PYTEST_ADDOPTS-}"
 
 # A phase that cannot run, or that hangs until its limit, has failed.
 phase() { # <minutes at most> <name> <command>...
@@ -23,13 +25,15 @@ phase() { # <minutes at most> <name> <command>...
     [ "$result" = ok ]
 }
 
-# Prints the errors of failed phases, each phase, and each test that needed a second try. Then exits.
+# Prints the errors of failed phases, the slowest tests, each phase, and each test that needed a second try. Then exits.
 finish() {
     local name
     while read -r name; do
         echo "== errors of $name"
         grep --text -E '^(E  |FAILED |ERROR )' "$logs/$name.log" | cut -c -300 | tail -n 25
     done < <(awk '/FAILED/ { print $2 }' "$logs/results")
+    echo "== slowest tests"
+    grep --no-filename --text -E '^[0-9.]+s (setup|call|teardown) ' "$logs"/*.log | sort --numeric-sort --reverse | awk 'NR <= 20'
     echo "== summary after $SECONDS s"
     cat "$logs/results"
     grep --no-filename --text '^rerun: ' "$logs"/*.log || echo "no test ran twice"
