@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
@@ -189,7 +189,15 @@ test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on
 	scripts/install-debian-packages machine
 	@# This compiles the modules, which is much slower in the virtual machine. That one reports any error.
 	-PYTHONDONTWRITEBYTECODE= $(KERNEL_TESTS) --collect-only >/dev/null
-	scripts/run-on-debian-kernel -t 3000 $(if $(BACKPORTS),-b) $(KERNEL_TESTS) $(ARGS)
+	scripts/run-on-debian-kernel -t 3000 $(if $(BACKPORTS),-b) KUBE_BIN_DIR=$(KUBE_BIN_DIR) $(KERNEL_TESTS) $(ARGS)
+
+test-wireguard: ## The test of each push for kernel WireGuard, in a virtual machine; needs root
+	@$(MAKE) --no-print-directory test-debian-kernel \
+		TESTS='tests/debian_kernel/test_encrypting_router.py::test_packets_stay_encrypted_when_the_router_is_killed[IPv4-on]'
+
+test-cgroup-v2: setup ## Start a pod as a job of the workflows does, in a virtual machine with only cgroup v2; needs what e2e needs
+	$(BIN)/python -m tests.k8s.binaries kubelet
+	@$(MAKE) --no-print-directory test-debian-kernel TESTS=tests/k8s/cgroup_v2.py
 
 test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
 	scripts/install-debian-packages machine
