@@ -10,8 +10,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.former_releases import LAST_RELEASE, resolve, unpack
-from tests.k8s.cluster import ROOT
+from scripts.former_releases import LAST_RELEASE, ROOT, resolve
 
 COMMIT = os.environ.get("UPGRADE_FROM") or LAST_RELEASE
 
@@ -23,13 +22,21 @@ class FormerRelease:
 
 
 def built():
-    tree = ROOT / "build" / "former-images" / resolve(COMMIT)
+    commit = resolve(COMMIT)
+    tree = ROOT / "build" / "former-images" / commit
     if not (tree / ".built").exists():
         shutil.rmtree(tree, ignore_errors=True)
-        tree.mkdir(parents=True)
-        unpack(COMMIT, tree)
+        # A clone, because a build takes its version from git.
+        subprocess.run(["git", "clone", "-q", "--shared", "--no-checkout", ROOT, tree], check=True)
+        subprocess.run(["git", "-C", tree, "checkout", "-q", "--detach", commit], check=True)
         # Only for pip and setuptools. The image gets the libraries that the release has locked.
         (tree / ".venv").symlink_to(sys.prefix)
-        subprocess.run([tree / "scripts" / "build-images"], check=True)
+        (tree / ".git/info").mkdir(exist_ok=True)
+        (tree / ".git/info/exclude").write_text(".venv\n.built\n")
+        # The tag of the file VERSION would replace the image of the working tree on the nodes.
+        one_tag = os.environ | {"ONE_TAG": "1"}
+        subprocess.run([tree / "scripts" / "build-images"], env=one_tag, check=True)
         (tree / ".built").touch()
-    return FormerRelease(tree / "charts/weave-net", tree / "build/images/weave-net.tar")
+    # Up to 7e9261b2, a build packed no chart.
+    chart = next(tree.glob("build/images/*.tgz"), tree / "charts/weave-net")
+    return FormerRelease(chart, tree / "build/images/weave-net.tar")

@@ -1,9 +1,9 @@
 """Helm upgrades from the real image and chart of the last release, while pods talk."""
 
+import json
 import shutil
 
 import pytest
-import yaml
 
 from tests.k8s import former_release
 from tests.k8s.agents import agents, log, report, tainted_nodes, wait_ready, weave
@@ -20,6 +20,9 @@ pytestmark = pytest.mark.usefixtures("clean_cluster")
 
 CHART = str(ROOT / "build" / "images" / f"weave-net-{VERSION}.tgz")
 SERVICES = ("gossip", "ipam", "router", "cni-shim", "npc")
+# That release needs folders of root, has no portmap, and loses the Services inside its default
+# range. It also takes that range instead of the cluster's pod CIDR.
+IS_7E9261B2 = former_release.COMMIT.startswith("7e9261b")
 
 
 @pytest.fixture
@@ -28,14 +31,16 @@ def former_version(cluster):
     release = former_release.built()
     for node in cluster.nodes:
         node.exec("ctr", "-n", "k8s.io", "images", "import", str(release.archive), timeout_s=240)
-        give_folders(node, 0)
-    # It needs folders of root, has no portmap, and loses the Services inside its default range.
-    limits = f"cni.hostPort=false,kubernetes.apiServer={HOST}:6443"
-    shutil.copy(PLUGINS / "loopback", cluster.nodes[1].folder / "cni-bin")
-    cluster.helm("install", "weave-net", str(release.chart), "--set", limits)
+    options = []
+    if IS_7E9261B2:
+        for node in cluster.nodes:
+            give_folders(node, 0)
+        shutil.copy(PLUGINS / "loopback", cluster.nodes[1].folder / "cni-bin")
+        options = [f"--set=cni.hostPort=false,kubernetes.apiServer={HOST}:6443"]
+    cluster.helm("install", "weave-net", str(release.chart), *options)
     wait_ready(cluster)
     put_policy(cluster, SPEC)
-    yield yaml.safe_load((release.chart / "Chart.yaml").read_text())["appVersion"]
+    yield json.loads(cluster.helm("get", "metadata", "weave-net", "-ojson"))["appVersion"]
     cluster.kubectl("delete", "networkpolicy", "db")
     for node in cluster.nodes:
         give_folders(node, OWNER)
@@ -73,17 +78,17 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
 
     assert all(VERSION in text.splitlines()[0] for text in _logs(cluster))
     assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"
-    # The range has stayed, so it does not fit to the cluster.
     assert "10.244.0.0/16" in weave(cluster, cluster.nodes[0], "status")
-    events = ["get", "events", "--field-selector", "reason=WeaveDataPathProblem"]
-    wait("an Event names the remedy", lambda: "clusterCIDR" in cluster.kubectl(*events))
-    remove(cluster, "kept")
-    remove(cluster, "db")
+    if IS_7E9261B2:
+        # The range has stayed, so it does not fit to the cluster.
+        events = ["get", "events", "--field-selector", "reason=WeaveDataPathProblem"]
+        wait("an Event names the remedy", lambda: "clusterCIDR" in cluster.kubectl(*events))
+    remove(cluster, "kept", "db")
     clean_helm_uninstall(cluster)
 
 
 def _roll_back_a_failed_upgrade(cluster, version):
-    """The former agent does not know the taint, so the failed one must take it along."""
+    """The agent of 7e9261b2 does not know the taint, so the failed one must take it along."""
     absent = "store.type=redis,store.redis.url=unix:///run/absent.sock"
     cluster.helm("upgrade", "weave-net", CHART, "--reuse-values", "--set", absent)
     wait("the first node keeps new pods away", lambda: tainted_nodes(cluster), 120)
