@@ -32,8 +32,14 @@ FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
 .PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
 
+DAILY := setup check test lint format demo test-system e2e chart docs
+DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
+
 help: ## List the targets
-	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 21
+	@echo 'Daily:'
+	@for target in $(DAILY); do $(DESCRIBED) | grep "^  $$target "; done
+	@printf '\nOthers:\n'
+	@$(DESCRIBED) | grep -v $(foreach target,$(DAILY),-e '^  $(target) ') | sort
 
 setup: $(INSTALLED) ## Install what is missing: Debian packages (as root), the locked tools, our packages
 	@$(BIN)/python -m scripts.release.build_version >/dev/null
