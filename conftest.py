@@ -73,9 +73,12 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def _group(item: pytest.Item) -> str | None:
-    """Tests of the kernel change the same objects of this machine. Most modules with tests of the
-    lab have clusters of their own, and the others share one."""
+    """Tests of the kernel share the namespaces of their module, or of their package. Most modules
+    with tests of the lab have clusters of their own, and the others share one."""
     marker = privileged_marker(item)
+    if marker == "kernel" and "plugin" not in getattr(item, "fixturenames", ()):
+        is_package = item.path.with_name("__init__.py").exists()
+        return f"kernel {item.path.parent.name if is_package else item.path.stem}"
     if marker != "lab" or SHARED_CLUSTERS.intersection(getattr(item, "fixturenames", ())):
         return marker
     if chosen := item.get_closest_marker("xdist_group"):

@@ -2,7 +2,8 @@
 the guard, and the fault is gone.
 
 All tests run with every setting of `rp_filter` and `bridge-nf-call-iptables`, because nodes can
-have any of them. The nodes are a, b and c. Each has the pods p0 and p1.
+have any of them. A push runs two of the six.
+The nodes are a, b and c. Each has the pods p0 and p1.
 """
 
 from __future__ import annotations
@@ -12,7 +13,12 @@ from collections.abc import Iterator
 import pytest
 
 from tests.kernel.cluster import Cluster, cluster
-from tests.kernel.traps.filters import ALL_FILTERS, Filters
+from tests.kernel.traps.filters import ALL_FILTERS, OF_EACH_PUSH, Filters
+
+SETTINGS = [
+    each if each in OF_EACH_PUSH else pytest.param(each, marks=pytest.mark.nightly)
+    for each in ALL_FILTERS
+]
 
 
 @pytest.fixture(scope="package")
@@ -23,7 +29,7 @@ def shared() -> Iterator[Cluster]:
         yield made
 
 
-@pytest.fixture(scope="module", params=ALL_FILTERS, ids=str)
+@pytest.fixture(scope="module", params=SETTINGS, ids=str)
 def filters(request: pytest.FixtureRequest, shared: Cluster) -> Filters:
     """The sysctls of this run."""
     chosen: Filters = request.param

@@ -17,3 +17,5 @@ class Filters:
 
 
 ALL_FILTERS = [Filters(rp_filter, nf) for rp_filter in (0, 1, 2) for nf in (0, 1)]
+# The most lenient and the strictest.
+OF_EACH_PUSH = (Filters(0, 0), Filters(1, 1))
