@@ -4,6 +4,7 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 permissions:
   contents: read
 jobs:
@@ -11,9 +12,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, upgrades, machines, simulations, model, conformance, arm64, crash-loops, migration, laptop, soak]
+        part: [tests, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, migration, laptop, soak]
     runs-on: ubuntu-24.04
-    timeout-minutes: 350
+    timeout-minutes: 240
     container:
       image: debian:bookworm
       # Tests make network namespaces. Images need a file system that is not an overlay.

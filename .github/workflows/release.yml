@@ -6,7 +6,11 @@ on:
 permissions:
   contents: read
 jobs:
+  # A push leaves out the repetitions, so a release needs them on its own commit.
+  nightly:
+    uses: ./.github/workflows/nightly.yml
   build:
+    needs: nightly
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:

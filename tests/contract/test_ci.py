@@ -1,11 +1,14 @@
 """The shell functions behind .ci/run are green only if each phase ran and passed."""
 
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
-PHASES = Path(__file__).parents[2] / ".ci" / "phases.sh"
+ROOT = Path(__file__).parents[2]
+PHASES = ROOT / ".ci" / "phases.sh"
 
 
 def run(folder, script, since="== summary"):
@@ -33,3 +36,11 @@ def test_summary_lists_the_slowest_tests_of_all_phases(tmp_path):
     _, summary = run(tmp_path, script, since="== slowest tests\n")
 
     assert summary[:2] == ["10.25s setup    b", "9.50s call     a"]
+
+
+def test_workflow_runs_each_part_of_the_night():
+    parts = re.search(r"(?m)^all=\((.*)\)", (ROOT / ".ci/nightly").read_text())[1].split()
+
+    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
+
+    assert sorted(workflow["jobs"]["run"]["strategy"]["matrix"]["part"]) == sorted(parts)
