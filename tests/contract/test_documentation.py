@@ -76,3 +76,12 @@ def test_picture_of_the_packages_matches_the_import_rules() -> None:
     for height, name in re.findall(r'y="(\d+)">(weave\w*)</text>', drawn):
         rows.setdefault(int(height), []).append(name)
     assert [" | ".join(row) for _, row in sorted(rows.items())] == layers.split("\n")[1:]
+
+
+def test_contributing_has_a_row_for_each_folder_of_tests():
+    files = subprocess.check_output(["git", "ls-files", "tests"], cwd=ROOT, text=True).split()
+    folders = {name.split("/")[1] for name in files if name.count("/") > 1}
+
+    table = (ROOT / "CONTRIBUTING.md").read_text().partition("| what it proves |")[2]
+
+    assert set(re.findall(r"(?m)^\| `(\w+)` \|", table.partition("\n\n")[0])) == folders
