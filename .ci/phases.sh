@@ -4,7 +4,6 @@ set -uo pipefail
 exec </dev/null
 # Where Go's own archives are unpacked.
 PATH=$PATH:/usr/local/go/bin
-"$(dirname "${BASH_SOURCE[0]}")/../scripts/leave-root-cgroup" || exit 1
 logs=build/ci/${0##*/}
 rm -rf "$logs"
 mkdir -p "$logs"

@@ -24,7 +24,7 @@ JOB = """
 echo $$ >/sys/fs/cgroup/job/cgroup.procs
 exec unshare --cgroup --mount bash -ec '
     umount /sys/fs/cgroup && mount -t cgroup2 cgroup /sys/fs/cgroup
-    . .ci/phases.sh
+    scripts/leave-root-cgroup
     exec "$0" -m tests.k8s.cgroup_v2' "$0"
 """
 
