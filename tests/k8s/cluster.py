@@ -28,12 +28,12 @@ from typing import Any
 from tests.k8s import boot, certificates, enclosure, ordinary_hosts
 from tests.k8s.binaries import PACKAGES, find, find_all
 from tests.k8s.control_plane import ControlPlane, spawn
-from tests.k8s.enclosure import BRIDGE
 from tests.k8s.processor_time import share_with_containers
 from weave_lab import containerd, pause
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = Path("/var/tmp/weave-kube")
+BRIDGE = f"{enclosure.LINKS}0"
 UNDERLAY = "10.98.0"
 HOST = f"{UNDERLAY}.254"
 # The pod CIDR of many guides, and the Services of k3s. These are inside of Weave Net's range.
@@ -189,7 +189,7 @@ class Cluster:
             run("ip", "netns", "del", path.name, check=False)
         # Closing TCP sockets keep a deleted namespace, and so its veth, for a minute or more.
         for _, link in socket.if_nameindex():
-            if link.startswith("wk"):
+            if link.startswith(enclosure.LINKS):
                 run("ip", "link", "del", link, check=False)
         time.sleep(0.5)
         for group in sorted(Path("/sys/fs/cgroup").glob("**/k8s.io/**/"), reverse=True):
@@ -220,7 +220,7 @@ class Cluster:
 
     def power_on(self, node: KubeNode, images: str = "*.tar") -> None:
         """Boots a machine from its disk: namespaces, containerd with the images, and a kubelet."""
-        netns, veth = node.netns, f"wku{node.number}"
+        netns, veth = node.netns, f"{enclosure.LINKS}u{node.number}"
         run("ip", "netns", "add", netns)
         run("ip", "-n", netns, "link", "set", "lo", "up")
         run("ip", "link", "add", veth, "type", "veth", "peer", "name", "eth0", "netns", netns)

@@ -19,7 +19,8 @@ from weave_lab import syscalls
 
 # The namespace has this name while a cluster is up. Otherwise only its processes keep it.
 PATH = Path("/run/netns/wk-host")
-BRIDGE = "wk0"
+# The names of the bridge and of the links to the nodes begin with this.
+LINKS = "wk"
 
 
 class NotEnclosed(Exception):
@@ -43,7 +44,8 @@ def enter():
 def require():
     """Raises NotEnclosed if a route of this process leads anywhere but to the cluster."""
     routes = json.loads(_ip("-json", "route", "show", "table", "all"))
-    if devices := sorted({route.get("dev", "lo") for route in routes} - {"lo", BRIDGE}):
+    used = {route.get("dev", "lo") for route in routes} - {"lo"}
+    if devices := sorted(name for name in used if not name.startswith(LINKS)):
         raise NotEnclosed(
             f"calls to a test cluster could leave this machine through {', '.join(devices)}; "
             "use `make e2e`, or put `python -m tests.k8s.enclosure` before this command"

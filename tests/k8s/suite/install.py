@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import sys
 import time
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from tests.k8s.agents import (
     wait_ready,
     weave,
 )
-from tests.k8s.cluster import HOST, PODS, ROOT, Cluster, KubeNode, wait
+from tests.k8s.cluster import HOST, PODS, ROOT, Cluster, KubeNode, run, wait
 from tests.k8s.monitoring import operator_kinds
 from tests.k8s.ordinary_hosts import FORBIDDEN_PORT
 from tests.k8s.traffic import PORT
@@ -207,3 +208,11 @@ def test_memory_of_the_agents(cluster: Cluster) -> None:
     reported = {what for what, _ in figures.noted}
     containers = agents(cluster)[0]["spec"]["containers"]
     assert {f"working set of {item['name']}" for item in containers} <= reported
+
+
+def test_later_client_enters_the_enclosure_of_the_running_cluster(cluster):
+    words = "-m", "tests.k8s.cluster", "kubectl", "get", "nodes", "-oname"
+
+    said = run("unshare", "--net", sys.executable, *words)
+
+    assert said.split() == [f"node/{node.name}" for node in cluster.nodes]
