@@ -21,6 +21,14 @@ def privileged_marker(item):
     return next(filter(item.get_closest_marker, PRIVILEGED_MARKERS), None)
 
 
+def all_at_night(values, each_push):
+    """Parameters of a test. A push runs only some of them."""
+    return [
+        value if value in each_push else pytest.param(value, marks=pytest.mark.nightly)
+        for value in values
+    ]
+
+
 def pytest_addoption(parser):
     group = parser.getgroup("tiers")
     group.addoption("--tier", choices=TARGETS, help="run only the tests of this tier")

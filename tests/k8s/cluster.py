@@ -64,7 +64,8 @@ def wait(what: str, condition: Callable[[], object], timeout_s: float = 60) -> f
     while not condition():
         if time.monotonic() - start > timeout_s:
             raise ClusterError(f"not after {timeout_s:g} s: {what}")
-        time.sleep(0.2)
+        # Most conditions start kubectl, which takes the processors from the cluster.
+        time.sleep(0.5)
     return time.monotonic() - start
 
 

@@ -9,6 +9,7 @@ from tests.k8s.agents import agents, log, ready_since, tainted_nodes, wait_ready
 from tests.k8s.cluster import PODS, wait
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.workload import Counting, address, create, failures, is_ready, remove, running
+from tests.tiers import all_at_night
 
 # CI sets a shorter time. The kubelet's back-off makes each outage at least 10 s longer.
 CRASH_LOOP_S = int(os.environ.get("CRASH_LOOP_S") or 60)
@@ -22,7 +23,7 @@ SERVICES = {
 }
 
 
-@pytest.mark.parametrize("container", SERVICES)
+@pytest.mark.parametrize("container", all_at_night(SERVICES, each_push=("npc", "router")))
 def test_crash_loop_harms_no_running_pod(cluster, impatient, container):
     module, reason = SERVICES[container]
     since, name = ready_since(cluster), f"without-{container}"

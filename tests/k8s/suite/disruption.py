@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from tests.k8s import figures
 from tests.k8s.agents import agents, all_ready
 from tests.k8s.cluster import Cluster, wait
@@ -51,6 +53,7 @@ def test_router_restores_a_removed_address_of_a_pod(cluster: Cluster) -> None:
     assert failures(cluster, [other], [pod], "ping") == []
 
 
+@pytest.mark.nightly
 def test_no_packet_is_lost_by_a_rolling_update(cluster: Cluster) -> None:
     before = {pod["metadata"]["uid"] for pod in agents(cluster)}
     with Counting(cluster, *across(running(cluster, "web"))) as traffic:

@@ -67,6 +67,7 @@ def test_no_unencrypted_packet_of_a_pod_leaves_a_node(
     clean_helm_uninstall(cluster)
 
 
+@pytest.mark.nightly
 def test_upgrades_turn_encryption_on_and_off_without_a_loss(
     cluster: Cluster, passed: Callable[[str], int]
 ) -> None:

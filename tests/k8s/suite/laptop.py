@@ -40,8 +40,7 @@ def shop(cluster):
     wait_until_healthy(cluster)
     yield running(cluster, "front") + running(cluster, "back")
     cluster.kubectl("delete", "service", "back")
-    remove(cluster, "front")
-    remove(cluster, "back")
+    remove(cluster, "front", "back")
     proxy.stop(cluster)
 
 

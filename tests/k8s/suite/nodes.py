@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import time
 
+import pytest
+
 from tests.k8s import figures
 from tests.k8s.agents import log, network_reason, owners, peer_name, wait_ready
 from tests.k8s.cluster import Cluster, KubeNode, wait
@@ -103,6 +105,7 @@ def _check_new_pods(cluster: Cluster, name: str) -> None:
     remove(cluster, name)
 
 
+@pytest.mark.nightly
 def test_node_registered_again_keeps_its_addresses_and_pods(cluster: Cluster) -> None:
     node = cluster.nodes[1]
     wait("each node has a ready pod", lambda: len(_nodes_with_pods(cluster)) == 3, 120)
@@ -162,6 +165,7 @@ def test_a_deleted_node_that_comes_back_with_its_disk_begins_a_new_life(cluster:
     assert _owners(cluster)[peer_name(cluster, node)] > 0
 
 
+@pytest.mark.nightly
 def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> None:
     """Though a node of its name is there all the time."""
     node, left = cluster.nodes[2], cluster.nodes[:2]
@@ -182,6 +186,7 @@ def test_the_space_of_a_machine_replaced_at_once_returns(cluster: Cluster) -> No
     _check_new_pods(cluster, "replaced")
 
 
+@pytest.mark.nightly
 def test_a_machine_with_a_copied_disk_becomes_a_new_peer(cluster: Cluster) -> None:
     original, copy = cluster.nodes[0], cluster.nodes[2]
     name, old = peer_name(cluster, original), peer_name(cluster, copy)
@@ -199,6 +204,7 @@ def test_a_machine_with_a_copied_disk_becomes_a_new_peer(cluster: Cluster) -> No
     _check_new_pods(cluster, "copied")
 
 
+@pytest.mark.nightly
 def test_nodes_write_the_records_of_a_deleted_configmap_again(cluster: Cluster) -> None:
     """The records are the first ring, the registrations, and the fences of the tests above."""
     records = _records(cluster)

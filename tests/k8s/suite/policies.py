@@ -51,8 +51,7 @@ def isolated(cluster: Cluster) -> Iterator[list[Object]]:
     deploy(cluster, "other", 3)
     yield running(cluster, "db")
     cluster.kubectl("delete", "networkpolicy", "db")
-    remove(cluster, "db")
-    remove(cluster, "other")
+    remove(cluster, "db", "other")
 
 
 def put_policy(cluster: Cluster, spec: dict[str, Any]) -> None:
@@ -109,6 +108,7 @@ def test_policy_holds_while_all_agents_are_replaced(
     assert len(failures(cluster, stranger, isolated, "fetch")) == 3
 
 
+@pytest.mark.nightly
 def test_changed_label_changes_the_verdict_soon(cluster: Cluster, isolated: list[Object]) -> None:
     client, target = running(cluster, "other")[2], isolated[0]
     path = f"/api/v1/namespaces/default/pods/{client['metadata']['name']}"

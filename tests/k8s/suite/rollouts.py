@@ -9,6 +9,7 @@ from tests.k8s.agents import CHART, agents, ready_since, tainted_nodes, wait_rea
 from tests.k8s.cluster import ROOT, wait
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.workload import Counting, is_ready, running
+from tests.tiers import all_at_night
 from weave_router.kernel.host.wireguard import WireguardDevices
 
 # Longer than minReadySeconds, and than the toleration of the pods.
@@ -43,7 +44,7 @@ def healthy(cluster):
     cluster.kubectl("delete", "secret", "another", *SYSTEM)
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", all_at_night(FAULTS, each_push=("image",)))
 def test_rollout_stops_at_the_first_node(cluster, impatient, healthy, fault):
     values, words = FAULTS[fault]
     since = ready_since(cluster)

@@ -29,8 +29,7 @@ def shop(cluster: Cluster) -> Iterator[str]:
     _apply(cluster, {"apiVersion": "v1", "kind": "Service", "spec": spec})
     yield cluster.get("service", "shop")["spec"]["clusterIP"]
     cluster.kubectl("delete", "service", "shop")
-    remove(cluster, "shop")
-    remove(cluster, "buyer")
+    remove(cluster, "shop", "buyer")
 
 
 @pytest.fixture(scope="module", params=proxy.MODES)

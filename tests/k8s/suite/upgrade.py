@@ -14,6 +14,7 @@ from tests.k8s.residue import clean_helm_uninstall
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.suite.policies import SPEC, put_policy
 from tests.k8s.workload import Counting, address, deploy, failures, remove, running
+from tests.tiers import all_at_night
 from weave_model.version import VERSION
 
 pytestmark = pytest.mark.usefixtures("clean_cluster")
@@ -23,6 +24,10 @@ SERVICES = ("gossip", "ipam", "router", "cni-shim", "npc")
 # That release needs folders of root, has no portmap, and loses the Services inside its default
 # range. It also takes that range instead of the cluster's pod CIDR.
 IS_7E9261B2 = former_release.COMMIT.startswith("7e9261b")
+WAYS = {
+    "there and back": ["upgrade --reuse-values", "rollback"],
+    "after a failure": ["upgrade --reuse-values", "rollback", "upgrade"],
+}
 
 
 @pytest.fixture
@@ -47,7 +52,8 @@ def former_version(cluster):
 
 
 @pytest.mark.timeout(900)
-def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
+@pytest.mark.parametrize("way", all_at_night(WAYS, each_push=("there and back",)))
+def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version, way):
     deploy(cluster, "kept", 3)
     deploy(cluster, "db", 1)
     kept, isolated = running(cluster, "kept"), running(cluster, "db")
@@ -58,8 +64,10 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
         "upgrade": (["upgrade", "weave-net", CHART, "--reset-values"], VERSION),
     }
 
-    _roll_back_a_failed_upgrade(cluster, former_version)
-    for step, (command, version) in steps.items():
+    if way == "after a failure":
+        _roll_back_a_failed_upgrade(cluster, former_version)
+    for step in WAYS[way]:
+        command, version = steps[step]
         # Together they pass all three nodes.
         with Counting(cluster, *kept[:2]) as one, Counting(cluster, *kept[1:]) as other:
             cluster.helm(*command)
@@ -74,8 +82,15 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
         assert failures(cluster, new, kept + new, "fetch") == [], step
         assert len(failures(cluster, new[:1], isolated, "fetch")) == 1, step
         assert [text for text in _logs(cluster) if "unreadable" in text] == [], step
+        if version == VERSION:
+            _check_new_agents(cluster)
         remove(cluster, "new")
 
+    remove(cluster, "kept", "db")
+    clean_helm_uninstall(cluster)
+
+
+def _check_new_agents(cluster):
     assert all(VERSION in text.splitlines()[0] for text in _logs(cluster))
     assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"
     assert "10.244.0.0/16" in weave(cluster, cluster.nodes[0], "status")
@@ -83,8 +98,6 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version):
         # The range has stayed, so it does not fit to the cluster.
         events = ["get", "events", "--field-selector", "reason=WeaveDataPathProblem"]
         wait("an Event names the remedy", lambda: "clusterCIDR" in cluster.kubectl(*events))
-    remove(cluster, "kept", "db")
-    clean_helm_uninstall(cluster)
 
 
 def _roll_back_a_failed_upgrade(cluster, version):

@@ -14,11 +14,7 @@ import pytest
 
 from tests.kernel.cluster import Cluster, cluster
 from tests.kernel.traps.filters import ALL_FILTERS, OF_EACH_PUSH, Filters
-
-SETTINGS = [
-    each if each in OF_EACH_PUSH else pytest.param(each, marks=pytest.mark.nightly)
-    for each in ALL_FILTERS
-]
+from tests.tiers import all_at_night
 
 
 @pytest.fixture(scope="package")
@@ -29,7 +25,7 @@ def shared() -> Iterator[Cluster]:
         yield made
 
 
-@pytest.fixture(scope="module", params=SETTINGS, ids=str)
+@pytest.fixture(scope="module", params=all_at_night(ALL_FILTERS, OF_EACH_PUSH), ids=str)
 def filters(request: pytest.FixtureRequest, shared: Cluster) -> Filters:
     """The sysctls of this run."""
     chosen: Filters = request.param
