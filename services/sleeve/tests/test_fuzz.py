@@ -10,28 +10,32 @@ import pytest
 
 from services.sleeve.tests.library import CIPHERS, PACKETS
 from services.sleeve.tests.network import Network
+from tests.tiers import all_at_night
 from weave_sleeve.core.cookies import Gate, first_code
 from weave_sleeve.core.effects import Effect, Open, Send
 from weave_sleeve.core.messages import MAC_BYTES
 
 INPUTS = int(os.environ.get("SLEEVE_FUZZ", "1000000"))
+AMOUNTS = all_at_night([INPUTS // 10, INPUTS], each_push=[INPUTS // 10])
 # A million inputs take a minute on a quiet machine.
 pytestmark = pytest.mark.timeout(600 * max(1, INPUTS // 1_000_000))
 
 
 @pytest.mark.slow
-def test_packet_loops_survive_any_input() -> None:
+@pytest.mark.parametrize("inputs", AMOUNTS)
+def test_packet_loops_survive_any_input(inputs: int) -> None:
     subprocess.run(["make", "-s", "-C", PACKETS, "build/fuzz"], check=True)
 
     done = subprocess.run(
-        [PACKETS / "build" / "fuzz", "1", str(INPUTS)], capture_output=True, text=True, check=False
+        [PACKETS / "build" / "fuzz", "1", str(inputs)], capture_output=True, text=True, check=False
     )
 
     assert (done.returncode, done.stderr) == (0, "")
 
 
 @pytest.mark.slow
-def test_handshakes_survive_any_input() -> None:
+@pytest.mark.parametrize("inputs", AMOUNTS)
+def test_handshakes_survive_any_input(inputs: int) -> None:
     """Some inputs have a right first code, as an attacker with the public key can make it."""
     network = Network()
     a, b = network.node("a"), network.node("b")
@@ -47,7 +51,7 @@ def test_handshakes_survive_any_input() -> None:
     protected = slice(8, -2 * MAC_BYTES)
     true = {initiation[protected], response[protected]}
 
-    for number in range(INPUTS):
+    for number in range(inputs):
         changed = bytearray(source.choice((initiation, response, cookie)))
         for _ in range(source.randrange(1, 4)):
             changed[source.randrange(len(changed))] = source.randrange(256)
@@ -59,7 +63,7 @@ def test_handshakes_survive_any_input() -> None:
         if datagram[protected] not in true:
             assert b.device.received(datagram, a.address, number / 10) == []
 
-    effects = b.device.received(response, a.address, INPUTS / 10)
+    effects = b.device.received(response, a.address, inputs / 10)
     assert any(isinstance(effect, Open) for effect in effects)
 
 

@@ -11,18 +11,20 @@ from pathlib import Path
 import pytest
 
 from services.gossip.tests.tcp_path.nodes import connection, local_socket
+from tests.tiers import all_at_night
 from weave_gossip.tcp_path.copier import Copier
 
 COPIER = Path(__file__).parents[2] / "copier"
 
 
 @pytest.mark.slow
-def test_framing_survives_any_input() -> None:
+@pytest.mark.parametrize("inputs", all_at_night([100_000, 1_000_000], each_push=[100_000]))
+def test_framing_survives_any_input(inputs: int) -> None:
     """Any host with a link may send these bytes."""
     subprocess.run(["make", "-s", "-C", COPIER, "build/fuzz"], check=True)
 
     done = subprocess.run(
-        [COPIER / "build" / "fuzz", "1", "1000000"], capture_output=True, text=True, check=False
+        [COPIER / "build" / "fuzz", "1", str(inputs)], capture_output=True, text=True, check=False
     )
 
     assert (done.returncode, done.stderr) == (0, "")

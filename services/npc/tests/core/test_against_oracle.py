@@ -8,6 +8,7 @@ import pytest
 
 from services.npc.tests.core.clusters import apply, as_flow, events, random_cluster, random_flow
 from services.npc.tests.core.oracle import Cluster, allows
+from tests.tiers import all_at_night
 from weave_npc.core.cluster.world import World
 from weave_npc.core.verdicts.verdict import decide
 
@@ -19,7 +20,7 @@ CLUSTERS_PER_WORLD = 5
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("batch", range(BATCHES))
+@pytest.mark.parametrize("batch", all_at_night(range(BATCHES), each_push=range(4)))
 def test_decide_agrees_with_the_oracle(batch: int) -> None:
     rng, world, cluster = Random(batch), World(), Cluster()
     denied = 0

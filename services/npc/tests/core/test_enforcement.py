@@ -16,6 +16,7 @@ from services.npc.tests.core.clusters import (
 )
 from services.npc.tests.core.interpreter import carry_out, empty, passes
 from services.npc.tests.core.oracle import Cluster, allows
+from tests.tiers import all_at_night
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import diff
@@ -31,7 +32,7 @@ CLOSED = {"metadata": {"namespace": "shop", "name": "closed"}, "spec": {"podSele
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("batch", range(BATCHES))
+@pytest.mark.parametrize("batch", all_at_night(range(BATCHES), each_push=range(4)))
 def test_table_after_random_changes_judges_as_the_oracle(batch: int) -> None:
     rng = Random(1000 + batch)
     enforcement, cluster, table = Enforcement(), Cluster(), empty()
