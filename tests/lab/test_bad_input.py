@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import pytest
 
+from tests.tiers import all_at_night
 from weave_lab import Lab, LabSpec, Node
 from weave_lab.cni import Network, Outcome, load_network
 
@@ -70,7 +71,9 @@ def listening(node: Node, host: str, port: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("service", WITH_RANGE)
-@pytest.mark.parametrize("value", ["10.32.0.1/12", "ten", "10.32.0.0/33"])
+@pytest.mark.parametrize(
+    "value", all_at_night(["10.32.0.1/12", "ten", "10.32.0.0/33"], each_push=["10.32.0.1/12"])
+)
 def test_error_names_an_invalid_range(node: Node, service: str, value: str) -> None:
     done = node.try_out(service, environment={"IPALLOC_RANGE": value})
 

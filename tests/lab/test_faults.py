@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import Lab, Node, Pod, traffic
 from weave_lab.cni import CniError
@@ -38,7 +39,9 @@ def established(node: Node) -> set[str]:
     return {each["NickName"] for each in connections if each["State"] == "established"}
 
 
-@pytest.mark.parametrize("service", [each.name for each in SERVICES])
+@pytest.mark.parametrize(
+    "service", all_at_night([each.name for each in SERVICES], each_push=["router", "gossip"])
+)
 def test_no_packet_is_lost_while_one_service_restarts(
     service: str, n1: Node, pods: list[Pod]
 ) -> None:

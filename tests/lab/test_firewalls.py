@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod, traffic
 
@@ -90,7 +91,12 @@ WALLS = {
 }
 
 
-@pytest.mark.parametrize("kind", WALLS)
+@pytest.mark.parametrize(
+    "kind",
+    all_at_night(
+        WALLS, each_push=["last rule rejects", "rule behind jumps", "iptables with a policy"]
+    ),
+)
 def test_pods_pass_a_firewall_that_refuses_unknown_packets(
     lab: Lab, pods: list[Pod], wall: Callable[[str], None], kind: str
 ) -> None:
@@ -248,7 +254,7 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize("kind", REFUSED)
+@pytest.mark.parametrize("kind", all_at_night(REFUSED, each_push=list(REFUSED)[:1]))
 def test_path_is_established_when_a_firewall_refuses_probes(kind: str) -> None:
     family, hooks, rules = REFUSED[kind]
     with Lab.create(LabSpec(name="t-mute", nodes=2)) as made:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.test_firewalls import data_path, is_ready
+from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
 
@@ -78,7 +79,9 @@ def peer_route(node: Node, family: int) -> str:
 
 
 @FAMILIES
-@pytest.mark.parametrize("kind", ["dev lo", "blackhole", "unreachable"])
+@pytest.mark.parametrize(
+    "kind", all_at_night(["dev lo", "blackhole", "unreachable"], each_push=["blackhole"])
+)
 def test_pods_reach_a_peer_after_its_route_was_replaced(
     host: Node, pods: list[Pod], family: int, kind: str
 ) -> None:

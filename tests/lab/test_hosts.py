@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from tests.tiers import all_at_night
 from weave_lab import Lab, LabError, LabSpec, Node, traffic
 from weave_lab.host import Trait
 
@@ -21,7 +22,9 @@ def works(node: Node) -> bool:
     return [path["State"] for path in report["Router"]["Paths"]] == ["established"]
 
 
-@pytest.mark.parametrize("trait", Trait)
+@pytest.mark.parametrize(
+    "trait", all_at_night(Trait, each_push=[Trait.SECOND_ADDRESS, Trait.NAMELESS_SANDBOXES])
+)
 def test_pods_reach_each_other_on_hosts_with_each_trait(trait: Trait) -> None:
     with Lab.up(LabSpec(name="t-trait", nodes=2, host=trait)) as lab:
         pods = [node.add_pod("a") for node in lab.nodes()]

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from tests.tiers import all_at_night
 from weave_lab import Lab, LabSpec, traffic
 from weave_lab.host import Trait
 
@@ -15,7 +16,9 @@ LIMIT_S = 30.0
 OLD, NEW = "10.99.0.2", "10.99.0.102"
 
 
-@pytest.mark.parametrize("host", ["", Trait.NO_IPV6, Trait.KUBERNETES])
+@pytest.mark.parametrize(
+    "host", all_at_night(["", Trait.NO_IPV6, Trait.KUBERNETES], each_push=[Trait.KUBERNETES])
+)
 def test_pods_stay_connected_when_the_address_of_a_node_changes(host: str) -> None:
     with Lab.up(LabSpec(name="t-moved", nodes=2, host=host)) as lab:
         n1, n2 = lab.nodes()

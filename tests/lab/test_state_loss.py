@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import Lab, Node, Pod, traffic
 from weave_lab.services import ALL, SERVICES, selected
@@ -34,7 +35,9 @@ def peer_name(node: Node) -> str:
     return name
 
 
-@pytest.mark.parametrize("lost", [*(each.name for each in SERVICES), ALL])
+@pytest.mark.parametrize(
+    "lost", all_at_night([*(each.name for each in SERVICES), ALL], each_push=["ipam", ALL])
+)
 def test_node_keeps_its_name_and_addresses_after_loss_of_state(
     lost: str, n1: Node, pods: list[Pod]
 ) -> None:
