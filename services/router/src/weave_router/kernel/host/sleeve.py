@@ -93,12 +93,16 @@ class Sleeves:
         self._callers: dict[socket.socket, _Caller] = {}
         self._selector = selectors.DefaultSelector()
         self._server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        path.unlink(missing_ok=True)
-        self._server.bind(str(path))
+        # A waiting process ends if it finds the socket before its permissions. The first name is
+        # no longer than the final one, because the paths of sockets have a limit.
+        early = path.with_name(f".{path.name[1:]}")
+        early.unlink(missing_ok=True)
+        self._server.bind(str(early))
         # A device comes with its private key. So only the group of the folder may ask.
-        os.chown(path, -1, path.parent.stat().st_gid)
-        path.chmod(0o660)
+        os.chown(early, -1, path.parent.stat().st_gid)
+        early.chmod(0o660)
         self._server.listen()
+        early.replace(path)
         self._selector.register(self._server, selectors.EVENT_READ)
         self._alarm, self._bell = socket.socketpair()
         self._selector.register(self._alarm, selectors.EVENT_READ)
