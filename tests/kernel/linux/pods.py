@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.kernel.namespaces import Netns
 from tests.kernel.rig import Rig
+from tests.waiting import wait_until
 from weave_router.attach.pod_ports import pod_link
 from weave_router.core.attach.attachments import Record
 
@@ -18,6 +19,8 @@ def second_network(pod: Netns) -> None:
 
 def shown(pod: Netns) -> list[str]:
     """The complete output of `ip` for a sandbox."""
+    # A second or two after the ADD, duplicate address detection changes the link-local address.
+    wait_until(lambda: not pod.run("ip", "-6", "addr", "show", "up", "tentative"))
     commands = ("link", "addr", "route show table all", "-6 route show table all", "neigh")
     return [pod.run("ip", *command.split()) for command in commands]
 

@@ -9,6 +9,7 @@ import pytest
 from tests.kernel.linux.pods import repair, second_network, shown
 from tests.kernel.namespaces import Netns, netns
 from tests.kernel.rig import Rig, inputs
+from tests.waiting import wait_until
 from weave_router.attach.pod_ports import pod_link
 from weave_router.core.attach import sandbox
 from weave_router.kernel.event_source import Concern
@@ -139,3 +140,14 @@ def test_sandbox_events_report_changed_routing_rules(rig: Rig, pod: Netns, famil
         assert Concern.STATE in source.read()
     finally:
         source.close()
+
+
+def test_picture_of_a_new_pod_does_not_change_by_itself(rig: Rig, pod: Netns) -> None:
+    """The tests above compare two pictures."""
+    rig.reconcile(inputs())
+    rig.attach(rig.record())
+
+    first = shown(pod)
+    wait_until(lambda: not pod.run("ip", "-6", "addr", "show", "tentative"))
+
+    assert shown(pod) == first
