@@ -115,6 +115,7 @@ def test_no_relayed_packet_is_lost_while_the_keys_change(lab: Lab) -> None:
         assert [each.lost for each in stop()] == [0]
 
 
+@pytest.mark.nightly
 def test_packets_take_tcp_while_a_gateway_blocks_udp(lab: Lab) -> None:
     """No node knows the address of the gateway. So the way back needs a handshake, which can take
     two minutes."""
