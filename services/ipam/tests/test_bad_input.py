@@ -71,9 +71,8 @@ async def test_status_names_a_voter_with_another_range(caplog: pytest.LogCapture
             await start(node)
         one, other = made.nodes
         for node in made.nodes:
-            with pytest.raises(grpc.aio.AioRpcError) as caught:
-                await node.allocate("a", timeout_s=1.0)
-            assert caught.value.details() == "awaiting consensus (quorum: 2, known: 1)"
+            refusal = await node.refusal("a")
+            assert refusal.details() == "awaiting consensus (quorum: 2, known: 1)"
 
         await told(one, "node-2", f"(received: {theirs}, ours: {ours})")
         await told(other, "node-1", f"(received: {ours}, ours: {theirs})")

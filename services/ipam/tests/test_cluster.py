@@ -126,11 +126,10 @@ async def test_full_range_is_reported_until_an_address_is_released(cluster: Make
         for n in range(6):
             await node.address(f"pod-{n}")
 
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await node.allocate("one-too-many", timeout_s=1.0)
+        refusal = await node.refusal("one-too-many")
 
-        assert code_of(caught.value) in ("UNAVAILABLE", "RESOURCE_EXHAUSTED")
-        assert "10.32.0.0/29" in (caught.value.details() or "")
+        assert code_of(refusal) in ("UNAVAILABLE", "RESOURCE_EXHAUSTED")
+        assert "10.32.0.0/29" in (refusal.details() or "")
         assert "one-too-many" not in await node.allocations()
 
 

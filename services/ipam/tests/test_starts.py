@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 
-import grpc
 import pytest
 
 from weave_ipam.config import GuessedConsensus
@@ -40,11 +39,10 @@ async def test_status_before_gossip_is_there_says_what_is_missing(cluster: MakeC
         await node.start()
 
         await node.status_when(lambda status: "gossip" in status.reason)
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await node.allocate("a", timeout_s=2.0)
+        refusal = await node.refusal("a")
 
-    assert code_of(caught.value) == "UNAVAILABLE"
-    assert "gossip" in (caught.value.details() or "")
+    assert code_of(refusal) == "UNAVAILABLE"
+    assert "gossip" in (refusal.details() or "")
 
 
 async def test_gossip_with_another_peer_name_ends_the_process(cluster: MakeCluster) -> None:

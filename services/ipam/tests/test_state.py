@@ -80,9 +80,7 @@ async def test_restarted_node_knows_its_allocations_without_gossip(stores: Store
         await node.start()
 
         assert await node.lookup("a") == [held]
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await node.address("b", timeout_s=1.0)
-        assert "gossip has not answered" in (caught.value.details() or "")
+        assert "gossip has not answered" in ((await node.refusal("b")).details() or "")
         await node.start_gossip()
         assert await node.address("b") != held
 
@@ -125,9 +123,7 @@ async def test_lost_state_is_rebuilt_from_the_router_first(stores: Stores) -> No
 
         await node.start()
         await node.status_when(lambda status: "router" in status.reason)
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await node.allocate("too-early", timeout_s=0.5)
-        assert "router" in (caught.value.details() or "")
+        assert "router" in ((await node.refusal("too-early")).details() or "")
 
         await node.start_router()
         fresh = await asyncio.gather(*(node.address(f"new-{n}") for n in range(1000)))

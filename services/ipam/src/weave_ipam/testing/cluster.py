@@ -125,6 +125,22 @@ class IpamNode:
         request = ipam_pb2.AllocateRequest(key=write_key(pod_key(name)), **fields)
         return await self.stub.Allocate(request, timeout=timeout_s, wait_for_ready=True)
 
+    async def refusal(self, name: str) -> grpc.aio.AioRpcError:
+        """The error with which ipam ends an allocation that has to wait.
+
+        ipam answers shortly before the deadline. On a busy machine the deadline may come first,
+        so the call is repeated with a longer one.
+        """
+        for timeout_s in (1.0, 3.0, 5.0, 5.0):
+            try:
+                await self.allocate(name, timeout_s=timeout_s)
+            except grpc.aio.AioRpcError as error:
+                if error.details() != "Deadline Exceeded":
+                    return error
+            else:
+                raise AssertionError(f"{name} got an address")
+        raise AssertionError("ipam never answered before the deadline")
+
     async def address(self, name: str, **fields: Any) -> str:
         """Allocates for a pod and gives its first address as text."""
         answer = await self.allocate(name, **fields)
