@@ -12,7 +12,7 @@ PIP_COMPILE := ../$(BIN)/pip-compile --quiet --upgrade --generate-hashes --no-em
 	--no-emit-find-links --strip-extras --allow-unsafe --no-header
 PYTEST := $(BIN)/python -m pytest
 # Stored byte code halves the time that each worker needs to collect the tests.
-TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --tier
+TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --tier
 # COMPILED=1: the simulations with compiled cores, the same results in less time. The first run compiles for a few minutes.
 compiled = $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && ../../../$(BIN)/python
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)

@@ -47,6 +47,8 @@ def pytest_collection_modifyitems(config, items):
         config.stash[_LEFT_OUT] = dict(Counter(reasons.values()))
         if hasattr(config, "workeroutput"):
             config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
+    # Otherwise one worker begins a long module when the others are nearly done.
+    items.sort(key=lambda item: not item.get_closest_marker("long"))
     if config.getoption("--rerun-privileged"):
         for item in filter(privileged_marker, items):
             item.add_marker(pytest.mark.flaky(reruns=1))

@@ -58,6 +58,16 @@ def test_system_tier_leaves_nothing_out_without_root(run):
     assert run("--tier", "system", uid=1000)[0] == ["kernel", "lab", "sim", "slow"]
 
 
+def test_long_tests_start_first(pytester, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makeini("[pytest]\nmarkers = long")
+    pytester.makepyfile("import pytest\ndef test_a(): ...\n@pytest.mark.long\ndef test_b(): ...")
+
+    done = pytester.runpytest_inprocess("-v", plugins=[tiers])
+
+    done.stdout.fnmatch_lines(["*::test_b PASSED*", "*::test_a PASSED*"])
+
+
 def test_only_tests_of_the_real_kernel_run_again_and_are_named(run):
     names, lines = run("--tier", "system", "--rerun-privileged", passes=False)
 

@@ -28,7 +28,7 @@ from weave_client import Node as Client
 from weave_lab.engines import Docker, install_compose, shell
 from weave_lab.errors import LabError
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 nightly = pytest.mark.nightly
 
 

@@ -31,7 +31,7 @@ from weave_lab.traffic import flowing
 from weave_router.core import naming
 from weave_router.core.rules.closed_ports import SPARE_PORT, wireguard_port
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(2 * PATIENCE_S)]
 
 _INTERVAL_S, _LATE_S = 0.1, 30.0
 SECRET, NEW_SECRET = "sphinx-of-black-quartz", "judge-my-vow-instead"

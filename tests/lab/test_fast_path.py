@@ -16,7 +16,7 @@ from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
 from weave_lab.traffic import Talk, transfer
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 PROGRAMS = Path(__file__).parents[2] / "services/router/bpf/build/flow_cache.o"
 PROGRAMS_OF_DEVICE = """

@@ -11,7 +11,7 @@ from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod, traffic
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # The time limit for a node to notice a block and to find its cause.
 LONG_S = 45.0

@@ -24,7 +24,7 @@ from weave.router.v1 import router_pb2
 from weave_lab import Lab, Node
 from weave_router.kernel.host.wireguard import WireguardDevices
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(2 * PATIENCE_S)]
 
 OFF = {"WEAVE_ENCRYPTION": "off"}
 ONE_BY_ONE = {"IPALLOC_INIT": "consensus=1"}

@@ -32,7 +32,7 @@ from weave_lab.groups import BROADCAST, PORT, GroupSocket
 from weave_router.core.planner.groups import MAX_GROUPS_OF_POD
 from weave_router.core.rules import multicast as rules
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ import pytest
 
 from weave_lab import Lab, Node, Pod
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # The promised times. The tests wait no longer.
 RELAYED_S = 10.0

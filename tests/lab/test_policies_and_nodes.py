@@ -12,7 +12,7 @@ from tests.lab.kubernetes import POLICIES, Cluster
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, traffic
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # Each pair has IPv4 first.
 RANGES = "10.32.0.0/12", "fd00:32::/64"

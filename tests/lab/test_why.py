@@ -27,7 +27,7 @@ from tests.lab.faults.scene import SLOWNESS, Stage
 from tests.waiting import wait_until
 from weave.router.v1.inspection_pb2 import InspectionQuestion
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(240 * SLOWNESS)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240 * SLOWNESS)]
 
 # Sends questions to all peers, with payloads from the command line.
 ASK = """

@@ -10,7 +10,7 @@ from scripts.release.versions import ROOT
 from tests.plain_host.hosts import hosts
 from weave_lab.engines import Docker
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 
 
 def steps():
