@@ -175,7 +175,11 @@ def test_all_readiness_reports_name_a_firewall_that_blocks_pods(
 @pytest.mark.parametrize(
     ("script", "chain"),
     [
-        ("iptables-legacy -A FORWARD -o eth0 -j DROP", "iptables-legacy filter FORWARD"),
+        pytest.param(
+            "iptables-legacy -A FORWARD -o eth0 -j DROP",
+            "iptables-legacy filter FORWARD",
+            marks=pytest.mark.nightly,
+        ),
         (
             f"nft 'table inet w {{ chain f {{ {HOOK} oifname eth0 reject; }} ; }}'",
             "inet w f",

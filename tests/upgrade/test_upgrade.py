@@ -36,7 +36,8 @@ SCENARIOS = [
     Scenario("vxlan", "redis", kubernetes=False, policies=False),
 ]
 if not IS_FIRST:
-    SCENARIOS = [Scenario("tcp", "sqlite"), Scenario("sleeve", "redis"), *SCENARIOS]
+    OVER_TCP = pytest.param(Scenario("tcp", "sqlite"), marks=pytest.mark.nightly)
+    SCENARIOS = [OVER_TCP, Scenario("sleeve", "redis"), *SCENARIOS]
 
 _COMPLAINT = re.compile(
     r"unreadable|cannot (be )?read|malformed|lost its state|ignored an? (invalid|damaged|message)"

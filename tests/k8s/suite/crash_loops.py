@@ -23,7 +23,7 @@ SERVICES = {
 }
 
 
-@pytest.mark.parametrize("container", all_at_night(SERVICES, each_push=("npc", "router")))
+@pytest.mark.parametrize("container", all_at_night(SERVICES, each_push=("router",)))
 def test_crash_loop_harms_no_running_pod(cluster, impatient, container):
     module, reason = SERVICES[container]
     since, name = ready_since(cluster), f"without-{container}"

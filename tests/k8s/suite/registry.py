@@ -44,6 +44,7 @@ def late(cluster):
     cluster.kubectl("delete", "node", node.name, "--ignore-not-found")
 
 
+@pytest.mark.nightly
 @pytest.mark.timeout(3600)
 def test_node_that_joins_later_pulls_the_published_image(cluster, registry, late):
     options = " ".join(["--plain-http", *(f"--arch={each}" for each in ARCHITECTURES)])

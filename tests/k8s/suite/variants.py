@@ -107,6 +107,7 @@ class TestDualStackWithMonitoringAndRedisOnEachNode:
         clean_helm_uninstall(cluster)
 
 
+@pytest.mark.nightly
 class TestRemoteClientsAndOneExternalRedis:
     @pytest.fixture(scope="class", autouse=True)
     @staticmethod
