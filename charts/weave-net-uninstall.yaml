@@ -36,6 +36,11 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [create, list]
+  # Confirms the request where no agent can write.
+  - apiGroups: [apps]
+    resources: [daemonsets/status]
+    resourceNames: [weave-net]
+    verbs: [patch]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

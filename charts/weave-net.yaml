@@ -142,14 +142,18 @@ rules:
     resources: [configmaps]
     resourceNames: [weave-net]
     verbs: [get, list, watch, update, patch]
-  # An agent that stops looks whether another one follows.
+  # An agent that stops looks whether another one follows. A condition in the status confirms an uninstall.
   - apiGroups: [apps]
     resources: [daemonsets]
     resourceNames: [weave-net]
     verbs: [get]
-  # RBAC cannot limit `create` to a name.
+  # RBAC cannot limit `create` to a name. The ValidatingAdmissionPolicy does.
   - apiGroups: [""]
     resources: [configmaps]
+    verbs: [create]
+  # Reports a request to uninstall that is not confirmed.
+  - apiGroups: [""]
+    resources: [events]
     verbs: [create]
 ---
 # Source: weave-net/templates/rbac.yaml
@@ -661,3 +665,122 @@ spec:
               - serviceAccountToken: {path: token, expirationSeconds: 3607}
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+---
+# Source: weave-net/templates/admission.yaml
+# Each node has a token of the agents' account. RBAC can limit it neither to its own Node nor to some fields.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: weave-net
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [nodes, nodes/status, configmaps, events]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [daemonsets/status]}
+  matchConditions:
+    - name: our-accounts
+      expression: request.userInfo.username in ['system:serviceaccount:kube-system:weave-net', 'system:serviceaccount:kube-system:weave-net-uninstall']
+  variables:
+    - name: isAgent
+      expression: request.userInfo.username == 'system:serviceaccount:kube-system:weave-net'
+    - name: node
+      expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
+    - {name: isNode, expression: request.resource.resource == 'nodes'}
+    - {name: isConfigMap, expression: request.resource.resource == 'configmaps'}
+    # The object after the request, and before it. The rules name what may differ, so they also cover future fields.
+    - {name: new, expression: dyn(object)}
+    - {name: old, expression: "request.operation == 'CREATE' ? dyn({}) : dyn(oldObject)"}
+  validations:
+    - message: the token must be that of a pod on a node
+      reason: Forbidden
+      expression: variables.node != ''
+    - message: an agent may change only its own Node
+      reason: Forbidden
+      expression: "!variables.isNode || !variables.isAgent || request.name == variables.node"
+    - message: of the metadata, only the annotations weave-net.io/* of a Node may change
+      reason: Forbidden
+      expression: >-
+        request.operation == 'CREATE' ||
+        [variables.new.?metadata.orValue({}), variables.old.?metadata.orValue({})].all(side, side.all(key,
+        (key in ['managedFields', 'resourceVersion'] || (variables.isNode && key in ['annotations', 'labels'])) ||
+        variables.new.?metadata[?key] == variables.old.?metadata[?key])) &&
+        [variables.new.?metadata.?annotations.orValue({}), variables.old.?metadata.?annotations.orValue({})].all(side, side.all(key,
+        (key.startsWith('weave-net.io/')) ||
+        variables.new.?metadata.?annotations[?key] == variables.old.?metadata.?annotations[?key]))
+    # The uninstall removes the label of a migration.
+    - message: the labels of a Node may not change
+      reason: Forbidden
+      expression: >-
+        !variables.isNode ||
+        [variables.new.?metadata.?labels.orValue({}), variables.old.?metadata.?labels.orValue({})].all(side, side.all(key,
+        (!variables.isAgent && key == 'weave-net.io/switched' && !variables.new.?metadata.?labels[?key].hasValue()) ||
+        variables.new.?metadata.?labels[?key] == variables.old.?metadata.?labels[?key]))
+    - message: of a Node's spec, only the taints may change
+      reason: Forbidden
+      expression: >-
+        !variables.isNode ||
+        [variables.new.?spec.orValue({}), variables.old.?spec.orValue({})].all(side, side.all(key,
+        (key == 'taints') ||
+        variables.new.?spec[?key] == variables.old.?spec[?key]))
+    - message: only the taint weave-net.io/not-ready:NoSchedule may be added, and only by an agent
+      reason: Forbidden
+      expression: >-
+        !variables.isNode || variables.new.?spec.?taints.orValue([]).all(taint,
+        taint in variables.old.?spec.?taints.orValue([]) ||
+        (variables.isAgent && taint.key == 'weave-net.io/not-ready' && taint.effect == 'NoSchedule'))
+    - message: only the taints of weave-net may be removed
+      reason: Forbidden
+      expression: >-
+        !variables.isNode || variables.old.?spec.?taints.orValue([]).all(taint,
+        taint in variables.new.?spec.?taints.orValue([]) ||
+        taint.key in ["weave-net.io/not-ready"])
+    - message: of a Node's status, only the condition NetworkUnavailable may change
+      reason: Forbidden
+      expression: >-
+        !variables.isNode ||
+        [variables.new.?status.orValue({}), variables.old.?status.orValue({})].all(side, side.all(key,
+        (key == 'conditions') ||
+        variables.new.?status[?key] == variables.old.?status[?key])) &&
+        variables.new.?status.?conditions.orValue([]).filter(each, each.type != 'NetworkUnavailable') ==
+        variables.old.?status.?conditions.orValue([]).filter(each, each.type != 'NetworkUnavailable')
+    - message: the ConfigMap must stay changeable and deletable
+      reason: Forbidden
+      expression: >-
+        !variables.isConfigMap ||
+        [variables.new, variables.old].all(side, side.all(key,
+        (key in ['apiVersion', 'kind', 'metadata', 'data']) ||
+        variables.new[?key] == variables.old[?key])) &&
+        (request.operation != 'CREATE' || !has(variables.new.metadata.finalizers))
+    - message: only the ConfigMap weave-net, without an owner, and this node's receipt of an uninstall may be created
+      reason: Forbidden
+      expression: >-
+        !variables.isConfigMap || request.operation != 'CREATE' ||
+        (variables.new.metadata.name == 'weave-net' ? !has(variables.new.metadata.ownerReferences) :
+        variables.new.metadata.name.matches('^weave-net-clean-[0-9a-f]{20}$') &&
+        variables.new.?data.orValue({}) == {'key': 'uninstalled/' + variables.node})
+    # Agents of earlier releases obey the key uninstall, also with an escaped letter, such as _75ninstall.
+    - message: an agent may not request an uninstall, confirm it for another node, or change the format
+      reason: Forbidden
+      expression: >-
+        !variables.isConfigMap || !variables.isAgent ||
+        [variables.new.?data.orValue({}), variables.old.?data.orValue({})].all(side, side.all(key,
+        (key == 'uninstalled_2f' + variables.node || !key.matches('^uninstall|^weave[.]format$|_([46][1-9a-f]|[57][0-9a])')) ||
+        variables.new.?data[?key] == variables.old.?data[?key]))
+---
+# Source: weave-net/templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: weave-net
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.2.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+spec:
+  policyName: weave-net
+  validationActions: [Deny]

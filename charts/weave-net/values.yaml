@@ -99,6 +99,8 @@ kubernetes:
   apiServer: ""
   # Key of a taint that is removed from a node as soon as its network works. Empty: none.
   startupTaint: ""
+  # Limits the account of an agent to weave-net's own fields of its own Node, with a ValidatingAdmissionPolicy. See docs/security.md.
+  admissionPolicy: true
 
 cni:
   # Folder where the container runtime looks for CNI configurations.
@@ -170,6 +172,8 @@ nodeSelector: {kubernetes.io/os: linux}
 # Taints that the agent tolerates. By default it tolerates all, because every node needs the network.
 tolerations:
   - operator: Exists
+# Names of the Nodes that may lose their agent by a change of `nodeSelector`, `affinity` or `tolerations`. `helm upgrade` refuses that for others.
+removeAgentFrom: []
 # Priority class of the agent pods. Other pods of the node need the network first.
 priorityClassName: system-node-critical
 # How many nodes are updated at the same time, as a number or a percentage. Packets of running pods are not affected.

@@ -12,7 +12,8 @@ from tests.k8s.ordinary_hosts import LEFTOVER
 
 KINDS = (
     "daemonsets,jobs,pods,serviceaccounts,roles,rolebindings,configmaps,secrets,"
-    "clusterroles,clusterrolebindings"
+    "clusterroles,clusterrolebindings,cronjobs,validatingadmissionpolicies,"
+    "validatingadmissionpolicybindings"
 )
 # The hooks of Helm stay, so that their logs can be read after the uninstall
 # (charts/weave-net/README.md).

@@ -23,6 +23,7 @@
 {{- include (empty .Values.migration.from | ternary "weave-net.validateFinish" "weave-net.validateMigration") . }}
 {{- include "weave-net.subnetsInside" . }}
 {{- include "weave-net.rangesStay" . }}
+{{- include "weave-net.agentsStay" . }}
 {{- if eq (int .Values.mesh.connLimit) 1 }}
 {{- fail "mesh.connLimit=1: with one link per node the mesh splits into pairs; set 0 (no limit) or at least 2." }}
 {{- end }}

@@ -70,14 +70,18 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ .Values.name }}]
     verbs: [get, list, watch, update, patch]
-  # An agent that stops looks whether another one follows.
+  # An agent that stops looks whether another one follows. A condition in the status confirms an uninstall.
   - apiGroups: [apps]
     resources: [daemonsets]
     resourceNames: [{{ .Values.name }}]
     verbs: [get]
-  # RBAC cannot limit `create` to a name.
+  # RBAC cannot limit `create` to a name. The ValidatingAdmissionPolicy does.
   - apiGroups: [""]
     resources: [configmaps]
+    verbs: [create]
+  # Reports a request to uninstall that is not confirmed.
+  - apiGroups: [""]
+    resources: [events]
     verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

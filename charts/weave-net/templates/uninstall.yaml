@@ -27,6 +27,11 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [create, list]
+  # Confirms the request where no agent can write.
+  - apiGroups: [apps]
+    resources: [daemonsets/status]
+    resourceNames: [{{ .Values.name }}]
+    verbs: [patch]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.k8s.rendering import one, render
 
+POLICY = "ValidatingAdmissionPolicy"
 ALWAYS = {
     "nodes": "get list watch",
     "nodes/status": "patch",
@@ -50,6 +53,7 @@ def test_account_can_change_only_one_configmap() -> None:
         "configmaps weave-net": "get list watch update patch",
         "configmaps": "create",
         "daemonsets weave-net": "get",
+        "events": "create",
     }
 
 
@@ -61,3 +65,20 @@ def test_account_can_create_events_of_nodes_without_network_policy() -> None:
     assert role["metadata"]["namespace"] == "default"
     assert role["rules"] == [{"apiGroups": [""], "resources": ["events"], "verbs": ["create"]}]
     assert binding["subjects"][0]["namespace"] == "kube-system"
+
+
+@pytest.mark.parametrize(
+    ("is_wanted", "kinds", "count"),
+    [
+        (True, [], 2),
+        (True, ["apps/v1/DaemonSet", "admissionregistration.k8s.io/v1/" + POLICY], 2),
+        (True, ["apps/v1/DaemonSet"], 0),
+        (False, [], 0),
+    ],
+)
+def test_admission_policy_is_there_unless_the_cluster_lacks_its_api(is_wanted, kinds, count):
+    values = {"kubernetes": {"admissionPolicy": is_wanted}}
+
+    items = render(values, *(f"--api-versions={kind}" for kind in kinds))
+
+    assert sum(item["kind"].startswith(POLICY) for item in items) == count

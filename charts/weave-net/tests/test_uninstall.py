@@ -51,6 +51,7 @@ def test_job_has_only_the_necessary_verbs() -> None:
     assert verbs == {
         ("configmaps", "weave-net"): ["get", "update", "patch", "delete"],
         ("configmaps",): ["create", "list"],
+        ("daemonsets/status", "weave-net"): ["patch"],
         ("pods",): ["list"],
         ("jobs", NAME): ["get"],
     }

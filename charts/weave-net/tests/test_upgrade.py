@@ -263,3 +263,53 @@ async def test_finish_is_refused_too_early_and_can_be_repeated(server, present, 
         {"metadata": {"annotations": {"weave-net.io/migration": "finishing: a rule"}}},
     )
     assert await init_containers() == ["init", "finish"]
+
+
+def required(*terms):
+    wanted = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": list(terms)}}
+    return {"affinity": {"nodeAffinity": wanted}}
+
+
+def label(key, operator, *values):
+    return {"matchExpressions": [{"key": key, "operator": operator, "values": list(values)}]}
+
+
+@pytest.fixture
+def pools(server, present):
+    """Agents run on the Nodes `a` and `b`, and not on `windows`."""
+    linux = {"kubernetes.io/os": "linux"}
+    cordon = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+    gpu = {"key": "gpu", "value": "big", "effect": "NoSchedule"}
+    server.objects["/api/v1/nodes"]["items"] = [
+        {"metadata": {"name": name, "labels": labels}, "spec": {"taints": taints}}
+        for name, labels, taints in (
+            ("a", linux | {"pool": "general", "cores": "8"}, [cordon]),
+            ("b", linux, [gpu]),
+            ("windows", {}, []),
+        )
+    ]
+    path = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
+    server.objects[path] = one(render(), "DaemonSet")
+
+
+@pytest.mark.parametrize(
+    ("values", "left"),
+    [
+        ({"nodeSelector": {"pool": "genral"}}, "a,b"),
+        ({"nodeSelector": {"pool": "general"}}, "b"),
+        ({"nodeSelector": {"pool": "general"}, "removeAgentFrom": ["b"]}, ""),
+        ({"nodeSelector": {"pool": "genral"}, "removeAgentFrom": ["b"]}, "a,b"),
+        ({"nodeSelector": None}, ""),
+        (required(label("pool", "NotIn", "general")), "a"),
+        (required(label("cores", "Gt", "4"), label("pool", "DoesNotExist")), ""),
+        (required(label("cores", "Lt", "4"), {}), "a,b"),
+        (required({"matchFields": label("metadata.name", "In", "b")["matchExpressions"]}), "a"),
+        ({"tolerations": []}, "b"),
+        ({"tolerations": [{"key": "gpu", "value": "small"}]}, "b"),
+        ({"tolerations": [{"operator": "Exists", "effect": "NoExecute"}]}, "b"),
+        ({"tolerations": [{"key": "gpu", "value": "big"}]}, ""),
+    ],
+)
+async def test_upgrade_takes_the_agent_only_off_named_nodes(server, pools, tmp_path, values, left):
+    with pytest.raises(Refused, match=f"removeAgentFrom={{{left}}}") if left else nullcontext():
+        assert await upgraded(server, tmp_path, values)

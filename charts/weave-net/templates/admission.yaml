@@ -1,0 +1,111 @@
+{{- include "weave-net.defaults" . -}}
+{{- /* Without a cluster Helm knows no kinds. Each supported Kubernetes has this one, unless it is turned off. */}}
+{{- $apis := .Capabilities.APIVersions }}
+{{- $hasApi := or ($apis.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") (not ($apis.Has "apps/v1/DaemonSet")) }}
+{{- if and .Values.kubernetes.admissionPolicy $hasApi }}
+{{- $account := printf "system:serviceaccount:%s:%s" .Release.Namespace .Values.name }}
+# Each node has a token of the agents' account. RBAC can limit it neither to its own Node nor to some fields.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ .Values.name }}
+  labels: {{- include "weave-net.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [nodes, nodes/status, configmaps, events]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [daemonsets/status]}
+  matchConditions:
+    - name: our-accounts
+      expression: request.userInfo.username in ['{{ $account }}', '{{ $account }}-uninstall']
+  variables:
+    - name: isAgent
+      expression: request.userInfo.username == '{{ $account }}'
+    - name: node
+      expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
+    - {name: isNode, expression: request.resource.resource == 'nodes'}
+    - {name: isConfigMap, expression: request.resource.resource == 'configmaps'}
+    # The object after the request, and before it. The rules name what may differ, so they also cover future fields.
+    - {name: new, expression: dyn(object)}
+    - {name: old, expression: "request.operation == 'CREATE' ? dyn({}) : dyn(oldObject)"}
+  validations:
+    - message: the token must be that of a pod on a node
+      reason: Forbidden
+      expression: variables.node != ''
+    - message: an agent may change only its own Node
+      reason: Forbidden
+      expression: "!variables.isNode || !variables.isAgent || request.name == variables.node"
+    - message: of the metadata, only the annotations weave-net.io/* of a Node may change
+      reason: Forbidden
+      expression: >-
+        request.operation == 'CREATE' ||
+        {{- include "weave-net.onlyChanges" (list ".?metadata" "key in ['managedFields', 'resourceVersion'] || (variables.isNode && key in ['annotations', 'labels'])") | nindent 8 }} &&
+        {{- include "weave-net.onlyChanges" (list ".?metadata.?annotations" "key.startsWith('weave-net.io/')") | nindent 8 }}
+    # The uninstall removes the label of a migration.
+    - message: the labels of a Node may not change
+      reason: Forbidden
+      expression: >-
+        !variables.isNode ||
+        {{- include "weave-net.onlyChanges" (list ".?metadata.?labels" "!variables.isAgent && key == 'weave-net.io/switched' && !variables.new.?metadata.?labels[?key].hasValue()") | nindent 8 }}
+    - message: of a Node's spec, only the taints may change
+      reason: Forbidden
+      expression: >-
+        !variables.isNode ||
+        {{- include "weave-net.onlyChanges" (list ".?spec" "key == 'taints'") | nindent 8 }}
+    - message: only the taint weave-net.io/not-ready:NoSchedule may be added, and only by an agent
+      reason: Forbidden
+      expression: >-
+        !variables.isNode || variables.new.?spec.?taints.orValue([]).all(taint,
+        taint in variables.old.?spec.?taints.orValue([]) ||
+        (variables.isAgent && taint.key == 'weave-net.io/not-ready' && taint.effect == 'NoSchedule'))
+    - message: only the taints of weave-net may be removed
+      reason: Forbidden
+      expression: >-
+        !variables.isNode || variables.old.?spec.?taints.orValue([]).all(taint,
+        taint in variables.new.?spec.?taints.orValue([]) ||
+        taint.key in {{ list "weave-net.io/not-ready" .Values.kubernetes.startupTaint | compact | toJson }})
+    - message: of a Node's status, only the condition NetworkUnavailable may change
+      reason: Forbidden
+      expression: >-
+        !variables.isNode ||
+        {{- include "weave-net.onlyChanges" (list ".?status" "key == 'conditions'") | nindent 8 }} &&
+        variables.new.?status.?conditions.orValue([]).filter(each, each.type != 'NetworkUnavailable') ==
+        variables.old.?status.?conditions.orValue([]).filter(each, each.type != 'NetworkUnavailable')
+    - message: the ConfigMap must stay changeable and deletable
+      reason: Forbidden
+      expression: >-
+        !variables.isConfigMap ||
+        {{- include "weave-net.onlyChanges" (list "" "key in ['apiVersion', 'kind', 'metadata', 'data']") | nindent 8 }} &&
+        (request.operation != 'CREATE' || !has(variables.new.metadata.finalizers))
+    - message: only the ConfigMap {{ .Values.name }}, without an owner, and this node's receipt of an uninstall may be created
+      reason: Forbidden
+      expression: >-
+        !variables.isConfigMap || request.operation != 'CREATE' ||
+        (variables.new.metadata.name == '{{ .Values.name }}' ? !has(variables.new.metadata.ownerReferences) :
+        variables.new.metadata.name.matches('^{{ .Values.name }}-clean-[0-9a-f]{20}$') &&
+        variables.new.?data.orValue({}) == {'key': 'uninstalled/' + variables.node})
+    # Agents of earlier releases obey the key uninstall, also with an escaped letter, such as _75ninstall.
+    - message: an agent may not request an uninstall, confirm it for another node, or change the format
+      reason: Forbidden
+      expression: >-
+        !variables.isConfigMap || !variables.isAgent ||
+        {{- include "weave-net.onlyChanges" (list ".?data" "key == 'uninstalled_2f' + variables.node || !key.matches('^uninstall|^weave[.]format$|_([46][1-9a-f]|[57][0-9a])')") | nindent 8 }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ .Values.name }}
+  labels: {{- include "weave-net.labels" . | nindent 4 }}
+spec:
+  policyName: {{ .Values.name }}
+  validationActions: [Deny]
+{{- end }}
+
+{{/* CEL: whether a map differs only in some keys. The argument is a list: its path in the object, and a condition on `key`. */}}
+{{- define "weave-net.onlyChanges" -}}
+{{- $default := empty (first .) | ternary "" ".orValue({})" -}}
+[variables.new{{ first . }}{{ $default }}, variables.old{{ first . }}{{ $default }}].all(side, side.all(key,
+({{ last . }}) ||
+variables.new{{ first . }}[?key] == variables.old{{ first . }}[?key]))
+{{- end }}
