@@ -28,6 +28,7 @@ from weave_runtime.watch_messages import event_decoder
 log = logging.getLogger(__name__)
 
 # Keys of Coordination. The uninstaller writes the first and waits for one of the second per node.
+# gossip reports the first only if the DaemonSet confirms it.
 DEMAND = "uninstall"
 DONE_PREFIX = "uninstalled/"
 _CALL_S = 30.0

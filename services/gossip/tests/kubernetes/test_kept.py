@@ -15,6 +15,7 @@ from weave_gossip.errors import CoordinationAwayError
 from weave_gossip.kubernetes import configmap
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.kept import KeptEntries
+from weave_gossip.kubernetes.uninstall_sign import UninstallSign
 from weave_kubernetes import follower
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_runtime.store import Store, StoreError, open_store
@@ -161,6 +162,8 @@ async def test_uninstall_deletes_stored_entries(
     await agent.coordination.compare_and_swap("ipam/ring", 0, b"ring")
     await agent.has_kept({"ipam/ring": RING})
 
+    await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {})
+    await UninstallSign(server.client(), "ns", "weave-net").give(b"requested")
     await agent.coordination.compare_and_swap(UNINSTALL_KEY, 0, b"requested")
 
     await agent.has_kept(None)

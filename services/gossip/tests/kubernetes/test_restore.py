@@ -26,10 +26,10 @@ async def test_new_list_counts_although_its_version_is_lower(server):
     await eventually(lambda: any("watch=1" in request for request in server.requests))
     assert list(coordination.entries.items) == ["before"]
 
-    hold(server, "100", "uninstall")
+    hold(server, "100", "after")
     server.cut()
 
-    await eventually(lambda: list(coordination.entries.items) == ["uninstall"])
+    await eventually(lambda: list(coordination.entries.items) == ["after"])
     await cancel_until_done(following)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
 
 import pytest
 
@@ -10,9 +11,12 @@ from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_kubernetes.testing.api_server import FakeApiServer
-from weave_runtime.testing.waiting import first_result
+from weave_model.errors import DomainError
+from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.testing.waiting import eventually, first_result
 
 FOLDER = "/api/v1/namespaces/ns"
+AGENTS = "/apis/apps/v1/namespaces/ns/daemonsets/weave-net"
 
 
 async def run(server: FakeApiServer, agent: ConfigMapCoordination) -> Entry:
@@ -77,3 +81,69 @@ async def test_uninstall_removes_the_marks_of_a_migration(server):
 
     left = server.objects["/api/v1/nodes/n1"]["metadata"]
     assert [key for key, value in (left["labels"] | left["annotations"]).items() if value] == ["a"]
+
+
+@asynccontextmanager
+async def following(server):
+    """The Coordination of an agent, whose watchers carry out an uninstall."""
+    agent = ConfigMapCoordination(server.client(), "ns", "weave-net")
+    task = asyncio.create_task(agent.follow())
+    try:
+        yield agent
+    finally:
+        await cancel_until_done(task)
+
+
+def events(server):
+    return [item for path, item in server.objects.items() if "/events/" in path]
+
+
+@pytest.mark.parametrize(
+    ("data", "condition"),
+    [
+        ({"uninstall": "1:eA=="}, {}),
+        ({"uninstall": "yes"}, {}),
+        ({"_75ninstall": "1:eA=="}, {}),
+        ({"uninstall": "1:eA=="}, {"type": "WeaveUninstall", "status": "True", "message": "y"}),
+        ({"uninstall": "1:eA=="}, {"type": "WeaveUninstall", "status": "False", "message": "x"}),
+    ],
+)
+async def test_key_alone_gives_only_a_warning(server, caplog, data, condition):
+    await server.put(AGENTS, {"status": {"conditions": [condition]}})
+    await server.put(f"{FOLDER}/configmaps/weave-net", {"data": data | {"other": "1:"}})
+
+    async with following(server) as agent:
+        await eventually(lambda: agent.entries.items)
+        assert list(agent.entries.items) == ["other"]
+        await eventually(lambda: events(server))
+        assert list(agent.entries.items) == ["other"]
+
+    assert "nothing is uninstalled" in caplog.text
+    assert [each["reason"] for each in events(server)] == ["WeaveUninstallIgnored"]
+
+
+@pytest.mark.parametrize("data", [{"other": "1:"}, {"uninstall": "7:eA=="}, {"uninstall": "yes"}])
+async def test_agents_obey_the_job_whatever_the_key_was(server, monkeypatch, data):
+    monkeypatch.setattr(uninstall, "_POLL_S", 0.01)
+    monkeypatch.setattr("weave_gossip.kubernetes.uninstall_sign.PAUSE_S", 0.01)
+    await server.put(AGENTS, {})
+    await server.put(f"{FOLDER}/configmaps/weave-net", {"data": data})
+    pod = {"spec": {"nodeName": "n1"}, "status": {"phase": "Running"}}
+    await server.put(f"{FOLDER}/pods/weave-net-1", pod)
+
+    async with following(server) as agent:
+        job = asyncio.create_task(uninstall.uninstall(server.client(), "ns", "weave-net", "a=b"))
+        await eventually(lambda: uninstall.KEY in agent.entries.items)
+        await agent.compare_and_swap(f"{uninstall.DONE_PREFIX}n1", 0, b"clean")
+        assert await job == 0
+
+    assert [each["status"] for each in server.objects[AGENTS]["status"]["conditions"]] == ["False"]
+
+
+async def test_job_with_the_role_of_an_earlier_release_says_what_to_do(server):
+    server.forbidden = {"PATCH"}
+
+    with pytest.raises(DomainError, match="of this image's version"):
+        await uninstall.uninstall(server.client(), "ns", "weave-net", "a=b")
+
+    assert server.objects == {}

@@ -22,6 +22,7 @@ from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
 from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
+from weave_gossip.kubernetes.uninstall_sign import UninstallSign
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.pauses import Pauses
@@ -50,7 +51,7 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
     if job and await _is_stray_hook(api, namespace, job):
         log.warning(
             "nothing is uninstalled, because Helm has not started this hook; "
-            "to clean the nodes without Helm, apply weave-net-uninstall.yaml"
+            "to clean the nodes without Helm, see weave-net-uninstall.yaml"
         )
         return 0
     coordination = ConfigMapCoordination(api, namespace, name)
@@ -63,7 +64,11 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
         demand = receipts.demand_for(
             (await api.request("GET", f"{folder}/{name}"))["metadata"]["uid"]
         )
-    await _write_once(coordination, KEY, demand)
+    sign = UninstallSign(api, namespace, name)
+    await sign.give(demand)
+    # Any node may have written another value before.
+    present = await coordination.get(KEY)
+    await coordination.compare_and_swap(KEY, present.revision if present else 0, demand)
     log.info("waiting for nodes to clean up", extra={"nodes": len(nodes)})
     left, pauses = nodes, Pauses(_POLL_S, 4 * _POLL_S)
     with suppress(TimeoutError):
@@ -71,11 +76,10 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
             while left := await _not_done(api, folder, coordination, left):  # noqa: ASYNC110
                 await asyncio.sleep(pauses.next_s())
     for node in sorted(left):
-        log.warning(
-            "node has not cleaned up: see the chart's README, Uninstall", extra={"node": node}
-        )
+        log.warning("node has not cleaned up: see docs/upgrade.md, Uninstall", extra={"node": node})
     with suppress(ApiRefused):
         await api.request("DELETE", f"{folder}/{name}")
+    await sign.give(b"")
     await _clean_node_objects(api)
     return 0
 
