@@ -1,5 +1,7 @@
 # Rendered from charts/weave-net by scripts/render-chart: tells all nodes to clean up, and waits.
+# Applying this file removes nothing, because the CronJob never runs. It is the template of the Job.
 #   kubectl apply -f weave-net-uninstall.yaml
+#   kubectl -n kube-system create job weave-net-uninstall --from=cronjob/weave-net-uninstall
 #   kubectl -n kube-system wait --for=condition=complete --timeout=240s job/weave-net-uninstall
 #   kubectl delete --ignore-not-found -f weave-net-uninstall.yaml -f weave-net.yaml
 #   kubectl -n kube-system delete secret weave-net-mesh
@@ -67,7 +69,7 @@ subjects:
 ---
 # Source: weave-net/templates/uninstall.yaml
 apiVersion: batch/v1
-kind: Job
+kind: CronJob
 metadata:
   name: weave-net-uninstall
   namespace: kube-system
@@ -77,56 +79,61 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
   # The Job stays for an hour. Its log names the nodes that did not clean up.
 spec:
-  ttlSecondsAfterFinished: 3600
-  backoffLimit: 2
-  activeDeadlineSeconds: 240
-  template:
-    metadata:
-      labels: {app.kubernetes.io/component: uninstall}
+  suspend: true
+  # The 31st of February, in case a tool resumes all CronJobs.
+  schedule: "0 0 31 2 *"
+  jobTemplate:
     spec:
-      restartPolicy: Never
-      # The pod network is removed while this Job runs.
-      hostNetwork: true
-      serviceAccountName: weave-net-uninstall
-      automountServiceAccountToken: false
-      nodeSelector:
-        kubernetes.io/os: linux
-      tolerations:
-        - {key: node.kubernetes.io/not-ready, operator: Exists}
-        - {key: node.kubernetes.io/unschedulable, operator: Exists}
-        - {key: node.kubernetes.io/network-unavailable, operator: Exists}
-        - {key: node.kubernetes.io/disk-pressure, operator: Exists}
-        - {key: node.kubernetes.io/memory-pressure, operator: Exists}
-        - {key: node.kubernetes.io/pid-pressure, operator: Exists}
-        - {key: node-role.kubernetes.io/control-plane, operator: Exists}
-        - {key: CriticalAddonsOnly, operator: Exists}
-        - {key: weave-net.io/not-ready, operator: Exists}
-      securityContext:
-        seccompProfile: {type: RuntimeDefault}
-        runAsUser: 56786
-        runAsGroup: 56786
-        runAsNonRoot: true
-        fsGroup: 56780
-      containers:
-        - name: uninstall
-          image: "weave-net:0.2.0-dev"
-          imagePullPolicy: IfNotPresent
-          command: [python3, -m, weave_gossip.kubernetes.uninstall]
-          args: [kube-system, weave-net, "name=weave-net"]
-          env:
-            - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
-          resources: {requests: {cpu: 10m, memory: 32Mi}}
+      ttlSecondsAfterFinished: 3600
+      backoffLimit: 2
+      activeDeadlineSeconds: 240
+      template:
+        metadata:
+          labels: {app.kubernetes.io/component: uninstall}
+        spec:
+          restartPolicy: Never
+          # The pod network is removed while this Job runs.
+          hostNetwork: true
+          serviceAccountName: weave-net-uninstall
+          automountServiceAccountToken: false
+          nodeSelector:
+            kubernetes.io/os: linux
+          tolerations:
+            - {key: node.kubernetes.io/not-ready, operator: Exists}
+            - {key: node.kubernetes.io/unschedulable, operator: Exists}
+            - {key: node.kubernetes.io/network-unavailable, operator: Exists}
+            - {key: node.kubernetes.io/disk-pressure, operator: Exists}
+            - {key: node.kubernetes.io/memory-pressure, operator: Exists}
+            - {key: node.kubernetes.io/pid-pressure, operator: Exists}
+            - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+            - {key: CriticalAddonsOnly, operator: Exists}
+            - {key: weave-net.io/not-ready, operator: Exists}
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-      volumes:
-        - name: api-access
-          projected:
-            defaultMode: 0440
-            sources:
-              - serviceAccountToken: {path: token, expirationSeconds: 3607}
-              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
-              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+            seccompProfile: {type: RuntimeDefault}
+            runAsUser: 56786
+            runAsGroup: 56786
+            runAsNonRoot: true
+            fsGroup: 56780
+          containers:
+            - name: uninstall
+              image: "weave-net:0.2.0-dev"
+              imagePullPolicy: IfNotPresent
+              command: [python3, -m, weave_gossip.kubernetes.uninstall]
+              args: [kube-system, weave-net, "name=weave-net"]
+              env:
+                - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
+              resources: {requests: {cpu: 10m, memory: 32Mi}}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+          volumes:
+            - name: api-access
+              projected:
+                defaultMode: 0440
+                sources:
+                  - serviceAccountToken: {path: token, expirationSeconds: 3607}
+                  - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+                  - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}

@@ -5,6 +5,7 @@ import subprocess
 import tarfile
 
 import pytest
+import yaml
 
 from scripts.release.build_version import build_version
 from scripts.release.chart import write_charts
@@ -65,3 +66,12 @@ def test_chart_and_manifests_of_a_build_name_its_image(tmp_path):
     for name in ("weave-net", "weave-net-uninstall"):
         manifest = (tmp_path / f"{name}-{version}.yaml").read_text()
         assert set(re.findall('image: "(.*)"', manifest)) == {f"weave-net:{version}"}
+
+
+def test_applying_the_folder_of_a_build_starts_no_uninstall(tmp_path):
+    write_charts("1.2.3", tmp_path, 0)
+
+    items = [i for path in tmp_path.rglob("*.yaml") for i in yaml.safe_load_all(path.read_text())]
+
+    [item] = (i for i in items if "weave_gossip.kubernetes.uninstall" in str(i))
+    assert (item["kind"], item["spec"].get("suspend")) == ("CronJob", True)

@@ -25,7 +25,8 @@ def test_uninstall_leaves_nothing(cluster: Cluster) -> None:
 
 def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
     secret = ["secret", "-n", "kube-system", "weave-net-mesh"]
-    cluster.kubectl("apply", "-f", str(MANIFEST))
+    # The whole folder, with the manifest of the uninstall.
+    cluster.kubectl("apply", "-f", str(MANIFEST.parent))
     wait_ready(cluster)
     deploy(cluster, "plain", 6)
     pods = running(cluster, "plain")
@@ -39,9 +40,10 @@ def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
     remove(cluster, "plain")
 
     def uninstall() -> None:
-        # A finished Job of this name would not run again.
-        cluster.kubectl("delete", "job", "weave-net-uninstall", "-n", "kube-system")
+        name = "weave-net-uninstall"
+        cluster.kubectl("delete", "job", name, "-n", "kube-system")
         cluster.kubectl("apply", "-f", str(UNINSTALL))
+        cluster.kubectl("create", "job", name, "-n", "kube-system", f"--from=cronjob/{name}")
         job = ["-n", "kube-system", "job/weave-net-uninstall", "--timeout=110s"]
         cluster.kubectl("wait", "--for=condition=complete", *job)
         cluster.kubectl("delete", "--ignore-not-found", "-f", str(UNINSTALL), "-f", str(MANIFEST))
