@@ -18,7 +18,7 @@ compiled = $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) &&
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
-E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py policies.py services.py multicast.py laptop.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
+E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py policies.py services.py multicast.py laptop.py account.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
 
 # Stamps bear the hash of what they stand for: a checkout or a rebase that only touches files costs nothing.
 LOCKED := .venv/.locked-$(shell sha256sum < $(LOCK) | cut -c1-16)
