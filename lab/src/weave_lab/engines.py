@@ -22,6 +22,8 @@ from weave_lab.processes import ProcessRecord
 _SCRIPTS = Path(__file__).parents[3] / "scripts"
 _TIMEOUT_S = 120.0
 _OWN = "/run/engines"
+_CONTAINERD = "/run/containerd/containerd.sock"
+_WITHOUT_CRI = 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n'
 # An overlay would hide the mounts below its folder, so these are mounted again.
 _ISOLATE = f"""
 [ ! -d {_OWN} ] || exit 0
@@ -83,13 +85,12 @@ class Docker:
         node = self.node
         isolate(node)
         self._install()
-        command = [*node.enter(), "dockerd", *options]
+        # As with Debian's units, containerd is a service of its own and outlasts dockerd.
+        containerd = ProcessRecord.load(node.record_path("containerd"))
+        if containerd is None or not containerd.is_alive:
+            self._spawn("containerd", "--config=/etc/docker/containerd.toml")
+        process = self._spawn("dockerd", f"--containerd={_CONTAINERD}", *options)
         log = node.layout.log_dir / "dockerd.log"
-        with log.open("ab") as file:
-            output = file.fileno()
-            pid = processes.spawn(command, node.environment(), stdout=output, stderr=output)
-        process = ProcessRecord.of(pid)
-        process.save(node.record_path("dockerd"))
         deadline = time.monotonic() + _TIMEOUT_S
         while (images := node.exec(["docker", "images", "-q"])).returncode:
             if not process.is_alive or time.monotonic() > deadline:
@@ -106,7 +107,16 @@ class Docker:
             process.wait_gone(_TIMEOUT_S)
             process.reap()
             # The next dockerd would take a zombie for a running daemon.
-            shell(self.node, "rm -f /run/docker.pid /run/docker/containerd/containerd.pid")
+            shell(self.node, "rm -f /run/docker.pid")
+
+    def _spawn(self, program: str, *options: str) -> ProcessRecord:
+        node = self.node
+        with (node.layout.log_dir / f"{program}.log").open("ab") as file:
+            command, output = [*node.enter(), program, *options], file.fileno()
+            pid = processes.spawn(command, node.environment(), stdout=output, stderr=output)
+        process = ProcessRecord.of(pid)
+        process.save(node.record_path(program))
+        return process
 
     def _install(self) -> None:
         root = _fetch("unpack-debian-packages", self.release, "docker.io")
@@ -115,6 +125,7 @@ class Docker:
         shell(self.node, f"ln -sf {programs} /usr/local/sbin")
         settings = {"storage-driver": "vfs", "cgroup-parent": cgroups.parent(self.node.layout.lab)}
         shell(self.node, "cat >/etc/docker/daemon.json", json.dumps(settings))
+        shell(self.node, "cat >/etc/docker/containerd.toml", _WITHOUT_CRI)
         # The lab's router is not root, and dockerd would close this folder.
         shell(self.node, "mkdir -p /run/docker")
 
