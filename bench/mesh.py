@@ -67,7 +67,7 @@ def launch(folder: Path, number: int, secret: str) -> Peer:
         "warning",
     ]
     command += [f"{NETWORK}.{target}" for target in range(1, TARGETS + 1) if target != number]
-    environment = os.environ | {"WEAVE_PASSWORD": secret}
+    environment = os.environ | ({"WEAVE_PASSWORD": secret} if secret else {})
     with (folder / f"log{number}").open("wb") as log:
         process = subprocess.Popen(command, stderr=log, env=environment)
     return Peer(process, folder / f"{number}.sock")

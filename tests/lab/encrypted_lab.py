@@ -51,8 +51,8 @@ def encrypted_lab(
 def unstarted_lab(
     name: str, secret: str, nodes: int = 2, variables: Mapping[str, str] | None = None
 ) -> Iterator[Lab]:
-    """The same nodes before their services start."""
-    environment = {"WEAVE_PASSWORD": secret, **(variables or {})}
+    """The same nodes before their services start. With an empty `secret` they have none."""
+    environment = {**({"WEAVE_PASSWORD": secret} if secret else {}), **(variables or {})}
     in_user_space = not WireguardDevices.is_possible()
     if in_user_space:
         environment |= WITH_SLEEVE

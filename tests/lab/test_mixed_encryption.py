@@ -125,7 +125,7 @@ def test_node_that_is_off_sends_nothing_to_those_that_are_on() -> None:
 @pytest.mark.parametrize(
     ("variables", "reason"),
     [
-        ({"WEAVE_PASSWORD": ""}, "the mesh has no secret"),
+        ({}, "the mesh has no secret"),
         ({"WEAVE_SLEEVE_SOCKET": ""}, "the kernel has no WireGuard"),
         ({"IPALLOC_RANGE": "10.32.0.0/12,fd00:32::/48"}, "encryption leaves an MTU of 1210"),
     ],
@@ -134,7 +134,8 @@ def test_node_that_is_off_sends_nothing_to_those_that_are_on() -> None:
 def test_node_that_cannot_encrypt_is_not_ready(variables: Mapping[str, str], reason: str) -> None:
     if "WEAVE_SLEEVE_SOCKET" in variables and WireguardDevices.is_possible():
         pytest.skip("needs a kernel without WireGuard")
-    with unstarted_lab("t-unable", SECRET, nodes=1, variables={"WEAVE_ENCRYPTION": "on"}) as lab:
+    secret = SECRET if variables else ""
+    with unstarted_lab("t-unable", secret, nodes=1, variables={"WEAVE_ENCRYPTION": "on"}) as lab:
         (node,) = lab.nodes()
         node.exec(["ip", "link", "set", "eth0", "mtu", "1360"]).check_returncode()
 

@@ -173,6 +173,13 @@ def test_secret_is_read_from_a_file_without_its_line_end(tmp_path: Path) -> None
     assert options.password == "s3cret "
 
 
+def test_secret_that_is_set_but_empty_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("s3cret")
+
+    assert "environment PASSWORD is empty" in message_of([], {"PASSWORD": ""})
+    assert load(Options, [f"--password-file={tmp_path}/password"], {"PASSWORD": ""}).password
+
+
 def test_unreadable_secret_file_is_named() -> None:
     message = message_of(["--password-file=/no/such"], {})
 

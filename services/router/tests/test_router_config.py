@@ -39,7 +39,7 @@ def test_config_error_has_the_option_and_the_reason(argument: str, message: str)
         ([], {"WEAVE_ENCRYPTION": ""}, "on"),
         ([], {"WEAVE_PASSWORD_OPTIONAL": "perhaps"}, "on"),
         ([], {"WEAVE_PASSWORD_OPTIONAL": "true"}, "off"),
-        ([], {"WEAVE_PASSWORD": ""}, "off"),
+        ([], {"WEAVE_PASSWORD": "", "WEAVE_ENCRYPTION": "off"}, "off"),
         ([], {"WEAVE_ENCRYPTION": "off"}, "off"),
         (["--encryption=permissive"], {}, "permissive"),
     ],
@@ -59,3 +59,8 @@ def test_a_secret_reserves_the_mtu(secret: str, given: str, reserves: bool) -> N
     environ = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "off", "WEAVE_RESERVE_MTU": given}
 
     assert load(Config, [], with_implied_options(environ)).reserve_mtu is reserves
+
+
+def test_an_empty_secret_does_not_turn_encryption_off() -> None:
+    with pytest.raises(SystemExit, match="WEAVE_PASSWORD is empty"):
+        with_implied_options({"WEAVE_PASSWORD": ""})

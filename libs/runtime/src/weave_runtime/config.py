@@ -50,6 +50,7 @@ def load(config_class: type[C], argv: Sequence[str], environ: Mapping[str, str])
             values[name] = item.read(texts, source)
         elif item.default is REQUIRED:
             raise ConfigError(f"option {item.label} is required: set {item.flag} or {item.env}")
+    _refuse_empty_secret(options.values(), values, environ)
     unset = {name: item.default for name, item in options.items() if name not in values}
     values |= _by_former_names(options.values(), given, environ, unset)
     try:
@@ -206,6 +207,20 @@ def _options(config_class: type[Any]) -> list[_Option]:
             place = names.index(spec.after) + 1 if spec.after else len(names)
             options.insert(place, _Option(field.name, kinds[field.name], field.default, spec))
     return options
+
+
+def _refuse_empty_secret(
+    options: Iterable[_Option], given: Container[str], environ: Mapping[str, str]
+) -> None:
+    """Elsewhere an empty variable counts as not set. A failed `$(cat FILE)` would then turn a
+    protection off. Beside another secret, an empty one opens nothing."""
+    secrets = [item for item in options if item.spec.secret]
+    empty = [item for item in secrets if environ.get(item.env) == ""]
+    if empty and not any(item.name in given for item in secrets):
+        raise ConfigError(
+            f"option {empty[0].label}: environment {empty[0].env} is empty:"
+            " give a secret, or remove the variable"
+        )
 
 
 def _by_former_names(

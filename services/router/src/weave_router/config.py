@@ -95,7 +95,11 @@ class Config(Settings, StoreOptions, RangeOptions):
 
 def with_implied_options(environ: Mapping[str, str]) -> Mapping[str, str]:
     """Adds the defaults that a mesh secret implies: a reserved MTU, and the mode `on` as in Weave
-    Net. An optional secret implies no mode, because other nodes may lack it."""
+    Net. An optional secret implies no mode, because other nodes may lack it.
+
+    Raises SystemExit if an empty secret would decide the mode."""
+    if environ.get("WEAVE_PASSWORD") == "" and not environ.get("WEAVE_ENCRYPTION"):
+        raise SystemExit("WEAVE_PASSWORD is empty: give a secret, or remove the variable")
     try:
         is_optional = parse_bool(environ.get("WEAVE_PASSWORD_OPTIONAL") or "false")
     except ValueError:
