@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.kernel.namespaces import Netns
 from tests.lab.multicast import assert_groups_work
 from tests.lab.plain_hosts import (
     Container,
@@ -27,6 +28,7 @@ from weave_cli import host
 from weave_client import Node as Client
 from weave_lab.engines import Docker, install_compose, shell
 from weave_lab.errors import LabError
+from weave_lab.layout import LabLayout
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 nightly = pytest.mark.nightly
@@ -112,6 +114,19 @@ def test_published_port_serves_all_clients_and_is_exclusive(hosts):
             start(n1, f"refused{number}", f"-p {ports}")
     shell(n1, "docker restart web")
     wait_for_hello(n2, n1.address, 8080)
+
+
+def test_encrypted_path_takes_no_client_of_the_lan(hosts):
+    n1, n2 = hosts
+    start(n2, "web", "-p 8080:80")
+    lan = Netns(LabLayout(n1.layout.lab).wire_netns)
+    addresses = resolved(n2, "web")
+
+    for address, gateway in zip(addresses, (n1.address, n1.layout.address6), strict=True):
+        lan.run("ip", "route", "replace", address, "via", gateway)
+        wait_for_hello(n1, address)
+        assert not lan.ping(address, count=1)
+    assert lan.succeeds("bash", "-c", f"</dev/tcp/{n2.address}/8080")
 
 
 def test_published_port_gets_datagrams_of_a_client_that_began_earlier(hosts):

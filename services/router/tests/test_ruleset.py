@@ -44,9 +44,15 @@ OPTIONS = {
     # While encryption is turned on or off, a node takes both kinds of packets.
     "changing-encryption": RulesetOptions(encryption=Encryption(DEVICES[:1])),
     "plain-host": RulesetOptions(exposed=False, multicast=True, gateways=GATEWAYS, subnets=SUBNETS),
+    "launched": RulesetOptions(
+        Settings(published_only=True),
+        encryption=Encryption(DEVICES[:1], refuses_clear=True, is_process=True),
+    ),
     # Shows the order of the features in each chain.
     "everything": RulesetOptions(
-        Settings(no_masq_local=False, non_masquerade_cidrs=ROUTED, direct=True),
+        Settings(
+            no_masq_local=False, non_masquerade_cidrs=ROUTED, direct=True, published_only=True
+        ),
         exposed=False,
         mark_forwarded=True,
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
@@ -55,6 +61,7 @@ OPTIONS = {
         old=OLD,
         gateways=GATEWAYS,
         subnets=SUBNETS,
+        lan_devices=frozenset({"br0", "eth1"}),
     ),
 }
 

@@ -126,7 +126,8 @@ class Host:
 
         def find() -> Underlay:
             uplinks = tuple(self._kernel.uplinks(node.own.underlay))
-            return Underlay(uplinks, kept | self._kernel.ways(peers), self._kernel.ways(ANYWHERE))
+            to_peers, outside = kept | self._kernel.ways(peers), self._kernel.ways(ANYWHERE)
+            return Underlay(uplinks, to_peers, outside, self._kernel.wired_bridges())
 
         found = await asyncio.get_running_loop().run_in_executor(self._executor, find)
         has_changed = node.host.learn_underlay(found)

@@ -240,6 +240,8 @@ class RouterService(RouterServicer):
                 for p in node.problems
             ],
             migration_from=map(str, node.host.old_ranges),
+            published_only=node.settings.published_only,
+            non_masquerade_cidrs=map(str, node.settings.non_masquerade_cidrs),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

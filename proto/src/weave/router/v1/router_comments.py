@@ -164,4 +164,6 @@ COMMENTS = {
     (4, 37, 2, 18): ' The option of this node: "192.0.2.0/24".\n',
     (4, 37, 2, 19): ' The files with stored records that the service could not read (docs/formats.md).\n',
     (4, 37, 2, 20): ' The pod CIDRs of the old network, until FinishMigration has left nothing: "10.32.0.0/12".\n',
+    (4, 37, 2, 21): ' Other networks reach containers only through published ports (WEAVE_PUBLISHED_ONLY).\n',
+    (4, 37, 2, 22): ' The networks that reach containers by a route all the same: "192.0.2.0/24".\n',
 }

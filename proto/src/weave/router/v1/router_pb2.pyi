@@ -1649,6 +1649,8 @@ class GetStatusResponse(_message.Message):
     TRUSTED_SUBNETS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     MIGRATION_FROM_FIELD_NUMBER: _builtins.int
+    PUBLISHED_ONLY_FIELD_NUMBER: _builtins.int
+    NON_MASQUERADE_CIDRS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """True while Prepare would succeed and no problem stops the packets of pods."""
     reason: _builtins.str
@@ -1670,6 +1672,8 @@ class GetStatusResponse(_message.Message):
     """This node changes its WireGuard keys, and has not ended."""
     key_round: _builtins.int
     """How often the keys have changed since the first ones."""
+    published_only: _builtins.bool
+    """Other networks reach containers only through published ports (WEAVE_PUBLISHED_ONLY)."""
     @_builtins.property
     def overlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"10.32.0.1/32"."""
@@ -1702,6 +1706,10 @@ class GetStatusResponse(_message.Message):
     def migration_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The pod CIDRs of the old network, until FinishMigration has left nothing: "10.32.0.0/12"."""
 
+    @_builtins.property
+    def non_masquerade_cidrs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The networks that reach containers by a route all the same: "192.0.2.0/24"."""
+
     def __init__(
         self,
         *,
@@ -1726,10 +1734,12 @@ class GetStatusResponse(_message.Message):
         trusted_subnets: _abc.Iterable[_builtins.str] | None = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         migration_from: _abc.Iterable[_builtins.str] | None = ...,
+        published_only: _builtins.bool = ...,
+        non_masquerade_cidrs: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

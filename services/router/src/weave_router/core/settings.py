@@ -91,6 +91,12 @@ class Settings:
         help="networks that route the pod range to the nodes; packets between them and pods keep "
         "their addresses",
     )
+    published_only: bool = option(
+        False,
+        harmless=True,
+        help="other networks reach containers, and containers reach other bridges of their host, "
+        "only through published ports; after `weave launch` the default is true",
+    )
     direct: bool = option(
         False,
         env="WEAVE_DIRECT",

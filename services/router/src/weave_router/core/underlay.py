@@ -52,6 +52,13 @@ class Underlay:
     uplinks: tuple[Uplink, ...] = ()
     peers: frozenset[Way] = frozenset()
     outside: frozenset[Way] = frozenset()
+    # Bridges with a network card among their ports.
+    wired: frozenset[str] = frozenset()
+
+    @property
+    def lan_devices(self) -> frozenset[str]:
+        """Devices that lead to other machines, whatever addresses the peers claim."""
+        return self.wired | {way.link for way in self.outside} | {u.name for u in self.uplinks}
 
     @property
     def devices(self) -> tuple[str, ...]:

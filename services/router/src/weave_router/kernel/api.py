@@ -180,6 +180,10 @@ class Kernel(Protocol):
         """The devices that lead to these hosts. A route with several devices gives all of them."""
         ...
 
+    def wired_bridges(self) -> frozenset[str]:
+        """The bridges with a network card, a VLAN or a bond among their ports."""
+        ...
+
     def has_ipv6(self) -> bool:
         """Whether the kernel was started with IPv6. It counts even if it is disabled."""
         ...

@@ -225,6 +225,11 @@ class LinuxKernel:
         with self._lock:
             return self._reader.ways(destinations)
 
+    def wired_bridges(self) -> frozenset[str]:
+        """See `api.Kernel`."""
+        with self._lock:
+            return self._reader.wired_bridges()
+
     def has_ipv6(self) -> bool:
         """See `api.Kernel`."""
         return (sysctl.PROC_SYS / "net/ipv6/conf").is_dir()

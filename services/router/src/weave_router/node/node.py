@@ -227,6 +227,7 @@ class Node:
             exposed=self.own.exposed,
             old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
+            lan_devices=self.host.underlay.lan_devices,
             routes_choose_source=self.host.underlay.routes_choose_source,
             has_ipv6=self.host.has_ipv6,
             encryption=self.paths.own.mode,

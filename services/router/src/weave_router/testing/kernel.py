@@ -219,6 +219,10 @@ class FakeKernel:
         """See `api.Kernel`."""
         return self.host.ways_to(destinations)
 
+    def wired_bridges(self) -> frozenset[str]:
+        """See `api.Kernel`. The simulated host has no bridge of its own."""
+        return frozenset()
+
     def has_ipv6(self) -> bool:
         """See `api.Kernel`."""
         return self.host.has_ipv6

@@ -67,6 +67,8 @@ class Options:
     old: OldNetwork = field(default_factory=OldNetwork)
     # Devices that connect the node to other hosts.
     uplinks: tuple[str, ...] = ()
+    # See `Underlay.lan_devices`.
+    lan_devices: frozenset[str] = frozenset()
     # Each uplink has its own underlay address, which IPv4 tunnel packets get as their source.
     routes_choose_source: bool = False
     # False if the kernel was started without IPv6.

@@ -73,6 +73,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                 multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
                 subnets=subnets,
+                lan_devices=options.lan_devices,
             )
         ),
         sets=sets.elements(inputs, found),

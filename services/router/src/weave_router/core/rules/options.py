@@ -25,3 +25,5 @@ class RulesetOptions:
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
     # The link of a pod, and a subnet that isolates it.
     subnets: frozenset[tuple[str, Prefix]] = frozenset()
+    # Devices that lead to other machines. Any other bridge is a network inside this host.
+    lan_devices: frozenset[str] = frozenset()

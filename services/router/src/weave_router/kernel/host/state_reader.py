@@ -39,6 +39,8 @@ T = TypeVar("T")
 
 # Devices of Weave Net: both ends of the link between its bridge and its datapath, and a probe's.
 _OLD_DEVICES = ("vethwe-bridge", "vethwe-datapath", "vethwe-pcap")
+# A network card has no kind. The others are made from cards.
+_CARD_KINDS = ("", "vlan", "macvlan", "bond", "team", "dsa")
 
 
 class StateReader:
@@ -124,6 +126,12 @@ class StateReader:
             for device in [devices.get(hop.index)]
             if device is not None and not naming.is_own_device(device.name)
         )
+
+    def wired_bridges(self) -> frozenset[str]:
+        """See `api.Kernel`."""
+        found = self.links()
+        masters = {f.master for f in found if f.kind in _CARD_KINDS}
+        return frozenset(f.name for f in found if f.kind == LinkKind.BRIDGE and f.index in masters)
 
     def _next_hops(self, destination: Prefix) -> tuple[Prefix | None, list[routes.NextHop]]:
         """The possible devices for a packet, and the source address that the kernel would use.
