@@ -49,7 +49,7 @@ def attach(node: Node, words: Sequence[str], interface: str) -> str:
 
 def detach(node: Node, target: str, interface: str) -> str:
     """Detaches a namespace, even one that is gone. Returns the addresses that it had."""
-    sandbox = _identified(node, sandboxes.find(target))
+    sandbox = _identified(node, _attached_as(node, target))
     plain = _key(sandbox, interface, NETWORK)
     key = next((each for each in _allocated(node) if _is_same_interface(each, plain)), plain)
     request = cni_pb2.DetachRequest(key=key, netns_path=sandbox.netns)
@@ -59,6 +59,15 @@ def detach(node: Node, target: str, interface: str) -> str:
     if not answer.addresses:
         terminal.warn(f"nothing was detached: {target!r} has no {interface} from `weave attach`")
     return " ".join(answer.addresses)
+
+
+def _attached_as(node: Node, target: str) -> sandboxes.Sandbox:
+    """A container that was removed keeps its name here, although another id may begin with it."""
+    sandbox = sandboxes.find(target)
+    if not sandbox.is_guess:
+        return sandbox
+    named = [each.key.container_id for each in _allocations(node) if each.workload.name == target]
+    return sandboxes.ended(named[0]) if named and sandbox.container_id not in named else sandbox
 
 
 def _identified(node: Node, sandbox: sandboxes.Sandbox) -> sandboxes.Sandbox:
@@ -105,10 +114,14 @@ def _attached(node: Node) -> list[router_pb2.Attachment]:
 
 
 def _allocated(node: Node) -> list[types_pb2.AttachmentKey]:
+    return [each.key for each in _allocations(node)]
+
+
+def _allocations(node: Node) -> list[ipam_pb2.Allocation]:
     """Also those whose namespace is gone."""
     with errors_of("ipam"):
         found = node.ipam.List(ipam_pb2.ListRequest(), timeout=ANSWER_TIMEOUT_S).allocations
-    return [each.key for each in found if is_of_attach(each.key.network)]
+    return [each for each in found if is_of_attach(each.key.network)]
 
 
 def _is_same_interface(one: types_pb2.AttachmentKey, other: types_pb2.AttachmentKey) -> bool:

@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import terminal
+from weave_cli import sandboxes, terminal
 from weave_cli.text import printable
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_model.attachment import DOCKER, NODE_CONTAINER_ID, PODMAN
@@ -33,8 +33,8 @@ class Container:
     name: str
 
     def is_called(self, word: str) -> bool:
-        """By the start of its id, its name, or namespace/name."""
-        return self.id.startswith(word) or word in (self.name, f"{self.namespace}/{self.name}")
+        """By its whole id, its name, or namespace/name."""
+        return word in (self.id, self.name, f"{self.namespace}/{self.name}")
 
     def line(self) -> str:
         """As in Weave Net, and then the pod."""
@@ -44,14 +44,23 @@ class Container:
 
 def ps(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """Lists the named containers, or all."""
-    words = arguments.ids
-    found = [each for each in read(node) if not words or any(map(each.is_called, words))]
-    for word in words:
-        if not any(each.is_called(word) for each in found):
+    found = read(node)
+    meant = {word: _meant(word, found) for word in arguments.ids}
+    for word, some in meant.items():
+        if not some:
             terminal.warn(f"no container {word!r} is attached on this node")
+    found = [each for each in found if not meant or any(each in some for some in meant.values())]
     if arguments.output == "json":
         return json.dumps(list(map(asdict, found)), indent=4), 0
     return "\n".join(each.line() for each in found), 0
+
+
+def _meant(word: str, attached: Sequence[Container]) -> list[Container]:
+    """An exact name comes before the beginning of an id, also that of a detached container."""
+    if exact := [each for each in attached if each.is_called(word)]:
+        return exact
+    beginning = sandboxes.id_of(word)
+    return [each for each in attached if each.id.startswith(beginning)]
 
 
 def read(node: Node) -> list[Container]:

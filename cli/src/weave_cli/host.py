@@ -8,7 +8,7 @@ import re
 from typing import Any
 
 from weave.host.v1 import host_pb2
-from weave_cli import terminal
+from weave_cli import sandboxes, terminal
 from weave_cli.failure import Failure, Unusable
 from weave_cli.verbs import add_verb
 from weave_client import ANSWER_TIMEOUT_S, Node, NotAnswering, ServiceError, errors_of
@@ -96,7 +96,9 @@ def _selection(arguments: argparse.Namespace) -> dict[str, Any]:
     containers = [word for word in arguments.words if not _ADDRESS.fullmatch(word)]
     if len(containers) > 1:
         raise Unusable(f"give one container, not {' and '.join(containers)}; a name follows -h")
-    return {"name": arguments.name, "addresses": addresses, "container": "".join(containers)}
+    # The service knows only attached containers. It would take another's name for part of an id.
+    container = "".join(map(sandboxes.id_of, containers))
+    return {"name": arguments.name, "addresses": addresses, "container": container}
 
 
 def _call(node: Node, method: str, timeout_s: float = ANSWER_TIMEOUT_S, **fields: Any) -> Any:

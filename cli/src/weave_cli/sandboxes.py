@@ -31,6 +31,9 @@ ENGINES = ("docker", "podman", "nerdctl")
 
 # Process ids have seven digits at most; container ids are longer.
 _PID = re.compile(r"[0-9]{1,7}")
+_FULL_ID = re.compile(r"[0-9a-f]{64}")
+# Engines show this many characters of an id. Nobody chooses such a name by accident.
+_SHORT_ID = 12
 _FORBIDDEN = re.compile(r"[^a-zA-Z0-9_.\-]")
 # Only names with these beginnings were created here, and only they are removed.
 _OF_PROCESS = "weave-pid-"
@@ -53,6 +56,8 @@ class Sandbox:
     name: str = ""
     # For a namespace that its path identifies: that path, even if it is gone.
     path: str = field(default="", compare=False)
+    # The user's word is only the beginning of its id.
+    is_guess: bool = field(default=False, compare=False)
 
     @property
     def unique_id(self) -> str:
@@ -62,17 +67,48 @@ class Sandbox:
 
 
 def find(word: str) -> Sandbox:
-    """Finds the namespace that `word` names, even one that is gone. Raises Failure."""
+    """Finds the namespace that `word` names, even one that is gone. An exact name comes before
+    the beginning of an id. Raises Failure."""
     if "/" in word:
         path = _absolute(word)
         # The router cannot open files below /proc.
         is_of_process = path == _namespace(path.parent.parent.name)
         return _process(path.parent.parent.name) if is_of_process else _at(path)
-    if _PID.fullmatch(word):
-        return _process(word)
-    if (NAMED / word).exists():
+    is_pid = _PID.fullmatch(word)
+    if not is_pid and (NAMED / word).exists():
         return _named(word)
-    return _container(word) or _inspected(word) or _named(word)
+    if _FULL_ID.fullmatch(word) and (found := _container(word)):
+        return found
+    known, silent = _inspected(word)
+    if known and not known.is_guess:
+        if is_pid and _runs(word):
+            raise Failure(
+                f"{word} is both a process and the name of a container:"
+                f" give {_namespace(word)}, or the id {known.container_id[:_SHORT_ID]}"
+            )
+        return known
+    if is_pid:
+        return _process(word)
+    found = _container(word) or known
+    if found is None:
+        return _named(word)
+    if silent and len(word) < _SHORT_ID:
+        raise Failure(f"{silent} does not answer, so {word} may be a name there: give a longer id")
+    return replace(found, is_guess=found.container_id != word)
+
+
+def id_of(word: str) -> str:
+    """The id of the container that an engine knows by exactly this name. Otherwise `word`."""
+    if _FORBIDDEN.search(word) or os.path.exists(NAMED / word):  # noqa: PTH110 - never raises
+        return word
+    known, _ = _inspected(word)
+    return known.container_id if known and not known.is_guess else word
+
+
+def ended(container: str) -> Sandbox:
+    """What is left of a container that no longer runs."""
+    given = f"{_OF_CONTAINER}{container}"
+    return Sandbox(container, _existing(NAMED / given), name=given)
 
 
 def find_running(word: str) -> Sandbox:
@@ -139,41 +175,50 @@ def _container(beginning: str) -> Sandbox | None:
         path.parent.name: path for path in sorted(CONTAINERS.glob(f"*/{beginning}*/init.pid"))
     }
     # The namespace of a container that has ended may still have its name from here.
-    ended = {
+    left = {
         path.name.removeprefix(_OF_CONTAINER) for path in NAMED.glob(f"{_OF_CONTAINER}{beginning}*")
     }
-    found = sorted(running.keys() | ended)
+    found = sorted(running.keys() | left)
     if len(found) > 1:
         names = ", ".join(name[:12] for name in found)
         raise Failure(f"{beginning} matches more than one container: {names}")
     if not found:
         return None
     (container,) = found
-    given = f"{_OF_CONTAINER}{container}"
     if container not in running:
-        return Sandbox(container, _existing(NAMED / given), name=given)
+        return ended(container)
     return _of_container(container, running[container].read_text().strip())
 
 
-def _inspected(name: str) -> Sandbox | None:
-    """Finds a container by its name in Docker, podman or nerdctl, even one that has ended."""
+def _inspected(word: str) -> tuple[Sandbox | None, str]:
+    """Finds a container in Docker, podman or nerdctl, even one that has ended. Also returns an
+    engine that has not answered in time."""
+    guess, silent = None, ""
     for engine in filter(shutil.which, ENGINES):
-        command = [engine, "container", "inspect", "--format", "{{.Id}} {{.State.Pid}}", name]
-        with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        fields = "{{.Id}} {{.State.Pid}} {{.Name}}"
+        command = [engine, "container", "inspect", "--format", fields, word]
+        try:
             done = subprocess.run(
                 command, capture_output=True, text=True, timeout=_COMMAND_TIMEOUT_S, check=False
             )
-            if done.returncode == 0:
-                container, pid = done.stdout.split()
-                return _of_container(container, pid)
-    return None
+        except subprocess.TimeoutExpired:
+            silent = engine
+            continue
+        except OSError:
+            continue
+        match done.stdout.split():
+            case [container, pid, *name] if done.returncode == 0:
+                # Docker's names begin with a slash.
+                if word in (container, "".join(name).removeprefix("/")):
+                    return _of_container(container, pid), silent
+                guess = guess or replace(_of_container(container, pid), is_guess=True)
+    return guess, silent
 
 
 def _of_container(container: str, pid: str) -> Sandbox:
-    given = f"{_OF_CONTAINER}{container}"
     if not _runs(pid):
-        return Sandbox(container, _existing(NAMED / given), name=given)
-    return Sandbox(container, str(_path_of(pid) or ""), pid, given)
+        return ended(container)
+    return Sandbox(container, str(_path_of(pid) or ""), pid, f"{_OF_CONTAINER}{container}")
 
 
 def _path_of(pid: str) -> Path | None:

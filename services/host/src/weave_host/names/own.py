@@ -53,7 +53,7 @@ class OwnNames:
         if not word:
             return [""]
         attached = self._containers.attached
-        keys = [key for key in attached if word in self._aliases(key)[:1]]
+        keys = [key for key in attached if word in (self._id(key), *self._aliases(key)[:1])]
         keys = keys or [key for key in attached if self._id(key).startswith(word)]
         if not keys:
             raise Absent(f"{word} is neither an address nor a container that `weave ps` lists")
