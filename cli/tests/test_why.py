@@ -313,3 +313,29 @@ def test_why_admits_that_a_translation_is_unknown(pods: FakeNode, weave: Weave) 
     assert "?     service      it is unknown whether" in done.out
     assert "If it is a Service, ask for a pod behind it." in done.out
     assert done.status == 0
+
+
+@pytest.mark.parametrize("ends", [("shop/web", "shop/red"), ("shop/red", "shop/web")])
+def test_why_names_the_isolated_subnet(pods: FakeNode, weave: Weave, ends) -> None:
+    for name, address in (("red", "10.33.1.2"), ("rose", "10.33.1.3")):
+        member = item(name, address)
+        member.attachment.key.network = "weave-attach.net1.10.33.1.0-24"
+        pods.answers["router", "ListAttachments"].items.append(member)
+
+    done = weave("why", *ends)
+
+    reason = f"shop/red (10.33.1.2) is in the isolated subnet 10.33.1.0/24, and shop/web ({WEB})"
+    assert f"The connection fails: {reason} is not." in done.out
+    assert "isolated" not in weave("why", "shop/red", "shop/rose").out
+    assert "isolated" not in weave("why", "shop/red", "outside").out
+
+
+def test_why_says_that_a_plain_host_is_closed_to_other_networks(pods, weave) -> None:
+    status = pods.answers["router", "GetStatus"]
+    assert "published port" not in weave("why", "192.0.2.7", "shop/web").out
+    status.published_only = True
+    status.non_masquerade_cidrs.append("198.18.0.0/15")
+
+    assert "only through a published port" in weave("why", "192.0.2.7", "shop/web").out
+    assert "published port" not in weave("why", "198.18.0.7", "shop/web").out
+    assert "published port" not in weave("why", "shop/web", "192.0.2.7").out

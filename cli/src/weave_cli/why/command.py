@@ -17,6 +17,7 @@ from weave_cli.why import (
     outdated,
     passing,
     pod,
+    separation,
     services,
     tracing,
     tunnel,
@@ -134,6 +135,7 @@ def steps(case: Case, question: str) -> Iterator[Step]:
     yield from services.steps(case)
     yield from outdated.steps(case)
     yield from way.addresses(case)
+    yield from separation.steps(case)
     if case.source_sandbox:
         yield from pod.steps(case, case.source_sandbox, case.destination)
         yield from listener.firewall(case.source_sandbox)
