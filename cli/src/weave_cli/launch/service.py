@@ -14,6 +14,7 @@ from pathlib import Path
 
 from weave_cli.launch import settings
 from weave_runtime import compiled
+from weave_runtime.host_files import FORWARDING_NOTE
 
 # The services that have a socket, with its folder.
 FOLDERS = {
@@ -28,6 +29,7 @@ NAMES = (*FOLDERS, "http", "sleeve")
 PYTHON = (sys.executable, "-P", "-m")
 COMMAND = (*PYTHON, "weave_cli.launch.service")
 _PR_SET_PDEATHSIG = 1
+_FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 
 
 def program(name: str) -> list[str]:
@@ -44,6 +46,10 @@ def _become(name: str) -> None:
     argv, environment = program(name), settings.environment(settings.load(), name)
     socket = Path(environment["WEAVE_SLEEVE_SOCKET"])
     socket.parent.mkdir(parents=True, exist_ok=True)
+    if name == "router" and _FORWARDING.read_text().strip() == "0":
+        note = Path("/run/weave", FORWARDING_NOTE)
+        note.parent.mkdir(exist_ok=True)
+        note.touch()
     if name == "sleeve":
         # The router opens it only if the kernel has no WireGuard.
         while not socket.exists():

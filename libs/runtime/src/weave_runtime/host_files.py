@@ -20,6 +20,8 @@ EXECUTABLES = ("weave-net", "weave-ipam") if FOOTPRINT.is_default else (FOOTPRIN
 PLUGIN_COPIES = {"portmap": "weave-portmap", "bandwidth": "weave-bandwidth"}
 # Runtimes read only *.conf, *.conflist and *.json.
 ASIDE = ".disabled-by-weave-net"
+# Below the run directory, an empty file: the host did not forward before the router started.
+FORWARDING_NOTE = "launch/forwarding-was-off"
 # The directories of our services in /var/lib/weave. Weave Net keeps weave-netdata.db there.
 STATE_FOLDERS = ("cni", "gossip", "ipam", "npc", "redis", "remote", "router", "host", "launch")
 

@@ -15,6 +15,7 @@ from weave_host.core.addresses import NAME_SERVER
 from weave_host.core.names import Table
 from weave_host.docker.daemon import Daemon
 from weave_host.docker.driver import Driver
+from weave_host.docker.forward_policy import ForwardPolicy
 from weave_host.jobs import Jobs
 from weave_host.names.mesh import Mesh
 from weave_host.names.own import OwnNames
@@ -26,6 +27,7 @@ from weave_host.ports import Ports
 from weave_host.service import HostService
 from weave_runtime.background import BackgroundWork
 from weave_runtime.client import connect
+from weave_runtime.host_files import FORWARDING_NOTE
 from weave_runtime.http import HttpServer
 from weave_runtime.process import Supervisor
 from weave_runtime.server import Server
@@ -61,6 +63,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         jobs.repeat("own names", mesh.publish, 0.1)
         jobs.repeat("podman's plugin", podman.serve)
         jobs.repeat("podman's network", podman.install, 30)
+        policy = ForwardPolicy(config.run_dir / FORWARDING_NOTE)
+        jobs.repeat("Docker's FORWARD policy", policy.arrange, 0.5)
         if config.docker:
             jobs.repeat("Docker's plugin", Driver(network, containers, collector).serve)
             jobs.repeat("Docker's events", docker.follow, 0.5)
