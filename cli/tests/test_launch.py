@@ -22,7 +22,7 @@ def wanted(*words, **environ):
 
 
 def test_launch_keeps_what_is_not_given():
-    assert wanted(WEAVE_PASSWORD="", HOME="/root") == KEPT
+    assert wanted(WEAVE_MTU="", HOME="/root") == KEPT
     assert wanted("--mtu=1", "c", WEAVE_MTU="2") == KEPT | {"KUBE_PEERS": "c", "WEAVE_MTU": "1"}
     assert wanted("--resume", "--unset=WEAVE_PASSWORD") == {"WEAVE_RESUME": "true"}
 
@@ -31,6 +31,40 @@ def test_launch_keeps_what_is_not_given():
 def test_empty_or_binary_secret_is_refused(word):
     with pytest.raises(Failure, match=r"is empty|UTF-8"):
         wanted(word)
+
+
+@pytest.mark.parametrize("name", ["WEAVE_PASSWORD", "WEAVE_PASSWORD_PREVIOUS"])
+@pytest.mark.parametrize("text", ["", " \t", "\r", "\ufeff"])
+def test_secret_variable_that_is_set_but_empty_is_refused(name, text):
+    with pytest.raises(Failure, match=f"{name} is empty"):
+        wanted(**{name: text})
+    assert name not in wanted(f"--unset={name}", **{name: text})
+
+
+def test_secret_of_an_option_replaces_an_empty_variable():
+    assert wanted("--password=given", WEAVE_PASSWORD="")["WEAVE_PASSWORD"] == "given"
+
+
+@pytest.mark.parametrize(
+    ("kept", "words"),
+    [
+        ({}, "no secret: any host can join, and nothing is encrypted"),
+        ({"WEAVE_ENCRYPTION": "off"}, "no secret"),
+        (KEPT | {"WEAVE_PASSWORD_OPTIONAL": "true\r"}, "any host can join"),
+        (KEPT | {"WEAVE_PUBLISHED_ONLY": "false"}, "other networks reach all ports"),
+    ],
+)
+def test_last_line_names_a_protection_that_is_off(kept, words):
+    assert words in settings.last_line(kept, "advice")
+    assert settings.last_line(KEPT, "advice") == "weave-net is running; advice"
+
+
+def test_host_that_a_former_release_launched_is_closed():
+    kept = settings.load(SAMPLES / "variables-1.json")
+    opened = kept | {"WEAVE_PUBLISHED_ONLY": "false"}
+
+    assert settings.environment(kept, "router")["WEAVE_PUBLISHED_ONLY"] == "true"
+    assert settings.environment(opened, "router")["WEAVE_PUBLISHED_ONLY"] == "false"
 
 
 def test_misspelled_variable_to_unset_is_refused():

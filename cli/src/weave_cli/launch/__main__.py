@@ -29,7 +29,7 @@ def _start(node: Node, *, in_foreground: bool) -> None:
         log = "`journalctl -u 'weave@*'`"
         units.start(lambda: _wait(lambda: units.in_state("auto-restart,failed"), log))
         _finish(node)
-        terminal.say("weave-net is running; `weave status` shows its peers")
+        terminal.say(settings.last_line(settings.load(), "`weave status` shows its peers"))
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     with children.running() as failed:
@@ -37,7 +37,7 @@ def _start(node: Node, *, in_foreground: bool) -> None:
         # The other containers need the services.
         with _step(force=True):
             _finish(node)
-        terminal.say("weave-net is running; `weave stop` ends it")
+        terminal.say(settings.last_line(settings.load(), "`weave stop` ends it"))
         while True:
             time.sleep(1)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ from weave_cli.failure import Unusable
 from weave_cli.launch import settings
 from weave_cli.verbs import add_verb
 from weave_client import RUN_DIR, Node
+from weave_runtime.variable_names import SECRETS
 from weave_runtime.variables import warnings
 
 # Each option sets one variable of the services, which check its value.
@@ -64,7 +65,11 @@ def variables(
     arguments: argparse.Namespace, environ: Mapping[str, str], kept: Mapping[str, str]
 ) -> dict[str, str]:
     """Options have priority over the environment, and that over kept values. Raises Unusable."""
-    given = {name: text for name, text in environ.items() if text and settings.is_option(name)}
+    given = {
+        name: text
+        for name, text in environ.items()
+        if (text or name in SECRETS) and settings.is_option(name)
+    }
     for flag, name, *_ in (*_OPTIONS, *_SWITCHES):
         if (text := getattr(arguments, name)) == "":
             raise Unusable(f"{flag} is empty; `--unset {name}` removes a former value")
@@ -76,9 +81,7 @@ def variables(
             raise Unusable(f"--password-file: {path} is empty")
     if arguments.peers:
         given["KUBE_PEERS"] = " ".join(arguments.peers)
-    for name, text in given.items():
-        if "\0" in text or text.encode(errors="replace").decode() != text:
-            raise Unusable(f"{name} must be text in UTF-8")
+    _check_texts(given, arguments.unset)
     for name in {*arguments.unset} - {*kept, *given}:
         if not settings.is_option(name) or any(warnings({name: ""})):
             raise Unusable(f"--unset takes the name of a variable, as in {settings.FILE}")
@@ -86,6 +89,14 @@ def variables(
     if peers & given.keys():
         kept = {name: text for name, text in kept.items() if name not in peers}
     return {name: text for name, text in {**kept, **given}.items() if name not in arguments.unset}
+
+
+def _check_texts(given: Mapping[str, str], unset: Container[str]) -> None:
+    for name, text in given.items():
+        if "\0" in text or text.encode(errors="replace").decode() != text:
+            raise Unusable(f"{name} must be text in UTF-8")
+        if name in SECRETS and name not in unset and not text.lstrip("\ufeff").strip():
+            raise Unusable(f"{name} is empty: give a secret, or run without it by `--unset {name}`")
 
 
 def is_launched(arguments: argparse.Namespace) -> bool:

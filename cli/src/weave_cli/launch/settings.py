@@ -11,6 +11,7 @@ from typing import Any
 from weave_cli.failure import Failure
 from weave_runtime import compiled
 from weave_runtime.files import replace_file, sync_folder
+from weave_runtime.option_values import parse_bool
 from weave_runtime.variable_names import ALL, SECRETS
 
 FOLDER = Path("/var/lib/weave/launch")
@@ -57,9 +58,26 @@ def environment(variables: Mapping[str, str], service: str = "") -> dict[str, st
         "WEAVE_SLEEVE_SOCKET": "/run/weave/sleeve.sock",
         "WEAVE_HOLD_FILE": str(HOLD),
         "WEAVE_HTTP_ADDR": router,
+        "WEAVE_PUBLISHED_ONLY": "true",
         "WEAVE_METRICS_OF": f"{others},router={router}",
         **{name: text for name, text in variables.items() if has_secret or not _is_secret(name)},
     }
+
+
+def last_line(variables: Mapping[str, str], advice: str) -> str:
+    """What a launch says at its end, with each protection that is off. `variables` are checked."""
+
+    def text_of(name: str, default: str) -> str:
+        return variables.get(name, default).strip()
+
+    off = []
+    if "WEAVE_PASSWORD" not in variables:
+        off.append("there is no secret: any host can join, and nothing is encrypted")
+    elif parse_bool(text_of("WEAVE_PASSWORD_OPTIONAL", "false")):
+        off.append("the secret is optional: any host can join")
+    if not parse_bool(text_of("WEAVE_PUBLISHED_ONLY", "true")):
+        off.append("other networks reach all ports of containers")
+    return ". WARNING: ".join([f"weave-net is running; {advice}", *off])
 
 
 def _is_secret(name: str) -> bool:
