@@ -136,14 +136,16 @@ class ApiClient:
         first = with_query(folder, {"limit": "1"})
         return (await self.get(first, lambda text: page_of(text, bool))).version
 
-    async def watch(self, path: str, version: str) -> AsyncIterator[bytes]:
+    async def watch(self, path: str, version: str, lasts_s: int = 0) -> AsyncIterator[bytes]:
         """Events after a version, one per line, until the server ends the watch.
+
+        `lasts_s` asks for another duration than the usual one.
 
         Raises ApiAway if the server does not end it in time: a server that hangs may still keep its
         connections alive.
         """
         await self._wait_as_told(path)
-        lasts_s = round(WATCH_S * self._rng.uniform(1, 1.25))
+        lasts_s = lasts_s or round(WATCH_S * self._rng.uniform(1, 1.25))
         latest = asyncio.get_running_loop().time() + lasts_s + TIMEOUT_S
         query = {
             "watch": "1",

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Generic, Protocol, TypeVar
 
@@ -100,6 +101,7 @@ class Follower(Generic[T]):
                     self._must_list = True
                 if while_defined and status == _NOT_FOUND:
                     return
+                self._failed(error)
                 if status is None:
                     self._was_away = True
                     self._listener.away()
@@ -137,8 +139,7 @@ class Follower(Generic[T]):
 
     async def _watch(self) -> None:
         """Returns when the server ends the watch."""
-        watch = self._api.watch(self._path, self._version)
-        async with aclosing(watch) as lines:  # type: ignore[type-var]
+        async with aclosing(self._lines()) as lines:  # type: ignore[type-var]
             async for line in lines:
                 try:
                     event = self._codec.event(line)
@@ -149,6 +150,13 @@ class Follower(Generic[T]):
                 self._version = event.version
                 if event.kind != "BOOKMARK":
                     self._listener.changed(event)
+
+    def _lines(self) -> AsyncIterator[bytes]:
+        """The events after the last one, until the server ends the watch."""
+        return self._api.watch(self._path, self._version)
+
+    def _failed(self, error: ApiAway | ApiRefused) -> None:
+        """A request has failed, and will be repeated."""
 
     async def _has_gone_back(self) -> bool:
         """After a restore of etcd, a watch from a future version gets no events and no error."""
