@@ -1,6 +1,8 @@
 """What the release of this interpreter writes for fixed values, in the formats that no lab of
 `record.py` stores. Releases from f2279f30 on have them."""
 
+import importlib.util
+
 import msgspec
 
 from weave_cli.launch import adoption, settings
@@ -68,6 +70,10 @@ def files(folder):
     settings.save(msgspec.to_builtins(SURVEY), folder / adoption.FILE.name)
     peer = node_addresses._Peer("b", "uid-b", ("10.99.0.2",), True, ("10.40.0.1",))
     (folder / node_addresses.CACHE).write_bytes(msgspec.json.encode({str(PEER): peer}))
+    if importlib.util.find_spec("weave_npc.pod_space"):
+        from weave_npc import pod_space
+
+        pod_space.save(folder / pod_space.CACHE, RANGES)
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 

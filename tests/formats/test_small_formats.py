@@ -17,6 +17,7 @@ from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.prefix import Prefix
 from weave_model.subnets import subnets_of
+from weave_npc import pod_space
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
 from weave_npc.node_addresses import NodeAddresses
@@ -60,6 +61,13 @@ def test_npc_knows_the_addresses_of_a_node_from_its_cache(folder):
     [node] = enforcement.world.nodes.values()
     assert node.overlay == (Prefix.parse("10.40.0.1"),)
     assert node.other_addresses == (Prefix.parse("10.99.0.2"),)
+
+
+@of_each_release
+def test_npc_knows_the_pod_ranges_from_its_cache(folder):
+    path = folder / pod_space.CACHE
+
+    assert pod_space.load(path) == (given.RANGES if path.exists() else ())
 
 
 @of_each_release

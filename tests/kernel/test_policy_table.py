@@ -10,7 +10,14 @@ from random import Random
 
 import pytest
 
-from services.npc.tests.core.clusters import NODES, apply, events, random_cluster, random_flow
+from services.npc.tests.core.clusters import (
+    NODES,
+    apply,
+    events,
+    incomplete_cluster,
+    random_cluster,
+    random_flow,
+)
 from services.npc.tests.core.oracle import Cluster, allows
 from tests.kernel.policy_host import PolicyHost, policy_host
 from weave_model.prefix import Prefix
@@ -67,8 +74,9 @@ def follow(
 def test_packets_meet_the_policies_of_random_clusters(host: PolicyHost, table: PolicyTable) -> None:
     rng, enforcement, cluster = Random(7), Enforcement(), Cluster()
     denied = 0
-    for _ in range(CLUSTERS):
-        before, cluster = cluster, random_cluster(rng)
+    for number in range(CLUSTERS):
+        make = random_cluster if number < CLUSTERS / 2 else incomplete_cluster
+        before, cluster = cluster, make(rng)
         follow(enforcement, table, rng, before, cluster)
         for _ in range(FLOWS):
             flow = random_flow(rng, cluster)
@@ -85,7 +93,7 @@ def test_packets_meet_the_policies_of_random_clusters(host: PolicyHost, table: P
 def test_read_returns_the_table_of_the_model(table: PolicyTable) -> None:
     rng, enforcement, cluster = Random(8), Enforcement(), Cluster()
     for _ in range(20):
-        before, cluster = cluster, random_cluster(rng)
+        before, cluster = cluster, incomplete_cluster(rng)
         follow(enforcement, table, rng, before, cluster)
 
         desired = enforcement.table()
@@ -104,6 +112,17 @@ def test_nft_lists_the_rules_as_the_model_writes_them(host: PolicyHost, table: P
     assert chains
     for name, chain in chains.items():
         assert [line.strip() for line in listed[name].splitlines()] == list(map(rule_text, chain))
+
+
+def test_nft_lists_the_rules_about_unknown_pods(host: PolicyHost, table: PolicyTable) -> None:
+    rng, enforcement, cluster, listing = Random(11), Enforcement(), Cluster(), ""
+    while not ("ip saddr != @pods4" in listing and "ip6 daddr != @nodes6" in listing):
+        before, cluster = cluster, incomplete_cluster(rng)
+        follow(enforcement, table, rng, before, cluster)
+        listing = host.space.run("nft", "list", "table", "inet", "weave-npc")
+
+    for chain in enforcement.table().chains.values():
+        assert all(rule_text(rule) in listing for rule in chain)
 
 
 def test_host_reaches_its_own_isolated_pod(host: PolicyHost, table: PolicyTable) -> None:

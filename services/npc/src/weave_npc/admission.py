@@ -13,13 +13,11 @@ from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.prefix import Prefix
 from weave_npc.admitted import Admitted, Interfaces, boot_of, decode, encode, entry_name, key_of
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Pod, PodKey
+from weave_npc.core.facts import ISOLATED, OPEN, Pod, PodKey
 from weave_npc.core.policies.policy import PodGroup, Policy, PolicyRef, Tier
 from weave_npc.core.selector import EVERYTHING
 from weave_runtime.store import Store, StoreError
 
-# No namespace has one of these names. Pods without an object are in them.
-_ISOLATED, _OPEN = "(isolated)", "(open)"
 # The network of interfaces that no service has admitted. Their removal comes under another name.
 _FOUND = "found"
 
@@ -37,8 +35,8 @@ class Admission:
         self._admitted = Interfaces()
         # Interfaces that went before `load`. None: it is done.
         self._gone_early: set[AttachmentKey] | None = set()
-        # Pods whose interface is gone, but not their object.
-        self._retired: set[PodKey] = set()
+        # Pods whose interface is gone, but not their object, with the addresses that they had.
+        self._retired: dict[PodKey, tuple[Prefix, ...]] = {}
 
     def __len__(self) -> int:
         return len(self._admitted)
@@ -89,11 +87,11 @@ class Admission:
             self.retire(other)
         if former is not None and former.pod != pod.key:
             self._apply(former.pod)
-        if pod.key.namespace not in (_ISOLATED, _OPEN):
+        if pod.key.namespace not in (ISOLATED, OPEN):
             # Its sandbox may be replaced.
             self._enforcement.expect(pod.key)
         self._apply(pod.key)
-        self._retired.discard(pod.key)
+        self._retired.pop(pod.key, None)
         return replaced
 
     async def keep(self, key: AttachmentKey) -> None:
@@ -113,15 +111,15 @@ class Admission:
             return False
         self._apply(admitted.pod)
         if admitted.pod in self._enforcement.world.pods:
-            self._retired.add(admitted.pod)
+            self._retired[admitted.pod] = admitted.addresses
         return True
 
     def stand_in(self, key: PodKey, *, isolated: bool) -> Pod:
         """Replaces a pod until its object comes. No policy of the cluster selects it."""
-        namespace = _ISOLATED if isolated else _OPEN
+        namespace = ISOLATED if isolated else OPEN
         pod = Pod(PodKey(namespace, str(key)), node=self._node)
-        closed = PolicyRef("isolation of", _ISOLATED, "unknown pods")
-        subject = PodGroup(_ISOLATED, EVERYTHING)
+        closed = PolicyRef("isolation of", ISOLATED, "unknown pods")
+        subject = PodGroup(ISOLATED, EVERYTHING)
         self._enforcement.put_policy(
             Policy(closed, Tier.NETWORK_POLICY, subject, ingress=(), egress=())
         )
@@ -134,6 +132,9 @@ class Admission:
         if former is not None and former.node == self._node and former.uid != pod.uid:
             # No event has told the end of the pod that had this name.
             self.remove_pod(pod.key)
+        if lost := self._retired.get(pod.key):
+            # Its status still has them, but the next pod may have them, too.
+            pod = replace(pod, addresses=tuple(each for each in pod.addresses if each not in lost))
         self._enforcement.put_pod(pod)
         # Of the pods that were there at the start, most run already.
         if self._gone_early is None and pod.node == self._node:
@@ -143,7 +144,7 @@ class Admission:
                 # Late events of an earlier pod with this name may have separated them. The uid
                 # alone proves nothing, because tenants can write the one of a static pod.
                 self.admit(key, pod, admitted.addresses)
-        for namespace in (_ISOLATED, _OPEN):
+        for namespace in (ISOLATED, OPEN):
             stand_in = PodKey(namespace, str(pod.key))
             if stand_in in self._enforcement.world.pods:
                 for key, admitted in self._admitted.of(stand_in).items():
@@ -164,13 +165,13 @@ class Admission:
 
     def _named(self, admitted: Admitted) -> Admitted:
         """The pod itself, if its object has come in the meantime. Otherwise the same."""
-        if admitted.pod.namespace not in (_ISOLATED, _OPEN):
+        if admitted.pod.namespace not in (ISOLATED, OPEN):
             return admitted
         namespace, _, name = admitted.pod.name.partition("/")
         pod = self._enforcement.world.pods.get(PodKey(namespace, name))
         if pod is not None:
             return Admitted(pod.key, pod.uid, admitted.addresses, dict(pod.labels))
-        self.stand_in(PodKey(namespace, name), isolated=admitted.pod.namespace == _ISOLATED)
+        self.stand_in(PodKey(namespace, name), isolated=admitted.pod.namespace == ISOLATED)
         return admitted
 
     def remove_pod(self, key: PodKey) -> None:
@@ -178,7 +179,7 @@ class Admission:
 
         Only those that no service has admitted lose them, because no removal would come.
         """
-        self._retired.discard(key)
+        self._retired.pop(key, None)
         for each, admitted in self._admitted.of(key).items():
             if each.network == _FOUND:
                 self._admitted.pop(each)
@@ -203,7 +204,7 @@ class Admission:
             self._enforcement.admit(pod, addresses)
         else:
             self._enforcement.retire(pod)
-            if pod.namespace in (_ISOLATED, _OPEN):
+            if pod.namespace in (ISOLATED, OPEN):
                 self._enforcement.remove_pod(pod)
 
 

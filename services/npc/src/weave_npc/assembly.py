@@ -75,9 +75,7 @@ class PolicyNode:
         self._unknown_pods = UnknownPods(
             self.cluster, self.admission, self.enforcement.world, config.unknown_pods
         )
-        self.exchange = PodExchange(
-            config, self.enforcement, self.cluster.own_pods, self.writer.request
-        )
+        self.exchange = PodExchange(config, self.enforcement, self.cluster, self.writer.request)
         self.drops = Drops(self.enforcement, kernel.drop_log)
         self._is_loaded = False
         # One at a time: each needs memory for two copies of the cluster's facts.
@@ -125,8 +123,11 @@ class PolicyNode:
     ) -> None:
         """Returns when the policies of a pod are in the kernel. Raises NotReady, and Aborted if
         the interface is retired in the meantime."""
-        if not (workload.namespace and workload.name):
-            # No pod of the cluster, so no policy can select it.
+        is_pod = bool(workload.namespace and workload.name)
+        self.exchange.non_pods.admit(key, addresses, is_pod=is_pod)
+        if not is_pod:
+            # No policy can select it, and Deny rules must not take it for an unknown pod.
+            self.exchange.request()
             return
         self.require_policies()
         pod = self.admission.find(workload) or await self._unknown_pods.find(key, workload)
@@ -163,7 +164,7 @@ class PolicyNode:
     async def retire(self, key: AttachmentKey) -> None:
         """Forgets an interface. An unknown one changes nothing."""
         self._unknown_pods.give_up(key)
-        if self.admission.retire(key):
+        if self.admission.retire(key) | self.exchange.non_pods.retire(key):
             self._request()
         # Also for an unknown one: the store may not be read yet, or an earlier removal has failed.
         await self.admission.keep(key)

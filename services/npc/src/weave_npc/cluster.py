@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
 from weave_kubernetes.api import ApiClient, WatchEvent, with_query
 from weave_kubernetes.follower import Codec, Follower
+from weave_kubernetes.freshness import CheckedFollower, Lapse
 from weave_npc import objects
 from weave_npc.admission import Admission
 from weave_npc.config import Config, PodSource
+from weave_npc.core.cluster.early_addresses import EarlyAddresses
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.node_addresses import NodeAddresses
@@ -31,6 +34,8 @@ CLUSTER_POLICIES = "/apis/policy.networking.k8s.io/v1alpha2/clusternetworkpolici
 DEFINITION_LOOK_S = 60.0
 # If the network is broken, no refusal arrives. cni-shim gives the whole admission 10 s.
 FETCH_S = 3.0
+# A broken watch is usually back within this time, and nothing is lost.
+STALE_AFTER_S = 5.0
 
 
 class Kind(Generic[T]):
@@ -99,7 +104,9 @@ class Cluster:
         config: Config,
     ) -> None:
         self.policies = Policies(enforcement, config.staging)
-        self.nodes = NodeAddresses(config, enforcement, on_event)
+        early = EarlyAddresses(enforcement.world, enforcement.put_pod, config.kube_node)
+        self.early_addresses = early
+        self.nodes = NodeAddresses(config, enforcement, on_event, early.look_again)
         self._api = api
         self._enforcement = enforcement
         self._on_event = on_event
@@ -125,10 +132,10 @@ class Cluster:
             NETWORK_POLICIES: (self._policy_kind(), objects.network_policies()),
             CLUSTER_POLICIES: (self._policy_kind(), objects.cluster_policies()),
         }
-        self._followed: dict[str, tuple[Kind[Any], Follower[Any]]] = {}
+        self._followed: dict[str, tuple[Kind[Any], CheckedFollower[Any]]] = {}
         for path, (kind, codec) in kinds.items():
             announced = _Announced(kind, self._tell)
-            self._followed[path] = kind, Follower(api, path, codec, announced, rng)
+            self._followed[path] = kind, CheckedFollower(api, path, codec, announced, rng)
         _, self._pod_follower = self._followed[pods]
 
     async def follow(self) -> None:
@@ -149,10 +156,16 @@ class Cluster:
         paths = (path for path, (kind, _) in self._followed.items() if not kind.is_listed)
         return ", ".join(path.partition("?")[0].rpartition("/")[2] for path in paths)
 
-    async def fetch_pod(self, key: PodKey) -> Pod | None:
-        """Asks the API server for a pod whose event has not come yet. Raises ApiAway.
+    def lapse(self) -> Lapse | None:
+        """Since when changes of any kind may be missing, and why. None: all are followed."""
+        lapses = (follower.lapse for _, follower in self._followed.values())
+        oldest = min(filter(None, lapses), default=None)
+        return oldest if oldest and time.time() - oldest.since_unix_s >= STALE_AFTER_S else None
 
-        None: there is no such pod, or it has ended.
+    async def fetch_pod(self, key: PodKey) -> Pod | None:
+        """Asks the API server for a pod whose event has not come yet.
+
+        None: there is no such pod, or it has ended. Raises ApiAway and ApiRefused.
         """
         # The same selection as that of the watch, which reports the end of the pod.
         selector = f"metadata.name={key.name},{self._pod_selector}"
@@ -181,10 +194,11 @@ class Cluster:
             self._own_pods[pod.key] = None
         else:
             self._own_pods.pop(pod.key, None)
-        self._admission.put_pod(pod)
+        self._admission.put_pod(self.early_addresses.corrected(pod))
 
     def _remove_pod(self, key: PodKey) -> None:
         self._own_pods.pop(key, None)
+        self.early_addresses.forget(key)
         self._admission.remove_pod(key)
 
     def _policy_kind(self) -> Kind[FoundPolicy]:

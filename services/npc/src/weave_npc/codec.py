@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from weave.npc.v1 import npc_pb2 as pb
+from weave_kubernetes.freshness import Lapse
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
@@ -30,6 +31,15 @@ def admission_of(request: pb.AdmitRequest) -> tuple[AttachmentKey, Workload, tup
     if not addresses:
         raise Invalid("the attachment has no address")
     return read_key(request.key), read_workload(request.workload), addresses
+
+
+def stale_message(lapse: Lapse | None) -> pb.GetStatusResponse.Stale | None:
+    """Since when policies are stale, if they are."""
+    if lapse is None:
+        return None
+    return pb.GetStatusResponse.Stale(
+        since_unix_s=lapse.since_unix_s, since=write_time(lapse.since_unix_s), reason=lapse.text
+    )
 
 
 def drop_message(drop: Blocked) -> pb.WatchDropsResponse:

@@ -136,9 +136,9 @@ class Drops:
         for judgement in decide(self._world, drop.flow).judgements:
             if judgement.direction is drop.direction and not judgement.allowed:
                 return self._in_words(drop.flow, judgement)
-        # The policies changed between the packet and its message.
+        # Something changed between the packet and its message.
         connection = explain.flow_text(self._world, drop.flow)
-        reason = f"{drop.direction} denied by a policy that has changed"
+        reason = f"{drop.direction} denied before a policy changed or a pod became known"
         if drop.direction is Direction.INGRESS and is_group(drop.flow.destination):
             reason = "ingress denied for a member of the group; `weave why` names it"
         return Blocked(time.time(), drop.flow, str(drop.direction), connection, reason, "")

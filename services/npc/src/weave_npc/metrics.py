@@ -3,6 +3,7 @@ module only for a scrape."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from itertools import product
 
@@ -10,6 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from weave_kubernetes.freshness import Cause
 from weave_npc.assembly import PolicyNode
 from weave_npc.core.enforcement.compiler import counter_name
 from weave_npc.core.facts import Protocol
@@ -60,6 +62,16 @@ class PolicyCollector(Collector):
         for ref in node.cluster.policies.staged:
             staged.add_metric([str(ref)], node.drops.staged_counts[ref])
         yield staged
+        stale = GaugeMetricFamily(
+            "weavenpc_policies_stale_seconds",
+            "For how long npc has not been able to follow the API server; 0 while it can.",
+            labels=["reason"],
+        )
+        lapse = node.cluster.lapse()
+        for cause in Cause:
+            seconds = time.time() - lapse.since_unix_s if lapse and lapse.cause is cause else 0
+            stale.add_metric([cause], seconds)
+        yield stale
         yield _gauge("weavenpc_ready", "1 while policies apply to new pods.", not node.not_ready())
         yield _gauge(
             "weavenpc_policies", "Policies of the cluster.", len(node.enforcement.world.policies)
@@ -69,7 +81,7 @@ class PolicyCollector(Collector):
             "Policies with problems, which `weave status` describes.",
             len(node.cluster.policies.problems),
         )
-        if node.exchange.remote_pods is not None:
+        if node.exchange.needs_mesh:
             yield _gauge(
                 "weavenpc_foreign_pod_addresses",
                 "Addresses that other nodes publish for their pods and do not own; ignored.",

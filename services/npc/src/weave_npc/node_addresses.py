@@ -60,8 +60,14 @@ class NodeAddresses:
     """Passes nodes on to the enforcement, with the addresses that their objects lack."""
 
     def __init__(
-        self, config: Config, enforcement: Enforcement, on_change: Callable[[], None]
+        self,
+        config: Config,
+        enforcement: Enforcement,
+        on_change: Callable[[], None],
+        on_other_peer: Callable[[str, str], None] = lambda *_: None,
     ) -> None:
+        """`on_other_peer` gets the former and the new peer of a node."""
+        self._on_other_peer = on_other_peer
         self._config = config
         self._enforcement = enforcement
         self._on_change = on_change
@@ -73,15 +79,29 @@ class NodeAddresses:
         self._changed = asyncio.Event()
         # The peers with an overlay address: by their names, and by uid and name of their nodes.
         self._known: dict[str, _Peer] = {}
-        self._of_node: dict[str, _Peer] = {}
+        self._of_node: dict[str, tuple[str, _Peer]] = {}
 
     def put(self, node: Node) -> None:
         """Takes a new or changed node."""
-        peer = self._of_node.get(node.uid) or self._of_node.get(node.name) or _Peer("", "", ())
+        found = self._of_node.get(node.uid) or self._of_node.get(node.name)
+        name, peer = found or ("", _Peer("", "", ()))
         # Pods reach their own node at all its addresses.
         others = host_addresses() if node.name == self._config.kube_node else hosts(peer.underlay)
         overlay = tuple(hosts(peer.overlay))
-        self._enforcement.put_node(replace(node, other_addresses=tuple(others), overlay=overlay))
+        former = self._enforcement.world.nodes.get(node.name, Node(node.name)).peer
+        node = replace(node, other_addresses=tuple(others), overlay=overlay, peer=name)
+        self._enforcement.put_node(node)
+        if name != former:
+            self._on_other_peer(former, name)
+
+    def plain_hosts(self) -> set[str]:
+        """The names of the peers that are not nodes of the cluster."""
+        nodes = self._enforcement.world.nodes
+        return {
+            name
+            for name, peer in self._known.items()
+            if not peer.node_uid and peer.nickname not in nodes
+        }
 
     def load(self) -> None:
         """Takes over what the last npc knew."""
@@ -148,10 +168,13 @@ class NodeAddresses:
     def _use(self, known: Mapping[str, _Peer]) -> None:
         self._known = dict(known)
         # A node that was installed again may have two peers. The last one counts.
-        peers = sorted(known.values(), key=lambda peer: peer.is_reachable)
+        peers = sorted(known.items(), key=lambda each: each[1].is_reachable)
         before = self._of_node
         self._of_node = {
-            key: peer for peer in peers for key in (peer.nickname, peer.node_uid) if key
+            key: (name, peer)
+            for name, peer in peers
+            for key in (peer.nickname, peer.node_uid)
+            if key
         }
         changed = {key for key, _ in before.items() ^ self._of_node.items()}
         for node in list(self._enforcement.world.nodes.values()):

@@ -5,7 +5,8 @@ from __future__ import annotations
 
 import functools
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 from google.protobuf.message import DecodeError
 
@@ -13,6 +14,7 @@ from weave.npc.v1 import documents_pb2 as pb
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, address_from_bytes
+from weave_npc.core.cluster.early_addresses import News
 from weave_npc.core.facts import Labels, NamedPort, Pod, PodKey, Protocol
 from weave_npc.core.sharing import shared_labels
 
@@ -24,6 +26,9 @@ MAX_TEXT_BYTES = 1 << 20
 MAX_PODS = 2048
 # One for each address family.
 _MAX_ADDRESSES = 2
+# The same for a pod with several interfaces, of which only the addresses are read.
+_MAX_EARLY_ADDRESSES = 16
+_MAX_NON_PODS = 512
 _MAX_PORT = 0xFFFF
 _SHARED = 16384
 
@@ -32,7 +37,7 @@ Encoded = dict[PodKey, tuple[Pod, bytes]]
 
 
 def write(
-    node: str, pods: Sequence[Pod], encoded: Encoded | None = None
+    node: str, pods: Sequence[Pod], encoded: Encoded | None = None, non_pods: Sequence[Prefix] = ()
 ) -> tuple[bytes, list[Pod]]:
     """The document, and the pods that are left out because it would be too large with them.
 
@@ -42,9 +47,11 @@ def write(
     parts = _parts(pods, {} if encoded is None else encoded)
     count = len(pods)
     by_size = sorted(range(count), key=lambda index: len(parts[index]))
+    others = [address.to_bytes() for address in non_pods[:_MAX_NON_PODS]]
     while True:
         kept = sorted(by_size[: min(count, MAX_PODS)])
-        text = pb.NodePods(node=node).SerializeToString() + b"".join(parts[i] for i in kept)
+        head = pb.NodePods(node=node, non_pods=others, is_partial=len(kept) < len(pods))
+        text = head.SerializeToString() + b"".join(parts[i] for i in kept)
         if len(text) <= MAX_TEXT_BYTES:
             document = zlib.compress(text)
             if len(document) <= MAX_DOCUMENT_BYTES:
@@ -61,17 +68,10 @@ class Reader:
 
     def read(self, peer: PeerName, document: bytes) -> tuple[str, list[Pod]]:
         """Name of the node, and its pods. Raises Invalid."""
-        unpacker = zlib.decompressobj()
+        message, peer_text = _unpack(document), str(peer)
         try:
-            text = unpacker.decompress(document, MAX_TEXT_BYTES)
-            if not unpacker.eof:
-                raise Invalid(f"the pods of a node take more than {MAX_TEXT_BYTES} bytes")
-            message = pb.NodePods.FromString(text)
-            if len(message.pods) > MAX_PODS:
-                raise Invalid(f"a node has {len(message.pods)} pods, more than {MAX_PODS}")
-            peer_text = str(peer)
             return message.node, [self._pod(each, message.node, peer_text) for each in message.pods]
-        except (zlib.error, DecodeError, ValueError) as error:
+        except ValueError as error:
             raise Invalid(f"the pods of a node cannot be read: {error}") from error
 
     def _pod(self, message: pb.NodePods.Pod, node: str, peer: str) -> Pod:
@@ -84,6 +84,56 @@ class Reader:
             tuple([self._port(each.name, each.protocol, each.number) for each in message.ports]),
             node,
         )
+
+
+def read_non_pods(document: bytes | None) -> tuple[Prefix, ...]:
+    """The addresses that a node has given to something else than a pod."""
+    return tuple(_addresses(_unpack_leniently(document).non_pods[:_MAX_NON_PODS]))
+
+
+def read_news(before: bytes | None, after: bytes | None) -> News:
+    """The addresses that differ between two documents of a node. It reads no labels."""
+    message = _unpack_leniently(after)
+    old, new = (
+        {(pod.namespace, pod.name): pod.addresses[:_MAX_EARLY_ADDRESSES] for pod in each.pods}
+        for each in (_unpack_leniently(before), message)
+    )
+    addresses, lost = {}, {}
+    for name in old | new:
+        had, has = old.get(name, []), new.get(name, [])
+        if had != has:
+            addresses[PodKey(*name)] = tuple(_addresses(has))
+            if has or not message.is_partial:
+                lost[PodKey(*name)] = tuple(_addresses(each for each in had if each not in has))
+    return News(addresses, lost, lambda key, address: address.to_bytes() in new.get(key[:2], ()))
+
+
+def _unpack(document: bytes) -> pb.NodePods:
+    """Raises Invalid."""
+    unpacker = zlib.decompressobj()
+    try:
+        text = unpacker.decompress(document, MAX_TEXT_BYTES)
+        if not unpacker.eof:
+            raise Invalid(f"the pods of a node take more than {MAX_TEXT_BYTES} bytes")
+        message = pb.NodePods.FromString(text)
+    except (zlib.error, DecodeError, ValueError) as error:
+        raise Invalid(f"the pods of a node cannot be read: {error}") from error
+    if len(message.pods) > MAX_PODS:
+        raise Invalid(f"a node has {len(message.pods)} pods, more than {MAX_PODS}")
+    return message
+
+
+def _unpack_leniently(document: bytes | None) -> pb.NodePods:
+    """A missing or unreadable document says nothing about any pod."""
+    with suppress(Invalid):
+        return _unpack(document or b"")
+    return pb.NodePods(is_partial=True)
+
+
+def _addresses(listed: Iterable[bytes]) -> Iterator[Prefix]:
+    for each in listed:
+        with suppress(ValueError):
+            yield Prefix.host(*address_from_bytes(each))
 
 
 def _parts(pods: Sequence[Pod], encoded: Encoded) -> list[bytes]:

@@ -62,7 +62,7 @@ async def preview(
     ]
     notes += [f"{p.policy.ref}: {each}" for p in manifests.policies for each in p.problems]
     facts = dict(world.namespaces), dict(world.nodes), list(world.pods.values())
-    before = list(world.policies.values())
+    before, pod_space = list(world.policies.values()), world.pod_space
     live: Counter[Flow] = Counter()
     for each in running:
         if each.group.is_open:
@@ -76,7 +76,11 @@ async def preview(
             for policy, _ in manifests.policies
             if not delete and not any(worlds[1].members(policy.subject))
         )
-        return compare(worlds, _STEPS), _running(worlds, live)
+        outcome = compare(worlds, _STEPS)
+        # Only running connections have ends whose pods are unknown.
+        for each in worlds:
+            each.pod_space = pod_space
+        return outcome, _running(worlds, live)
 
     # New pods must not wait for it.
     return Preview(said, notes, *await in_thread(work))

@@ -1,4 +1,4 @@
-"""Publishes the pods of this node in the mesh, for nodes that read them there."""
+"""Publishes the pods of this node in the mesh, for the policies of other nodes."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from weave_model.prefix import Prefix
 from weave_npc import pod_documents
 from weave_npc.core.facts import Pod
 from weave_runtime.replication import REPEAT_S, OwnDocument
@@ -30,11 +31,16 @@ class Publisher:
     """Belongs to one event loop. `pods` gives all pods of this node that have addresses."""
 
     def __init__(
-        self, gossip: GossipAsyncStub, node: str, pods: Callable[[], tuple[Pod, ...]]
+        self,
+        gossip: GossipAsyncStub,
+        node: str,
+        pods: Callable[[], tuple[Pod, ...]],
+        non_pods: Callable[[], tuple[Prefix, ...]] = tuple,
     ) -> None:
         self._document = OwnDocument(gossip, pod_documents.TOPIC)
         self._node = node
         self._pods = pods
+        self._non_pods = non_pods
         self._wanted = asyncio.Event()
         self._encoded: pod_documents.Encoded = {}
         self._left_out: list[Pod] = []
@@ -45,20 +51,20 @@ class Publisher:
 
     async def run(self) -> None:
         """Publishes until it is cancelled. Call it once all pods of this node are known."""
-        pods: tuple[Pod, ...] | None = None
-        payload = b""
+        written, payload = None, b""
         while True:
             self._wanted.clear()
-            if (present := self._pods()) != pods:
-                pods, payload = present, self._write(present)
+            pods, _ = present = self._pods(), self._non_pods()
+            if present != written:
+                written, payload = present, self._write(*present)
             is_published = await self._document.publish(payload)
-            pause_s = max(PAUSE_S, _PAUSE_PER_POD_S * len(present))
+            pause_s = max(PAUSE_S, _PAUSE_PER_POD_S * len(pods))
             await asyncio.sleep(pause_s if is_published else _RETRY_S)
             if await is_set_within(self._wanted, REPEAT_S if is_published else 0):
                 await asyncio.sleep(GATHER_S)
 
-    def _write(self, pods: tuple[Pod, ...]) -> bytes:
-        payload, left_out = pod_documents.write(self._node, pods, self._encoded)
+    def _write(self, pods: tuple[Pod, ...], non_pods: tuple[Prefix, ...]) -> bytes:
+        payload, left_out = pod_documents.write(self._node, pods, self._encoded, non_pods)
         if left_out and left_out != self._left_out:
             names = ", ".join(str(pod.key) for pod in left_out[:5])
             log.warning(

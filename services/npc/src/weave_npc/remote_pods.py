@@ -1,4 +1,4 @@
-"""Follows the pods of other nodes in the mesh, instead of at the API server."""
+"""Follows what other nodes publish about their pods, and the ring that says whom to believe."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_model.errors import DomainError, Invalid
 from weave_model.peer import PeerName
-from weave_model.prefix import Family, format_address
+from weave_model.prefix import Family, Prefix, format_address
 from weave_model.ring import RingView
 from weave_npc import pod_documents
 from weave_npc.core.cluster.claims import Claims, Difference, Foreign
+from weave_npc.core.cluster.early_addresses import EarlyAddresses
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod
 from weave_runtime import replication
@@ -43,7 +44,10 @@ class _Document(NamedTuple):
 
 
 class RemotePods:
-    """Passes the pods of other nodes on to the enforcement. Calls `on_event` after each change."""
+    """Passes the pods of other nodes on to the enforcement. Calls `on_event` after each change.
+
+    With `early`, the pods come from the API server, and only their addresses are passed on.
+    """
 
     def __init__(
         self,
@@ -52,7 +56,13 @@ class RemotePods:
         enforcement: Enforcement,
         on_event: Callable[[], None],
         own_node: str,
+        early: EarlyAddresses | None = None,
     ) -> None:
+        self.rings: dict[Family, RingView] = {}
+        # As published: a peer may not own them.
+        self.non_pods: dict[PeerName, tuple[Prefix, ...]] = {}
+        self._early = early
+        self._has_ring = asyncio.Event()
         self._gossip = gossip
         self._ipam = ipam
         self._enforcement = enforcement
@@ -69,8 +79,12 @@ class RemotePods:
         """Follows until it is cancelled. While gossip or ipam is down, the last state stays."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow_ring())
+            if self._early is None:
+                tasks.create_task(self._log_foreign())
+            else:
+                # Only the owner of an address can say that a pod has lost it.
+                await self._has_ring.wait()
             tasks.create_task(self._follow_documents())
-            tasks.create_task(self._log_foreign())
 
     async def synced(self) -> None:
         """Returns when the pods of other nodes are known."""
@@ -91,9 +105,10 @@ class RemotePods:
             async for state in states:
                 for family in state.changed:
                     if (ring := state.items[family]) is not None:
-                        self._apply(self._claims.learn_ring(ring))
+                        self._learn_ring(ring)
                 # Without a ring no pod is believed, so the table must stay as it was found.
                 if state.items:
+                    self._has_ring.set()
                     self._has(_RING)
                 await self._set_unread_aside()
 
@@ -109,6 +124,13 @@ class RemotePods:
                 self._has(_PODS)
                 await self._set_unread_aside()
 
+    def _learn_ring(self, ring: RingView) -> None:
+        self.rings[ring.family] = ring
+        if self._early is None:
+            self._apply(self._claims.learn_ring(ring))
+        else:
+            self._early.learn_ring(ring)
+
     def _hear(self, peer: PeerName, document: _Document | None) -> None:
         known = self._documents.get(peer)
         if document is None:
@@ -118,7 +140,14 @@ class RemotePods:
             return
         else:
             self._documents[peer] = document
-        self._apply(self._claims.hear(peer, document and document.payload))
+        before, after = (each.payload if each else None for each in (known, document))
+        self.non_pods.pop(peer, None)
+        if non_pods := pod_documents.read_non_pods(after):
+            self.non_pods[peer] = non_pods
+        if self._early is None:
+            self._apply(self._claims.hear(peer, after))
+        else:
+            self._early.hear(str(peer), pod_documents.read_news(before, after))
 
     def _apply(self, difference: Difference) -> None:
         for key in difference.went:

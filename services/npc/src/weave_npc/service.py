@@ -64,6 +64,7 @@ class NpcService(NpcServicer):
             ],
             repairs=node.writer.repairs,
             staged_policies=len(node.cluster.policies.staged),
+            stale=codec.stale_message(node.cluster.lapse()),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from weave_kubernetes.api import ApiAway
+from weave_kubernetes.api import ApiAway, ApiRefused
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Aborted, NotReady
 from weave_npc.admission import Admission
@@ -41,6 +41,9 @@ class UnknownPods:
             pod = await self._cluster.fetch_pod(key)
         except ApiAway as error:
             pod, away = None, error
+        except ApiRefused as error:
+            # Not an outage: others can still write policies, which this node would not know.
+            raise NotReady(f"the policies of pod {key} are not known: {error}") from error
         finally:
             is_wanted = interface in self._asked
             self._asked.discard(interface)

@@ -12,7 +12,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import PolicyRef
+from weave_npc.core.policies.policy import Networks, PolicyRef
 from weave_npc.core.verdicts.verdict import Flow
 
 NAMESPACES = ("a", "b", "c")
@@ -20,6 +20,7 @@ NODES = ("n1", "n2")
 PORTS = (80, 81, 82, 5353)
 BLOCKS = ("10.1.0.0/16", "10.1.0.2/31", "0.0.0.0/0", "192.0.2.0/24", "fd00::/64", "::/0")
 OUTSIDE = ("192.0.2.7", "198.51.100.1", "2001:db8::1")
+UNKNOWN = ("10.1.0.9", "fd00::9")
 
 
 def random_cluster(rng: Random) -> Cluster:
@@ -46,6 +47,17 @@ def random_cluster(rng: Random) -> Cluster:
             "metadata": {"name": name},
             "spec": _cluster_policy(rng),
         }
+    return cluster
+
+
+def incomplete_cluster(rng: Random) -> Cluster:
+    """The same with pod ranges, in which pods and a namespace may be unknown."""
+    cluster = random_cluster(rng)
+    # One node is inside, as its overlay address is.
+    blocks = [rng.choice(("10.1.0.0/16", "10.0.0.0/8")), rng.choice(("fd00::/64", "fd00::/8"))]
+    cluster.spaces["pods"] = {"blocks": blocks}
+    if rng.random() < 0.3:
+        cluster.namespaces.pop(rng.choice(NAMESPACES), None)
     return cluster
 
 
@@ -92,7 +104,16 @@ def apply(
         case "cluster_policies", dict():
             world.put_policy(parse_cluster_policy(raw).policy)
         case _:
-            raise AssertionError(f"unexpected event {kind} {name}")
+            assert kind == "spaces", f"unexpected event {kind} {name}"
+            assert raw is not None
+            _put_space(world, Networks(tuple(map(Prefix.parse, raw["blocks"]))))
+
+
+def _put_space(world: World | Enforcement, space: Networks) -> None:
+    if isinstance(world, World):
+        world.pod_space = space
+    else:
+        world.put_pod_space(space)
 
 
 def pod_facts(name: str, raw: Raw) -> Pod:
@@ -116,6 +137,8 @@ def random_flow(rng: Random, cluster: Cluster) -> tuple[str, str, str, int]:
     others = [node["ips"][family] for node in cluster.nodes.values()]
     others += [address for address in OUTSIDE if (":" in address) == bool(family)]
     ends = [rng.choice(pods), rng.choice(pods if rng.random() < 0.7 else others)]
+    if cluster.spaces and rng.random() < 0.4:
+        ends[1] = UNKNOWN[family]
     rng.shuffle(ends)
     if rng.random() < 0.1:
         return ends[0], ends[1], "", 0

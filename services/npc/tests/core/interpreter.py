@@ -88,6 +88,8 @@ def _ask(table: Table, chain: str, flow: Flow, *, to_node: bool) -> bool | None:
 
 def _holds(table: Table, condition: rules.Condition, flow: Flow, *, to_node: bool) -> bool:
     match condition:
+        case rules.AddressIn(end, members, is_negated=True):
+            return not _holds(table, rules.AddressIn(end, members), flow, to_node=to_node)
         case rules.AddressIn(end, members):
             address = flow.source if end is End.SOURCE else flow.destination
             content = table.sets[rules.set_name(members)]

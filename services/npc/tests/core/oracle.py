@@ -25,6 +25,8 @@ class Cluster:
     nodes: dict[str, Raw] = field(default_factory=dict)
     policies: dict[str, Raw] = field(default_factory=dict)
     cluster_policies: dict[str, Raw] = field(default_factory=dict)
+    # At most one: the addresses that pods can get.
+    spaces: dict[str, Raw] = field(default_factory=dict)
 
 
 def allows(
@@ -74,12 +76,9 @@ def coat(cluster: Cluster, pod: Raw, direction: str, spot: Spot, tier: str, belo
     policies.sort(key=lambda p: (p["spec"]["priority"], p["metadata"]["name"]), reverse=True)
     allowed = below
     for policy in policies:
-        if not in_pods_peer(cluster, policy["spec"]["subject"], pod):
-            continue
-        for rule in reversed(policy["spec"].get(direction) or []):
+        for rule in reversed(rules_for(cluster, policy, pod, direction)):
             peers = rule["from" if direction == "ingress" else "to"]
-            known = {"namespaces", "pods", "nodes", "networks"}
-            if any(peer.keys() - known for peer in peers):
+            if is_unreadable(rule):
                 if rule["action"] != "Accept":
                     allowed = False
                 continue
@@ -90,7 +89,53 @@ def coat(cluster: Cluster, pod: Raw, direction: str, spot: Spot, tier: str, belo
                 for candidate in candidates(cluster, spot[0])
             ):
                 allowed = {"Accept": True, "Deny": False, "Pass": below}[rule["action"]]
+            elif could_cover(cluster, pod, rule, direction, spot):
+                if rule["action"] == "Deny":
+                    allowed = False
+                elif rule["action"] == "Pass" and has_denials(cluster, pod, direction):
+                    allowed = allowed and below
     return allowed
+
+
+def rules_for(cluster: Cluster, policy: Raw, pod: Raw, direction: str) -> list[Raw]:
+    """The rules of a ClusterNetworkPolicy that count for a pod."""
+    subject, rules = policy["spec"]["subject"], policy["spec"].get(direction) or []
+    if cluster.spaces and pod["namespace"] not in cluster.namespaces:
+        might = selects(subject.get("pods", {}).get("podSelector"), pod["labels"])
+        return [rule for rule in rules if might and is_denial(rule)]
+    return rules if in_pods_peer(cluster, subject, pod) else []
+
+
+def is_unreadable(rule: Raw) -> bool:
+    known = {"namespaces", "pods", "nodes", "networks"}
+    return any(peer.keys() - known for peer in rule.get("from") or rule["to"])
+
+
+def is_denial(rule: Raw) -> bool:
+    return bool(rule["action"] == "Deny" or (rule["action"] == "Pass" and is_unreadable(rule)))
+
+
+def has_denials(cluster: Cluster, pod: Raw, direction: str) -> bool:
+    policies = cluster.cluster_policies.values()
+    return any(is_denial(r) for p in policies for r in rules_for(cluster, p, pod, direction))
+
+
+def could_cover(cluster: Cluster, pod: Raw, rule: Raw, direction: str, spot: Spot) -> bool:
+    """Whether the pod at the spot is unknown, and one can be made up that the rule is about."""
+    address, protocol, port = spot
+    blocks = [block for space in cluster.spaces.values() for block in space["blocks"]]
+    known = [each for each in cluster.pods.values() if each["namespace"] in cluster.namespaces]
+    if not any(within(address, block) for block in blocks) or any(
+        address in each["ips"] for each in (*known, *cluster.nodes.values())
+    ):
+        return False
+    names = [each.get("destinationNamedPort") for each in rule.get("protocols", [])]
+    ports = [{"name": name, "protocol": protocol, "containerPort": port} for name in names]
+    made_up = {"ports": ports if protocol else []}
+    return has_protocol(rule.get("protocols"), pod, made_up, direction, spot) and any(
+        peer.keys() & {"pods", "namespaces"} or is_cluster_peer(cluster, peer, address, None)
+        for peer in rule.get("from") or rule["to"]
+    )
 
 
 def candidates(cluster: Cluster, address: str) -> Iterable[Raw | None]:

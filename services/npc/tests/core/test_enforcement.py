@@ -11,11 +11,12 @@ from services.npc.tests.core.clusters import (
     apply,
     as_flow,
     events,
+    incomplete_cluster,
     random_cluster,
     random_flow,
 )
 from services.npc.tests.core.interpreter import carry_out, empty, passes
-from services.npc.tests.core.oracle import Cluster, allows
+from services.npc.tests.core.oracle import Cluster, allows, is_denial
 from tests.tiers import all_at_night
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -40,7 +41,7 @@ def test_table_after_random_changes_judges_as_the_oracle(batch: int) -> None:
     for number in range(CLUSTERS):
         if number % CLUSTERS_PER_NODE == 0:
             enforcement, cluster, table = Enforcement(), Cluster(), empty()
-        before, cluster = cluster, random_cluster(rng)
+        before, cluster = cluster, (incomplete_cluster if batch % 2 else random_cluster)(rng)
         for kind, name, raw in events(rng, before, cluster):
             if kind == "pods" and name in before.pods and before.pods[name]["node"] == NODE:
                 enforcement.retire(PodKey(before.pods[name]["namespace"], name))
@@ -191,3 +192,23 @@ def test_label_concerns_connections_when_a_policy_of_a_local_pod_asks_for_it() -
         doubtful[role] = enforcement.take_doubtful()
 
     assert doubtful == {"client-of-remote": set(), "client-of-local": {client}, "": {client}}
+
+
+def test_pod_ranges_change_nothing_without_deny_rules() -> None:
+    rng = Random(3)
+    for _ in range(50):
+        cluster, tables = incomplete_cluster(rng), []
+        for policy in cluster.cluster_policies.values():
+            for direction in policy["spec"].keys() & {"ingress", "egress"}:
+                rules = policy["spec"][direction]
+                rules[:] = [rule for rule in rules if not is_denial(rule)]
+        for left_out in ("", "spaces"):
+            enforcement = Enforcement()
+            for kind, name, raw in events(rng, Cluster(), cluster):
+                if kind != left_out:
+                    apply(enforcement, kind, name, raw, Cluster())
+            for key, pod in list(enforcement.world.pods.items()):
+                enforcement.admit(key, pod.addresses)
+            tables.append(carry_out(empty(), enforcement.take_change()))
+
+        assert tables[0] == tables[1]

@@ -90,19 +90,31 @@ class NodePods(_message.Message):
 
     NODE_FIELD_NUMBER: _builtins.int
     PODS_FIELD_NUMBER: _builtins.int
+    NON_PODS_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """Name of the Node in the Kubernetes cluster."""
+    is_partial: _builtins.bool
+    """Some pods did not fit. So a pod that is missing may still have its addresses."""
     @_builtins.property
     def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodePods.Pod]: ...
+    @_builtins.property
+    def non_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Addresses of the node's attachments that are not pods, 4 or 16 bytes each. Deny rules do not take
+        them for unknown pods. Readers use the first 512, and only those in the writer's blocks.
+        """
+
     def __init__(
         self,
         *,
         node: _builtins.str = ...,
         pods: _abc.Iterable[Global___NodePods.Pod] | None = ...,
+        non_pods: _abc.Iterable[_builtins.bytes] | None = ...,
+        is_partial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "pods", b"pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -166,6 +166,34 @@ class GetStatusResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Stale(_message.Message):
+        """npc cannot follow the API server. The last known policies stay in force."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+        SINCE_FIELD_NUMBER: _builtins.int
+        REASON_FIELD_NUMBER: _builtins.int
+        since_unix_s: _builtins.float
+        """Later changes of policies, pods, namespaces or nodes may be missing."""
+        since: _builtins.str
+        """The same as RFC 3339 text, or empty."""
+        reason: _builtins.str
+        """The latest error."""
+        def __init__(
+            self,
+            *,
+            since_unix_s: _builtins.float = ...,
+            since: _builtins.str = ...,
+            reason: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["reason", b"reason", "since", b"since", "since_unix_s", b"since_unix_s"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     READY_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
@@ -173,6 +201,7 @@ class GetStatusResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _builtins.int
     REPAIRS_FIELD_NUMBER: _builtins.int
     STAGED_POLICIES_FIELD_NUMBER: _builtins.int
+    STALE_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     reason: _builtins.str
@@ -185,6 +214,10 @@ class GetStatusResponse(_message.Message):
     """Policies that only report what they would block; they are among `policies`."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Problem]: ...
+    @_builtins.property
+    def stale(self) -> Global___GetStatusResponse.Stale:
+        """Absent while the policies are current. It has no effect on `ready`."""
+
     @_builtins.property
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
@@ -199,11 +232,12 @@ class GetStatusResponse(_message.Message):
         problems: _abc.Iterable[Global___GetStatusResponse.Problem] | None = ...,
         repairs: _builtins.int = ...,
         staged_policies: _builtins.int = ...,
+        stale: Global___GetStatusResponse.Stale | None = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["stale", b"stale"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

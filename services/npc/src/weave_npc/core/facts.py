@@ -15,6 +15,9 @@ from weave_model.prefix import Prefix
 
 Labels = Mapping[str, str]
 
+# No namespace has one of these names. Local pods without an object are in them.
+ISOLATED, OPEN = "(isolated)", "(open)"
+
 
 class Protocol(enum.StrEnum):
     """The protocols that have ports, as Kubernetes names them."""
@@ -81,6 +84,8 @@ class Node:
     other_addresses: tuple[Prefix, ...] = ()
     overlay: tuple[Prefix, ...] = ()
     uid: str = ""
+    # The name of its peer in the mesh; empty: unknown.
+    peer: str = ""
 
     def has(self, address: Prefix) -> bool:
         """Whether the host itself has this address."""

@@ -66,8 +66,9 @@ def rule_expressions(rule: Rule) -> bytes:
 def condition_expressions(condition: Condition) -> bytes:
     """One condition; the packet leaves the rule where it does not hold."""
     match condition:
-        case AddressIn(end, members):
-            return is_in([end], members.family, set_name(members))
+        case AddressIn(end, members, is_negated):
+            address = _is_family(members.family) + _address(end, members.family, 0)
+            return address + _lookup(set_name(members), is_negated=is_negated)
         case PortIn(members):
             return is_in([End.DESTINATION], members.family, set_name(members), with_port=True)
         case ServiceIn(members):
@@ -266,11 +267,11 @@ def _compare(operation: int, value: bytes) -> bytes:
     return expression("cmp", big(1, 1), big(2, operation), _data(3, value))
 
 
-def _lookup(name: str, *, verdicts: bool = False) -> bytes:
+def _lookup(name: str, *, verdicts: bool = False, is_negated: bool = False) -> bytes:
     parts = [wire.text(1, name), big(2, 1)]
     if verdicts:
         parts.append(big(3, 0))
-    return expression("lookup", *parts, big(5, 0))
+    return expression("lookup", *parts, big(5, int(is_negated)))
 
 
 def _data(kind: int, value: bytes) -> bytes:

@@ -8,8 +8,15 @@ from typing import Self
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.membership import Membership, Move
 from weave_npc.core.cluster.overlay_addresses import OverlayAddresses
-from weave_npc.core.facts import Labels, Namespace, Node, Pod, PodKey
-from weave_npc.core.policies.policy import PodGroup, Policy, PolicyRef, pod_groups
+from weave_npc.core.facts import ISOLATED, OPEN, Labels, Namespace, Node, Pod, PodKey
+from weave_npc.core.policies.policy import (
+    Direction,
+    Networks,
+    PodGroup,
+    Policy,
+    PolicyRef,
+    pod_groups,
+)
 
 
 class World:
@@ -20,6 +27,10 @@ class World:
         # NetworkPolicies also judge the connections of a pod to its own node.
         self.strict_node_egress = strict_node_egress
         self.overlay = OverlayAddresses()
+        # The addresses that new pods can get. Without any, the facts count as complete.
+        self.pod_space = Networks(())
+        # The policies with a Deny rule.
+        self.denying: dict[PolicyRef, Policy] = {}
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
         self._membership = Membership()
@@ -84,6 +95,8 @@ class World:
         self._membership.use(pod_groups(policy))
         self.remove_policy(policy.ref)
         self.policies[policy.ref] = policy
+        if any(map(policy.denies, Direction)):
+            self.denying[policy.ref] = policy
         self._by_subject[policy.subject] = (*self._having(policy.subject), policy.ref)
 
     def remove_policy(self, ref: PolicyRef) -> None:
@@ -91,6 +104,7 @@ class World:
         policy = self.policies.pop(ref, None)
         if policy is None:
             return
+        self.denying.pop(ref, None)
         others = tuple(each for each in self._having(policy.subject) if each != ref)
         if others:
             self._by_subject[policy.subject] = others
@@ -113,6 +127,20 @@ class World:
         when an address moves."""
         keys = reversed(self._at_address.get(address, ()))
         return [self._membership.pods[key] for key in keys]
+
+    def is_unknown(self, address: Prefix) -> bool:
+        """Whether any pod could have an address: neither a node nor a pod of a known namespace
+        has it."""
+        return (
+            self.pod_space.contains(address)
+            and not any(pod.key.namespace in self.namespaces for pod in self.pods_at(address))
+            and not any(address in (*n.addresses, *n.overlay) for n in self.nodes.values())
+        )
+
+    def lacks_namespace(self, pod: PodKey) -> bool:
+        """Whether the object of a pod has come before that of its namespace."""
+        is_missing = pod.namespace not in self.namespaces and pod.namespace not in (ISOLATED, OPEN)
+        return is_missing and bool(self.pod_space.blocks)
 
     def keep(self, group: PodGroup) -> None:
         """Keeps the members of a group up to date, also without a policy that names it."""
@@ -144,13 +172,19 @@ class World:
     def selecting(self, pod: PodKey, *, staged: bool = False) -> list[Policy]:
         """The policies that select a pod, in the order in which they are asked.
 
-        Staged ones are among them only if they are asked for.
+        Staged ones are among them only if they are asked for. While the namespace is not known,
+        the Deny rules of all policies that might select the pod apply.
         """
-        policies = (
+        policies = [
             self.policies[ref]
             for group in self._membership.groups_of(pod)
             for ref in self._having(group)
-        )
+        ]
+        if self.lacks_namespace(pod) and pod in self.pods:
+            labels = self.pods[pod].labels
+            policies += (
+                p.presumed() for p in self.denying.values() if p.subject.pods.matches(labels)
+            )
         wanted = (policy for policy in policies if staged or not policy.is_staged)
         return sorted(wanted, key=lambda policy: policy.order)
 

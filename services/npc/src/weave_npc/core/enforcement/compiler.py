@@ -12,11 +12,13 @@ pod's *profile*:
 
 Pods that the same policies select share a profile. No chain leads from one direction to the other.
 With each new rule the kernel checks all paths through the table, and there would be too many.
+
+A Deny rule about pods gets a second rule for addresses whose pod is unknown; see `verdict`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, coalesce
@@ -45,7 +47,9 @@ from weave_npc.core.enforcement.rules import (
     jump,
     short_name,
 )
+from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.policy import (
+    ALL_PODS,
     Action,
     Direction,
     Networks,
@@ -59,6 +63,7 @@ from weave_npc.core.policies.policy import (
     Tier,
 )
 from weave_npc.core.policies.policy import Rule as PolicyRule
+from weave_npc.core.selector import EVERYTHING
 
 # Chains that are always there.
 LOST = "lost"
@@ -90,7 +95,7 @@ class Compiler:
     def __init__(self, world: World | None = None) -> None:
         self._world = world or World()
         self._compiled: dict[PolicyRef, dict[Side, tuple[Rule, Chain]]] = {}
-        self._profiles: dict[tuple[Side, tuple[PolicyRef, ...]], tuple[str, Chains]] = {}
+        self._profiles: dict[Hashable, tuple[str, Chains]] = {}
 
     def forget(self, ref: PolicyRef) -> None:
         """A policy has changed, or is gone."""
@@ -102,7 +107,7 @@ class Compiler:
 
         `policies` are in the order in which they are asked.
         """
-        asked = side, tuple(policy.ref for policy in policies)
+        asked = side, tuple((policy.ref, policy.is_presumed) for policy in policies)
         if asked not in self._profiles:
             if len(self._profiles) >= _KNOWN_PROFILES:
                 self._profiles.clear()
@@ -119,15 +124,16 @@ class Compiler:
             list(map(self._world.overlay.for_packets, tier)) for tier in (admin, baseline)
         )
         sees_node = any(map(judges_own_node, concerned))
+        denies = any(policy.denies(side.direction) for policy in concerned)
+        tiers = _ClusterTiers(side, self._world.pod_space if denies else Networks(()), chains)
         if isolating:
             second = self._isolation(isolating, side, chains, sees_node=sees_node)
         else:
-            second = (*_cluster_rules(baseline, side, ACCEPT), Rule((), ACCEPT))
+            second = tiers.chain(baseline, ACCEPT)
         if not admin:
             return _add(chains, side, second), chains
         following = goto(_add(chains, side, second))
-        first = (*_cluster_rules(admin, side, following), Rule((), following))
-        return _add(chains, side, first), chains
+        return _add(chains, side, tiers.chain(admin, following)), chains
 
     def _isolation(
         self, policies: Iterable[Policy], side: Side, chains: Chains, *, sees_node: bool
@@ -183,22 +189,84 @@ def judges_own_node(policy: Policy, *, is_strict: bool = False) -> bool:
     )
 
 
-def _cluster_rules(policies: Iterable[Policy], side: Side, following: Verdict) -> Iterator[Rule]:
-    """The rules of a tier of ClusterNetworkPolicies, in order; Pass leads to what follows."""
-    verdicts = {
-        Action.ACCEPT: ACCEPT,
-        Action.DENY: goto(DROPPED[side.direction]),
-        Action.PASS: following,
-    }
-    for policy in policies:
-        for rule in policy.rules(side.direction) or ():
-            counter = counter_name(policy.ref) if rule.action is Action.ACCEPT else ""
-            for conditions in _conditions(rule, side, policy.subject):
-                yield Rule(conditions, verdicts[rule.action], counter)
+class _ClusterTiers(NamedTuple):
+    """Compiles the tiers of ClusterNetworkPolicies. Unknown pods are in `pod_space`."""
+
+    side: Side
+    pod_space: Networks
+    chains: Chains
+
+    def chain(self, policies: Iterable[Policy], following: Verdict) -> Chain:
+        """The rules of one tier, in order. Pass and the last rule lead to what follows."""
+        listed = [(p, rule) for p in policies for rule in p.rules(self.side.direction) or ()]
+        return tuple(self._rules(listed, ACCEPT, following))
+
+    def _rules(
+        self, listed: Sequence[tuple[Policy, PolicyRule]], accepted: Verdict, following: Verdict
+    ) -> Iterator[Rule]:
+        verdicts = {
+            Action.ACCEPT: accepted,
+            Action.DENY: goto(DROPPED[self.side.direction]),
+            Action.PASS: following,
+        }
+        for number, (policy, rule) in enumerate(listed, 1):
+            subject = None if policy.is_presumed else policy.subject
+            counts = rule.action is Action.ACCEPT and accepted == ACCEPT
+            counter = counter_name(policy.ref) if counts else ""
+            verdict = verdicts[rule.action]
+            yield from (
+                Rule(each, verdict, counter) for each in _conditions(rule, self.side, subject)
+            )
+            if rule.action is Action.ACCEPT or not (unknown := self._if_unknown(rule, subject)):
+                continue
+            if rule.action is Action.PASS:
+                rest = listed[number:]
+                if accepted == following or not any(_accepts_addresses(r) for _, r in rest):
+                    continue
+                # Both must allow it: the rest of this tier, and what follows.
+                both = tuple(self._rules(rest, following, following))
+                verdict = goto(_add(self.chains, self.side, both))
+            yield from (Rule(conditions, verdict) for conditions in unknown)
+        yield Rule((), following)
+
+    def _if_unknown(
+        self, rule: PolicyRule, subject: PodGroup | None
+    ) -> list[tuple[Condition, ...]]:
+        """Where a rule might match an unknown pod, although `_conditions` do not hold."""
+        end, found = _FAR_END[self.side.direction], []
+        for family in _families(self.pod_space, self.side):
+            is_unknown = (
+                AddressIn(end, BlockSet(_of_family(self.pod_space.blocks, family), family)),
+                AddressIn(end, PodSet(ALL_PODS, family), is_negated=True),
+                AddressIn(end, NodeSet(EVERYTHING, family), is_negated=True),
+            )
+            side = Side(self.side.direction, (family,))
+            if (widened := _for_any_pod(rule, side.direction)) is not None:
+                found += [(*is_unknown, *each) for each in _conditions(widened, side, subject)]
+        return found
 
 
-def _conditions(rule: PolicyRule, side: Side, subject: PodGroup) -> Iterator[tuple[Condition, ...]]:
-    """The combinations of peer and port of which one must hold."""
+def _for_any_pod(rule: PolicyRule, direction: Direction) -> PolicyRule | None:
+    """The rule without what it asks of the pod at the other end. None: it asks nothing."""
+    selects = any(isinstance(peer, PodGroup) for peer in rule.peers or ())
+    names = direction is Direction.EGRESS and any(isinstance(p, PortName) for p in rule.ports or ())
+    if not (selects or names):
+        return None
+    ports = tuple(map(PortRange, Protocol)) if names else rule.ports
+    return PolicyRule(rule.action, None if selects else rule.peers, ports)
+
+
+def _accepts_addresses(rule: PolicyRule) -> bool:
+    """Whether a rule can accept an address without a pod or node."""
+    return rule.action is Action.ACCEPT and (
+        rule.peers is None or any(isinstance(peer, Networks) for peer in rule.peers)
+    )
+
+
+def _conditions(
+    rule: PolicyRule, side: Side, subject: PodGroup | None
+) -> Iterator[tuple[Condition, ...]]:
+    """The combinations of peer and port of which one must hold. No subject: it may be any pod."""
     listed: Sequence[tuple[Condition, ...]] = [()]
     names: list[PortName] = []
     if rule.ports is not None:
@@ -225,7 +293,7 @@ def _ports(ranges: Iterable[PortRange]) -> Iterator[tuple[Condition, ...]]:
 
 
 def _named_port(
-    peer: Peer | None, port: PortName, side: Side, subject: PodGroup
+    peer: Peer | None, port: PortName, side: Side, subject: PodGroup | None
 ) -> Iterator[tuple[Condition, ...]]:
     """Destinations define a named port. For ingress they are the pods that the policy selects."""
     direction = side.direction

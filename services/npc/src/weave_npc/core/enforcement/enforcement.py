@@ -22,7 +22,7 @@ from weave_npc.core.enforcement.members import MemberSets
 from weave_npc.core.enforcement.rules import NamedSet, SetElement, set_name
 from weave_npc.core.enforcement.table import Change, Element, SetContent, Table
 from weave_npc.core.facts import Namespace, Node, Pod, PodKey
-from weave_npc.core.policies.policy import Direction, PodGroup, Policy, PolicyRef
+from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef
 
 
 class Enforcement:
@@ -70,11 +70,20 @@ class Enforcement:
 
     def put_namespace(self, namespace: Namespace) -> None:
         """Adds or replaces a namespace."""
+        if namespace.name not in self.world.namespaces:
+            self._touch_namespace(namespace.name)
         self._follow(self.world.put_namespace(namespace))
 
     def remove_namespace(self, name: str) -> None:
         """Removes a namespace."""
+        self._touch_namespace(name)
         self._follow(self.world.remove_namespace(name))
+
+    def put_pod_space(self, space: Networks) -> None:
+        """Replaces the addresses that new pods can get."""
+        is_other, self.world.pod_space = space != self.world.pod_space, space
+        if is_other and self.world.denying:
+            self._compile_again()
 
     def put_node(self, node: Node) -> None:
         """Adds or replaces a node."""
@@ -247,16 +256,27 @@ class Enforcement:
 
     def _follow_node(self, before: Node | None, after: Node | None) -> None:
         if before != after:
-            self._note(self._sets.move_node(before, after))
+            elements = list(self._sets.move_node(before, after))
+            self._note(elements)
+            self._doubtful.update(each for _, each, _ in elements if isinstance(each, Prefix))
         if known_as(before) != known_as(after):
             # Any set of blocks may have other addresses now.
-            self._compiler = Compiler(self.world)
-            self._stale |= dict.fromkeys(self._admitted | self._expected)
+            self._compile_again()
+
+    def _compile_again(self) -> None:
+        self._compiler = Compiler(self.world)
+        self._stale |= dict.fromkeys(self._admitted | self._expected)
 
     def _touch(self, subject: PodGroup) -> None:
         members = self.world.members(subject)
         local = self._admitted | self._expected
-        self._stale |= dict.fromkeys(key for key in local if key in members)
+        might_select = self.world.lacks_namespace
+        self._stale |= dict.fromkeys(key for key in local if key in members or might_select(key))
+
+    def _touch_namespace(self, name: str) -> None:
+        if self.world.denying:
+            local = self._admitted | self._expected
+            self._stale |= dict.fromkeys(key for key in local if key.namespace == name)
 
     def _is_local(self, key: PodKey) -> bool:
         return key in self._admitted or key in self._expected

@@ -97,10 +97,11 @@ SetElement = Prefix | PortElement | Service
 
 @dataclass(frozen=True, slots=True)
 class AddressIn:
-    """One end of the connection is in a set of addresses or blocks."""
+    """One end of the connection is in a set of addresses or blocks, or is not in it."""
 
     end: End
     members: PodSet | BlockSet | NodeSet
+    is_negated: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,8 +229,9 @@ def rule_text(rule: Rule) -> str:
 def condition_text(condition: Condition) -> str:
     """One condition as nft reads and lists it."""
     match condition:
-        case AddressIn(end, members):
-            return f"{_HEADER[members.family]} {end} @{set_name(members)}"
+        case AddressIn(end, members, is_negated):
+            operator = "!= " if is_negated else ""
+            return f"{_HEADER[members.family]} {end} {operator}@{set_name(members)}"
         case PortIn(members):
             header = _HEADER[members.family]
             return f"{header} daddr . meta l4proto . th dport @{set_name(members)}"

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Self
 
 from weave_model.prefix import Prefix, subtract
 from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.selector import Selector
+from weave_npc.core.selector import EVERYTHING, Selector
 
 
 class Direction(enum.StrEnum):
@@ -55,6 +55,10 @@ class PodGroup:
 
     def __hash__(self) -> int:
         return self._hash
+
+
+# It lacks pods whose namespace is not known.
+ALL_PODS = PodGroup(EVERYTHING, EVERYTHING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,10 +174,29 @@ class Policy:
     priority: int = 0
     # It reports what it would block, and blocks nothing.
     is_staged: bool = False
+    # It is asked for a pod that it may not select at all, see `presumed`.
+    is_presumed: bool = False
 
     def rules(self, direction: Direction) -> tuple[Rule, ...] | None:
         """The rules for one direction."""
         return self.ingress if direction is Direction.INGRESS else self.egress
+
+    def denies(self, direction: Direction) -> bool:
+        """Whether it has a Deny rule for a direction."""
+        return any(rule.action is Action.DENY for rule in self.rules(direction) or ())
+
+    def presumed(self) -> Policy:
+        """The policy for a pod that it might select: only Deny rules match. All keep their
+        numbers."""
+        ingress, egress = (
+            tuple(
+                rule if rule.action is Action.DENY else replace(rule, peers=())
+                for rule in self.rules(direction) or ()
+            )
+            or None
+            for direction in Direction
+        )
+        return replace(self, ingress=ingress, egress=egress, is_presumed=True)
 
     @property
     def order(self) -> tuple[int, int, PolicyRef]:

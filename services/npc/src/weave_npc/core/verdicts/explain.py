@@ -21,6 +21,7 @@ from weave_npc.core.selector import Selector
 from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, matches_peer, matches_port
 
 _SELECTS = {Direction.INGRESS: "destination", Direction.EGRESS: "source"}
+_FAR_END = {Direction.INGRESS: "source", Direction.EGRESS: "destination"}
 
 
 class NearMiss(NamedTuple):
@@ -65,6 +66,9 @@ def judgement_text(judgement: Judgement) -> str:
     match judgement.reason:
         case Reason.RULE:
             return f"{where} by rule {judgement.rule} of {listed}"
+        case Reason.UNKNOWN_POD:
+            unknown = f"no pod is known at the {_FAR_END[judgement.direction]} yet"
+            return f"{where} by rule {judgement.rule} of {listed}, because {unknown}"
         case Reason.DEFAULT_DENY:
             chosen = _SELECTS[judgement.direction]
             return f"{where}: {listed} selects the {chosen}, and no rule allows it"
@@ -117,6 +121,8 @@ class _Question(NamedTuple):
     def _reasons_against_peer(self, peer: Peer) -> list[str]:
         match peer:
             case PodGroup(namespaces, pods):
+                if self.candidate is None and self.world.is_unknown(self.far):
+                    return ["it allows pods, and no pod is known at the other end yet"]
                 if self.candidate is None:
                     return ["it allows pods, and the other end is not a pod"]
                 return self._reasons_against_pod(namespaces, pods, self.candidate)

@@ -11,6 +11,9 @@ Each direction goes through the tiers in order, and the first answer counts:
 | none           | allowed                                                                       |
 
 Addresses are those after the translation of Services.
+
+An address whose pod is unknown matches each Deny rule that some pod could match. If it could match
+a Pass rule, and the pod has Deny rules, later Accept rules of the tier count as Pass.
 """
 
 from __future__ import annotations
@@ -54,6 +57,7 @@ class Reason(enum.Enum):
     """Why one direction was allowed or denied."""
 
     RULE = "a rule matches"
+    UNKNOWN_POD = "a Deny rule might match, and the pod at the other end is unknown"
     DEFAULT_DENY = "policies select the pod and no rule allows it"
     OWN_NODE = "a pod and its own node always reach each other"
     SAME_POD = "a pod always reaches itself"
@@ -135,7 +139,8 @@ def judge_by(
     if from_own_node and direction is Direction.INGRESS:
         # The kubelet probes its pods; such packets meet no policy at all.
         return Judgement(direction, allowed=True, reason=Reason.OWN_NODE)
-    matches = _Matcher(world, pod, direction, far, flow)
+    doubts = any(policy.denies(direction) for policy in policies) and world.is_unknown(far)
+    matches = _Matcher(world, pod, direction, far, flow, doubts)
 
     if answer := _first_match(_of_tier(policies, Tier.ADMIN), matches):
         return answer
@@ -162,11 +167,31 @@ class _Matcher:
     direction: Direction
     far: Prefix
     flow: Flow
+    # The pod at `far` is unknown, and there are Deny rules.
+    doubts: bool
 
     def __call__(self, rule: Rule) -> bool:
         """Whether the rule is about this flow."""
         candidates: Iterable[Pod | None] = self.world.pods_at(self.far) or (None,)
         return any(self._matches(rule, candidate) for candidate in candidates)
+
+    def might(self, rule: Rule) -> bool:
+        """Whether the rule would be about this flow for some pod at an unknown address."""
+        if not self.doubts:
+            return False
+        # That pod could have given any port a name.
+        could_name = (
+            self.direction is Direction.EGRESS
+            and self.flow.protocol is not None
+            and any(isinstance(each, PortName) for each in rule.ports or ())
+        )
+        is_named_here = self.direction is Direction.INGRESS and not self.flow.member
+        if not (could_name or matches_port(rule, self.flow, self.pod if is_named_here else None)):
+            return False
+        return rule.peers is None or any(
+            isinstance(peer, PodGroup) or matches_peer(self.world, peer, self.far, None)
+            for peer in rule.peers
+        )
 
     def _matches(self, rule: Rule, candidate: Pod | None) -> bool:
         destination = self.pod if self.direction is Direction.INGRESS else candidate
@@ -209,14 +234,19 @@ def matches_port(rule: Rule, flow: Flow, destination: Pod | None) -> bool:
 
 def _first_match(policies: Sequence[Policy], matches: _Matcher) -> Judgement | None:
     """The answer of the first rule that matches; None where it passes or none matches."""
+    direction, might_have_passed = matches.direction, False
     for policy in policies:
-        for number, rule in enumerate(policy.rules(matches.direction) or (), 1):
+        for number, rule in enumerate(policy.rules(direction) or (), 1):
             if not matches(rule):
+                if rule.action is Action.DENY and matches.might(rule):
+                    return Judgement(direction, False, Reason.UNKNOWN_POD, (policy.ref,), number)
+                if rule.action is Action.PASS and policy.tier is Tier.ADMIN:
+                    might_have_passed |= matches.might(rule)
                 continue
-            if rule.action is Action.PASS:
+            if rule.action is Action.PASS or (might_have_passed and rule.action is Action.ACCEPT):
                 return None
             allowed = rule.action is Action.ACCEPT
-            return Judgement(matches.direction, allowed, Reason.RULE, (policy.ref,), number)
+            return Judgement(direction, allowed, Reason.RULE, (policy.ref,), number)
     return None
 
 

@@ -1,0 +1,177 @@
+"""With pods from the API server, the mesh says sooner which addresses they have."""
+
+from __future__ import annotations
+
+import zlib
+
+import pytest
+
+from weave.npc.v1 import documents_pb2 as pb
+from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
+from weave_model.ring import OwnedBlock, RingView
+from weave_npc import pod_documents
+from weave_npc.core.cluster.early_addresses import EarlyAddresses
+from weave_npc.core.cluster.world import World
+from weave_npc.core.facts import Node, Pod, PodKey
+
+A, B = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")
+LOW, HIGH = Prefix.parse("10.32.0.0/13"), Prefix.parse("10.40.0.0/13")
+RING = RingView(Prefix.parse("10.32.0.0/12"), (OwnedBlock(LOW, A), OwnedBlock(HIGH, B)))
+ONE, TWO, AT_B = map(Prefix.parse, ("10.32.0.1", "10.32.0.2", "10.40.0.1"))
+
+
+def pod(name, *addresses, app="web", uid=""):
+    return Pod(PodKey("shop", name), {"app": app}, addresses, node="a", uid=uid)
+
+
+class Reader:
+    """A third node. The peer A is the node a, and B is b."""
+
+    def __init__(self):
+        self.world = World()
+        self.early = EarlyAddresses(self.world, self.world.put_pod, "c")
+        self.early.learn_ring(RING)
+        self.world.put_node(Node("a", peer=str(A)))
+        self.world.put_node(Node("b", peer=str(B)))
+        self._documents = {}
+
+    def api(self, item):
+        self.world.put_pod(self.early.corrected(item))
+
+    def mesh(self, peer, *pods):
+        self.document(peer, pod_documents.write("a", pods)[0])
+
+    def document(self, peer, document):
+        self.early.hear(str(peer), pod_documents.read_news(self._documents.get(peer), document))
+        self._documents[peer] = document
+
+    def addresses(self):
+        return {key.name: each.addresses for key, each in self.world.pods.items()}
+
+
+@pytest.fixture
+def reader():
+    return Reader()
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_pod_has_its_address_before_its_status_and_keeps_its_labels(reader, order):
+    steps = [lambda: reader.api(pod("web")), lambda: reader.mesh(A, pod("web", ONE, app="admin"))]
+
+    for step in steps[::order]:
+        step()
+
+    assert list(reader.world.pods.values()) == [pod("web", ONE)]
+
+
+def test_node_cannot_invent_a_pod(reader):
+    reader.mesh(A, pod("web", ONE))
+
+    assert reader.addresses() == {}
+
+
+@pytest.mark.parametrize(("peer", "address"), [(B, AT_B), (B, ONE), (A, AT_B)])
+def test_address_counts_only_from_the_node_that_has_both(reader, peer, address):
+    reader.api(pod("web"))
+
+    reader.mesh(peer, pod("web", address))
+
+    assert reader.addresses() == {"web": ()}
+
+
+def test_node_cannot_take_an_address_from_a_pod_of_another_node(reader):
+    reader.api(pod("web", ONE))
+    reader.api(pod("other"))
+
+    reader.mesh(B, pod("web", ONE))
+    reader.mesh(B, pod("other", ONE))
+
+    assert reader.addresses() == {"web": (ONE,), "other": ()}
+
+
+def test_address_counts_once_the_ring_and_the_peer_of_the_node_are_known(reader):
+    reader.world.put_node(Node("a"))
+    reader.api(pod("web"))
+    reader.mesh(A, pod("web", ONE, AT_B))
+
+    reader.world.put_node(Node("a", peer=str(A)))
+    reader.early.look_again(str(A))
+    first = reader.addresses()
+    reader.early.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, A),)))
+
+    assert (first, reader.addresses()) == ({"web": (ONE,)}, {"web": (ONE, AT_B)})
+
+
+def test_pod_loses_its_address_at_the_del_although_its_status_has_it(reader):
+    reader.api(pod("web", ONE))
+    reader.mesh(A, pod("web", ONE))
+
+    reader.mesh(A)
+    reader.api(pod("web", ONE))
+
+    assert reader.addresses() == {"web": ()}
+
+
+def test_reused_address_belongs_to_the_new_pod_alone(reader):
+    """The reader has never seen a document with the old pod."""
+    reader.api(pod("old", ONE))
+    reader.api(pod("new"))
+
+    reader.mesh(A, pod("new", ONE))
+
+    assert reader.addresses() == {"old": (), "new": (ONE,)}
+
+
+def test_old_document_takes_no_address_from_a_newer_pod(reader):
+    """The node has published nothing while network policies were turned off."""
+    reader.api(pod("new", ONE))
+    reader.api(pod("moved", TWO))
+
+    reader.mesh(A, pod("deleted", ONE), pod("moved", ONE))
+
+    assert reader.addresses() == {"new": (ONE,), "moved": (TWO,)}
+
+
+def test_new_sandbox_has_its_address_before_the_status_changes(reader):
+    reader.api(pod("web", ONE))
+    reader.mesh(A, pod("web", ONE))
+
+    reader.mesh(A, pod("web", TWO))
+    second = reader.addresses()
+    reader.mesh(A, pod("web", ONE))
+
+    assert (second, reader.addresses()) == ({"web": (TWO,)}, {"web": (ONE,)})
+
+
+def test_status_wins_over_a_document_that_stays_behind(reader):
+    reader.api(pod("web"))
+    reader.mesh(A, pod("web", ONE))
+
+    reader.api(pod("web", TWO))
+
+    assert reader.addresses() == {"web": (TWO,)}
+
+
+def test_next_pod_with_the_name_inherits_no_loss(reader):
+    reader.api(pod("web", ONE, uid="1"))
+    reader.mesh(A, pod("web", ONE))
+    reader.mesh(A)
+
+    reader.api(pod("web", ONE, uid="2"))
+
+    assert reader.addresses() == {"web": (ONE,)}
+
+
+@pytest.mark.parametrize(
+    "document",
+    [None, b"text", zlib.compress(pb.NodePods(is_partial=True).SerializeToString())],
+    ids=["removed", "unreadable", "partial"],
+)
+def test_status_stays_when_a_document_says_nothing(reader, document):
+    reader.api(pod("web", ONE))
+    reader.mesh(A, pod("web", ONE))
+
+    reader.document(A, document)
+
+    assert reader.addresses() == {"web": (ONE,)}

@@ -1,0 +1,49 @@
+"""Which addresses count as those of pods."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+from weave_model.peer import PeerName
+from weave_model.prefix import Family, Prefix
+from weave_model.ring import OwnedBlock, RingView
+from weave_npc import pod_space
+from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.pod_space import CACHE, PodSpace
+
+NODE, HOST = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")
+LOW, HIGH = Prefix.parse("10.32.0.0/13"), Prefix.parse("10.40.0.0/13")
+RING = RingView(Prefix.parse("10.32.0.0/12"), (OwnedBlock(LOW, NODE), OwnedBlock(HIGH, HOST)))
+ASKED = "10.32.0.1", "10.32.0.2", "10.40.0.1", "10.48.0.1"
+
+
+def unknown(folder, *, hosts=(), non_pods=None, has_ring=True, missing=""):
+    rings = {Family.IPV4: RING} if has_ring else {}
+    mesh = SimpleNamespace(rings=rings, non_pods=non_pods or {}, missing=lambda: missing)
+    enforcement = Enforcement()
+    PodSpace(folder, enforcement, mesh, lambda: hosts, lambda: None).update()
+    return [each for each in ASKED if enforcement.world.is_unknown(Prefix.parse(each))]
+
+
+def test_containers_of_a_plain_host_are_not_unknown_pods(tmp_path):
+    assert unknown(tmp_path, hosts={str(HOST)}) == ["10.32.0.1", "10.32.0.2"]
+
+
+def test_peer_exempts_only_its_own_addresses(tmp_path):
+    named = Prefix.parse("10.32.0.1"), Prefix.parse("10.40.0.1"), Prefix.parse("fd00::1")
+
+    assert unknown(tmp_path, non_pods={NODE: named}) == ["10.32.0.2", "10.40.0.1"]
+
+
+def test_cache_holds_until_ipam_and_gossip_have_answered(tmp_path):
+    pod_space.save(tmp_path / CACHE, (HIGH,))
+
+    assert unknown(tmp_path, has_ring=False) == ["10.40.0.1"]
+    assert unknown(tmp_path, missing="gossip") == ["10.40.0.1"]
+    assert unknown(tmp_path) == list(ASKED[:3])
+
+
+def test_ring_alone_counts_when_the_cache_is_unreadable(tmp_path):
+    (tmp_path / CACHE).write_text('["no range"]')
+
+    assert unknown(tmp_path, missing="gossip") == list(ASKED[:3])
