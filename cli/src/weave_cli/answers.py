@@ -65,3 +65,10 @@ def paths_of(answers: Answers) -> tuple[Path, ...]:
 def nicknames_of(answers: Answers) -> dict[str, str]:
     """The nickname of each peer that gossip knows."""
     return {p.name: p.nickname for p in answers.gossip.peers} if answers.gossip else {}
+
+
+def stale_policies(npc: npc_pb2.GetStatusResponse | None) -> str:
+    """Since when npc cannot follow the API server, and why. Empty: it can."""
+    if npc is None or not npc.HasField("stale"):
+        return ""
+    return f"policies are stale since {npc.stale.since}: {npc.stale.reason}"

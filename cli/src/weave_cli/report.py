@@ -14,7 +14,7 @@ from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli import text
-from weave_cli.answers import Answers
+from weave_cli.answers import Answers, stale_policies
 from weave_cli.states import LIVE, link_state, path_kind, path_state
 from weave_client import Path, read_path
 from weave_model.prefix import Prefix
@@ -230,7 +230,8 @@ def _npc(npc: npc_pb2.GetStatusResponse | None) -> Json | None:
         return None
     return {
         "Ready": npc.ready,
-        "Reason": npc.reason,
+        "Reason": "; ".join(filter(None, [npc.reason, stale_policies(npc)])),
+        "StaleSince": npc.stale.since,
         "Policies": npc.policies,
         "StagedPolicies": npc.staged_policies,
         "Attachments": npc.attachments,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from weave.router.v1 import documents_pb2
 from weave_cli import text
-from weave_cli.answers import Answers, paths_of
+from weave_cli.answers import Answers, paths_of, stale_policies
 from weave_cli.states import (
     PATH_LABELS,
     PATH_STATES,
@@ -158,11 +158,12 @@ def _cni(answers: Answers) -> list[str]:
     status = "ready" if cni.ready else f"not ready: {'; '.join(cni.reasons)}"
     if cni.shortage:
         status = f"ready, but {cni.shortage}"
+    enforced = "enforced, but STALE" if stale_policies(answers.npc) else "enforced"
     return [
         text.field("Status", status),
         text.field("Config", cni.conflist or "none"),
         text.field("Executable", cni.executable or "none"),
-        text.field("NetworkPolicy", "enforced" if cni.enforces_policy else "NOT enforced"),
+        text.field("NetworkPolicy", enforced if cni.enforces_policy else "NOT enforced"),
     ]
 
 
@@ -175,6 +176,8 @@ def _npc(answers: Answers) -> list[str]:
         text.field("Status", "ready" if npc.ready else f"not ready: {npc.reason}"),
         text.field("Policies", _with_detail(npc.policies, staged)),
     ]
+    if stale := stale_policies(npc):
+        lines.append(text.field("Problem", stale))
     lines += [
         text.field("Problem", f"{problem.policy}: {'; '.join(problem.texts)}")
         for problem in npc.problems[:_MAX_POLICY_PROBLEMS]

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from weave_cli.answers import Answers
+from weave_cli.answers import Answers, stale_policies
 from weave_cli.web.model import Cluster, Limit, Problem
 
 UNREACHABLE = "the node is unreachable"
@@ -103,6 +103,8 @@ def _policies(answers: Answers) -> Iterator[Problem]:
         return
     if answers.npc.reason:
         yield Problem("npc", answers.npc.reason)
+    if stale := stale_policies(answers.npc):
+        yield Problem("npc", stale)
     for problem in answers.npc.problems[:_MAX_EACH]:
         yield Problem("npc", f"{problem.policy}: {'; '.join(problem.texts)}")
 
