@@ -33,6 +33,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "New pods on {{ $labels.instance }} wait for their network policies."
+      - alert: WeavePoliciesStale
+        expr: weavenpc_policies_stale_seconds > 120
+        labels: {severity: critical}
+        annotations:
+          summary: "Policies on {{ $labels.instance }} have been stale for {{ $value | humanizeDuration }}: {{ $labels.reason }}."
       - alert: WeavePodsWaitForAddresses
         expr: weave_ipam_pending_allocates > 0
         for: 5m
