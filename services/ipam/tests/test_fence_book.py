@@ -250,3 +250,13 @@ async def test_a_registration_of_a_removed_life_is_dropped_when_its_fence_is_rea
 
     _, returns = await coordinated.get(fence_book.RETURNS)
     assert set(decode_returns(returns)) == {living(2), Registration(CLAIMANT, FIRST, "me")}
+
+
+@pytest.mark.parametrize("epoch", [(1 << 62) - 1, (1 << 64) - 1])
+def test_life_that_leaves_no_room_for_later_ones_is_damage(epoch):
+    peer = PeerName(bytes(range(6)))
+
+    with pytest.raises(ValueError, match="out of bounds"):
+        fence_book.find(fence_book.put(b"", Fence(peer, epoch, peer)), peer)
+    with pytest.raises(ValueError, match="out of bounds"):
+        fence_book.life_of(fence_book.register(b"", [Registration(peer, epoch, "a")]), peer)

@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import Iterable
 
 from weave.ipam.v1 import ring_pb2
-from weave_ipam.codec.coordination import decode_returns, encode_returns
+from weave_ipam.codec.coordination import decode_returns, encode_returns, read_recorded_epoch
 from weave_ipam.codec.values import parse
 from weave_ipam.core.documents import Fence, Registration
 from weave_model.peer import PeerName
@@ -58,7 +58,7 @@ def find(value: bytes, peer: PeerName) -> Fence | None:
     """Finds the fence of a peer in the value of a key. Raises ValueError."""
     for fence in _fences(value):
         if fence.peer == peer:
-            return Fence(peer, Epoch(fence.epoch), PeerName(fence.claimant))
+            return Fence(peer, read_recorded_epoch(fence.epoch), PeerName(fence.claimant))
     return None
 
 

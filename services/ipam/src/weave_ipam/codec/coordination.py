@@ -5,10 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from weave.ipam.v1 import ring_pb2
-from weave_ipam.codec.values import genesis_from_proto, parse, read_epoch
+from weave_ipam.codec.values import MAX_EPOCH, genesis_from_proto, parse
 from weave_ipam.core.documents import Registration
 from weave_model.peer import PeerName
-from weave_model.ring import Genesis
+from weave_model.ring import Epoch, Genesis
+
+
+def read_recorded_epoch(number: int) -> Epoch:
+    """Checks the life in a fence or a registration. Raises ValueError.
+
+    Peers count on from it, and a document with a life above the limit would lose all its routes.
+    """
+    if number >= MAX_EPOCH // 2:
+        raise ValueError(f"epoch {number} is out of bounds")
+    return Epoch(number)
 
 
 def encode_genesis(genesis: Genesis) -> bytes:
@@ -36,6 +46,6 @@ def decode_returns(payload: bytes) -> tuple[Registration, ...]:
     message = ring_pb2.Returns()
     parse(message, payload)
     return tuple(
-        Registration(PeerName(each.peer), read_epoch(each.epoch), each.nickname)
+        Registration(PeerName(each.peer), read_recorded_epoch(each.epoch), each.nickname)
         for each in message.lives
     )

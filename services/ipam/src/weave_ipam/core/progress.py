@@ -145,6 +145,9 @@ class Progress:
             return "contact with another peer: this one has just started"
         if self._recovery.is_running:
             return f"the ring: this peer has lost its state ({self.no_ring()})"
+        for pool in self._pools:
+            if pool.ring.is_doubtful:
+                return f"the ring: {pool.ring.contradiction()}"
         return None
 
     def no_ring(self) -> str:

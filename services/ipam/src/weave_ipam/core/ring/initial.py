@@ -60,6 +60,7 @@ class Initial:
         self._effects = effects
         self._agreed: Genesis | None = None
         self._stored: Genesis | None = None
+        self._proposed: Genesis | None = None
         self._ask_at: float | None = None
         self._looks = 0
         self._election: Election | None = None
@@ -71,10 +72,18 @@ class Initial:
             if acceptor.promised is not None:
                 self._publish()
 
-    @property
-    def pinned(self) -> Genesis | None:
-        """The first ring in Coordination. It counts even if ring documents name another one."""
-        return self._agreed
+    def pinned(self, named: Collection[Genesis]) -> Genesis | None:
+        """Returns the first ring in Coordination, which wins over the others that documents have
+        `named`. None: there is none, or it is doubtful."""
+        return None if self.is_doubtful(named) else self._agreed
+
+    def is_doubtful(self, named: Collection[Genesis]) -> bool:
+        """Returns whether the documents name only other first rings than Coordination.
+
+        Each node can write that record, and a false one must not take the routes of all pods away.
+        But the documents may as well be those of a former installation.
+        """
+        return bool(named) and self._agreed not in (None, self._proposed, *named)
 
     @property
     def hint(self) -> Genesis | None:
@@ -191,6 +200,7 @@ class Initial:
             self._ask_at = now + LOOK_AGAIN_S
         elif known is None:
             proposed = Genesis(tuple(sorted({self._me, *reachable})[:PROPOSED_SEEDS]))
+            self._proposed = proposed
         self._effects.append(ProposeGenesis(self._universe.family, proposed))
 
     def _vote(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from weave_ipam.core.documents import TOPIC_RING, DocumentVersion, family_key
 from weave_ipam.core.effects import Effect, Note, Quarantine, RingChanged, Severity
@@ -10,8 +10,8 @@ from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.replicas import Replicas
 from weave_ipam.core.ring.view import Segment, View
 from weave_model.peer import PeerName
-from weave_model.prefix import Prefix
-from weave_model.ring import RingView
+from weave_model.prefix import Prefix, intersect, subtract
+from weave_model.ring import OwnedBlock, RingView
 
 
 class RingReport:
@@ -21,6 +21,7 @@ class RingReport:
     def __init__(self, universe: Prefix, peers: Peers, effects: list[Effect]) -> None:
         self.rejected: dict[PeerName, str] = {}
         self.ring: RingView | None = None
+        self.routed: RingView | None = None
         self._key = family_key(universe.family)
         self._peers = peers
         self._effects = effects
@@ -53,10 +54,22 @@ class RingReport:
         # Most documents change only generations or grants, so this comparison saves work.
         if view is not None and view.segments != self._segments:
             self._segments = view.segments
-            ring = view.ring()
-            if ring != self.ring:
-                self.ring = ring
-                self._effects.append(RingChanged(ring))
+            self.ring = view.ring()
+
+    def route(self, view: View, used: Mapping[PeerName, Iterable[Prefix]]) -> None:
+        """Tells watchers the ring, after `update`. An address without an owner counts for the peer
+        that has `used` it, so that its pod keeps the route."""
+        ring = self.ring
+        if ring is not None and used:
+            blocks, unowned = list(ring.blocks), view.unowned()
+            for peer in sorted(used):
+                kept = intersect(unowned, used[peer])
+                blocks += [OwnedBlock(prefix, peer) for prefix in kept]
+                unowned = subtract(unowned, kept)
+            ring = RingView(ring.universe, tuple(sorted(blocks, key=lambda block: block.prefix)))
+        if ring is not None and ring is not self.routed and ring != self.routed:
+            self._effects.append(RingChanged(ring))
+        self.routed = ring
 
     def _warn(self, text: str) -> None:
         self._effects.append(Note(Severity.WARNING, text))

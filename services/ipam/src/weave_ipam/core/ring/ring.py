@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from weave_ipam.core.documents import AcceptorState, DocumentVersion, Unreadable
 from weave_ipam.core.effects import Effect, Note, Severity
 from weave_ipam.core.peers import Peers
-from weave_ipam.core.ring.changes import renewed
+from weave_ipam.core.ring.changes import held, renewed
 from weave_ipam.core.ring.genesis import differing, standing
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.limits import document_fault
@@ -73,6 +73,11 @@ class Ring:
         """The peers that shared the first ring."""
         return self.view.genesis.seeds if self.view is not None else ()
 
+    @property
+    def is_doubtful(self) -> bool:
+        """Whether Coordination contradicts `view`. Routes stay, but no address is allocated."""
+        return self.initial.is_doubtful(self.replicas.geneses())
+
     def unowned(self) -> list[Prefix]:
         """Returns the space that no living peer owns."""
         return self.view.unowned() if self.view is not None else []
@@ -97,7 +102,12 @@ class Ring:
 
     def contradiction(self) -> str:
         """Returns a text if the configured seeds differ from the seeds of the current ring. Empty
-        if they are equal."""
+        if they are equal. The same for a doubtful first ring in Coordination."""
+        if self.is_doubtful:
+            return (
+                "Coordination has a first ring that no known peer uses: if all peers are connected,"
+                f" delete the key ipam/genesis/{int(self.universe.family)}"
+            )
         given = self.initial.contradicts(self.view.genesis) if self.view is not None else None
         return differing(self.view.genesis, given) if self.view and given else ""
 
@@ -191,11 +201,30 @@ class Ring:
         ):
             self._update_view()
         self.report.update(self.view, self.replicas, self.initial.rejected, self.contradiction())
+        if self.view is not None:
+            self.report.route(self.view, self._returning())
         return True
+
+    def _returning(self) -> dict[PeerName, Iterable[Prefix]]:
+        """Returns the addresses that pods of removed but running peers may use.
+
+        Such a peer claims them, and names its own ended life with that claim. Until it can write
+        the claim, it goes by its former document.
+        """
+        found: dict[PeerName, Iterable[Prefix]] = {
+            writer: document.claim.prefixes
+            for writer, document in self._documents.items()
+            if document.claim is not None and any(each.peer == writer for each in document.ended)
+        }
+        me, own = self._peers.me, self.own
+        if own is not None and self._lives.is_over(me, own):
+            found[me] = [*held(own), *(own.claim.prefixes if own.claim is not None else ())]
+        return found
 
     def _update_view(self) -> None:
         """Computes the view again if anything has changed on which it depends."""
-        genesis = self.initial.pinned or standing(self.replicas.geneses()) or self.initial.hint
+        named = self.replicas.geneses()
+        genesis = self.initial.pinned(named) or standing(named) or self.initial.hint
         basis = genesis, self.replicas.changes, self._lives.changes
         if basis == self._basis:
             return

@@ -53,6 +53,8 @@ class Claimant:
         self._is_wanted = False
         self._within: list[Prefix] | None = None
         self._unowned_since: float | None = None
+        # The life in which this process has looked for addresses of its pods without an owner.
+        self._life = FIRST
 
     def want(self, within: list[Prefix] | None = None) -> None:
         """Makes the next `step` claim space at once, because a life is over. The claim stays inside
@@ -63,6 +65,8 @@ class Claimant:
         """Begins, continues or ends a claim. Returns whether the own document must be written."""
         unowned, current = self.ring.unowned(), self.round
         self.deadline = None
+        if self._claim_back(unowned, now):
+            return True
         if current is None:
             return self._consider(unowned, now)
         if not overlap(unowned, current.claim.prefixes):
@@ -102,6 +106,21 @@ class Claimant:
         others = {*self._unmet(known), *(self.round.returns or ()), *self._lives.begun}
         names = {*known, *others} - {self._peers.me}
         return sorted(peer for peer in names if self._is_missing(peer, self.round))
+
+    def _claim_back(self, unowned: list[Prefix], now: float) -> bool:
+        """A peer that was removed while its pods run claims their addresses at once, so that they
+        keep their routes. Returns whether such a claim has begun."""
+        before, self._life = self._life, self._lives.before(self._peers.me)
+        if before == self._life:
+            return False
+        used = intersect(unowned, self._space.conflicting_prefixes())
+        if not used:
+            return False
+        if self.round is None and not self._is_wanted:
+            self._within = used
+        elif self._within is not None:
+            self._within = [*self._within, *used]
+        return self._begin(unowned, now)
 
     def _unmet(self, known: Collection[PeerName]) -> set[PeerName]:
         """Returns the unknown peers that removed another one. Such a peer may own space that this
@@ -167,7 +186,10 @@ class Claimant:
         unread = [peer for peer in self._unconfirmed(self.round) if peer not in self._lives.fences]
         self._effects.extend(map(ReadFence, unread))
         self.begun += 1
-        self.ring.claim(claim, self._relevant())
+        # This tells the other peers to keep the routes of the claimed addresses.
+        is_back = self._life > FIRST and overlap(prefixes, self._space.conflicting_prefixes())
+        own = [Ended(self._peers.me, self._life)] if is_back else []
+        self.ring.claim(claim, (*self._relevant(), *own))
         self.deadline = now
         return True
 

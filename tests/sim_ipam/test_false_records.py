@@ -1,0 +1,133 @@
+"""Each node can write Coordination. No record takes the routes of running pods away."""
+
+import pytest
+
+from tests.sim_ipam.clusters import conflicts, dead, fill, twins, why
+from tests.sim_ipam.world import World, peer_name
+from tests.tiers import all_at_night
+from weave_ipam.core.documents import Fence
+from weave_ipam.core.options import Agreed
+from weave_model.ring import FIRST, Epoch, Genesis
+
+pytestmark = pytest.mark.sim
+
+
+def running(count):
+    world = World(["10.0.0.0/26", "fd00::/122"])
+    for number in range(1, count + 1):
+        world.add(number, Agreed())
+    for number in world.peers:
+        fill(world, number, 3)
+    return world
+
+
+def unrouted(world):
+    """The addresses of pods that some running peer does not lead to their node."""
+    return {
+        str(address)
+        for home in world.peers.values()
+        for in_use in home.containers.values()
+        for address in in_use.addresses
+        for peer in world.peers.values()
+        if peer.containers and home.name not in next_hops(peer, address)
+    }
+
+
+def next_hops(peer, address):
+    ring = peer.allocator._pools[address.family].ring.report.routed
+    return [block.owner for block in ring.blocks if block.prefix.contains(address)]
+
+
+def routes_stay(world, seconds):
+    for _ in range(seconds * 4):
+        world.run(0.25)
+        assert unrouted(world) == set(), world.now
+
+
+def routes_stay_through_restarts(world):
+    routes_stay(world, 1)
+    for peer in world.peers.values():
+        if peer.allocator is not None:
+            peer.crash()
+            peer.start()
+            routes_stay(world, 1)
+    routes_stay(world, 60)
+
+
+def falsify_ring(world, seeds):
+    for family in world.coordination.geneses:
+        world.coordination.geneses[family] = Genesis(tuple(map(peer_name, seeds)))
+    world.coordination.changed()
+
+
+def fence(world, victims, claimant):
+    for number in victims:
+        world.coordination.swap(Fence(peer_name(number), Epoch(5), peer_name(claimant)), FIRST)
+
+
+@pytest.mark.parametrize("seeds", all_at_night(["9", "2", "12"], each_push=["2"]))
+def test_false_first_ring_stops_only_new_pods_until_it_is_deleted(seeds):
+    world = running(3)
+
+    falsify_ring(world, [int(digit) for digit in seeds])
+    world.add(4, Agreed())
+    routes_stay_through_restarts(world)
+
+    new = world.allocate(4, "new")
+    world.run(1.0)
+    assert "delete the key" in why(world, 4, new)
+    world.coordination.lose_records()
+    routes_stay(world, 60)
+    assert len(world.peers[4].containers) == 1
+
+
+@pytest.mark.parametrize("victims", [(2,), (1, 2, 3)])
+@pytest.mark.parametrize("claimant", all_at_night([1, 9], each_push=[1]))
+def test_peer_that_is_online_keeps_its_pods_after_a_false_fence(victims, claimant):
+    world = running(3)
+
+    fence(world, victims, claimant)
+
+    routes_stay_through_restarts(world)
+    assert claimant == 9 or [conflicts(world, number) for number in victims] == [[]] * len(victims)
+
+
+def test_routes_stay_after_a_false_fence_while_a_dead_peer_delays_each_claim():
+    world = running(3)
+    dead(world, 3)
+
+    fence(world, [2], 1)
+
+    routes_stay_through_restarts(world)
+
+
+@pytest.mark.nightly
+def test_routes_stay_when_all_records_are_false():
+    world = running(3)
+
+    falsify_ring(world, (3,))
+    fence(world, [1, 2, 3], 2)
+    world.coordination.returns = {peer_name(number): Epoch(77) for number in (1, 2, 9)}
+    world.coordination.changed()
+
+    routes_stay_through_restarts(world)
+
+
+def test_node_of_a_former_installation_allocates_only_from_the_new_ring():
+    world = running(2)
+    dead(world, 1)
+    world.discard(2)
+    world.coordination.lose_records()
+    world.add(3, Agreed())
+    fill(world, 3, 40)
+
+    world.partition([1])
+    world.start_node(1)
+    fill(world, 1, 10, "q")
+    assert world.peers[1].containers == {}
+    world.heal()
+    world.run(60.0)
+
+    assert len(world.peers[1].containers) == 10
+    assert twins(world) == set()
+    assert unrouted(world) == set()
