@@ -26,7 +26,7 @@ from weave_kubernetes.survey import (
     read_survey,
 )
 from weave_model.errors import DomainError
-from weave_model.prefix import Prefix, intersect, subtract
+from weave_model.prefix import Prefix, intersect, overlap, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime import cluster_ranges, removal
 from weave_runtime.logs import once_per
@@ -71,7 +71,7 @@ class RangeKeeper:
         if config.ipalloc_range or not config.range_from_cluster:
             self._ranges = tuple(sorted(config.ipalloc_range)) or (DEFAULT_RANGE,)
         else:
-            self._ranges = used or await self._agree(last)
+            self._ranges = used or await self._used_by_pods(last) or await self._agree(last)
         # ipam may refuse another range, so new nodes must not take it.
         families = {each.family for each in self._ranges}
         lost = {each.family for each in subtract(used, self._ranges)}
@@ -118,6 +118,14 @@ class RangeKeeper:
         if entry is None or (self._may_replace and entry.value != value):
             await self._coordination.compare_and_swap(KEY, entry.revision if entry else 0, value)
         self._may_replace = False
+
+    async def _used_by_pods(self, last: Ranges) -> Ranges:
+        """A removed peer has no blocks, but its pods may run. A false record must not end them."""
+        if last:
+            with suppress(ApiAway, ApiRefused):
+                pods = await read_pods(self._api, self._config.kube_node)
+                return last if any(overlap(held, last) for held in pods.values()) else ()
+        return last
 
     async def _agree(self, last: Ranges) -> Ranges:
         looks, pauses = 0, Pauses(RETRY_S)
