@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 from types import SimpleNamespace
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc import pod_space
+from weave_npc import node_addresses, pod_space
 from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.core.facts import Node
 from weave_npc.pod_space import CACHE, PodSpace
 
 NODE, HOST = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")
@@ -27,6 +29,19 @@ def unknown(folder, *, hosts=(), non_pods=None, has_ring=True, missing=""):
 
 def test_containers_of_a_plain_host_are_not_unknown_pods(tmp_path):
     assert unknown(tmp_path, hosts={str(HOST)}) == ["10.32.0.1", "10.32.0.2"]
+
+
+def test_peer_is_a_plain_host_only_without_any_sign_of_a_node(tmp_path):
+    uids = {"host": "", "listed": "", "not listed yet": "uid"}
+    peers = {name: {"nickname": name, "node_uid": uids[name], "underlay": []} for name in uids}
+    (tmp_path / node_addresses.CACHE).write_text(json.dumps(peers))
+    config = SimpleNamespace(state_dir=tmp_path, kube_node="own")
+    nodes = node_addresses.NodeAddresses(config, Enforcement(), lambda: None)
+
+    nodes.load()
+    nodes.put(Node("listed"))
+
+    assert nodes.plain_hosts() == {"host"}
 
 
 def test_peer_exempts_only_its_own_addresses(tmp_path):
