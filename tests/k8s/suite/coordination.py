@@ -194,7 +194,8 @@ async def test_large_uninstall_takes_one_write_of_each_node(place, count, monkey
 
     assert await hook == 0
     assert "has not cleaned up" not in caplog.text
-    assert (place.sent["POST"], place.sent["PATCH"], place.sent["PUT"]) == (count + 1, 0, 0)
+    # With the patch, the Job takes its sign off the DaemonSet.
+    assert (place.sent["POST"], place.sent["PATCH"], place.sent["PUT"]) == (count + 1, 1, 0)
 
 
 @both
