@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from weave_gossip.address_changes import has_address
@@ -25,6 +25,7 @@ from weave_gossip.link.handshake import Agreed, agree, greet
 from weave_gossip.link.link import EstablishedLink
 from weave_gossip.link.tls import TlsContexts
 from weave_gossip.nat import path_hosts
+from weave_gossip.one_cluster import OneCluster
 from weave_gossip.tcp_path.paths import TcpPath, TcpPaths, Udp
 from weave_gossip.tcp_path.proof import Member
 from weave_gossip.views import Views
@@ -55,7 +56,9 @@ class TcpNetwork:
         signer: Signer,
         tcp_paths: TcpPaths,
         views: Views,
+        cluster_uid: Callable[[], str] = str,
     ) -> None:
+        self._cluster = OneCluster(cluster_uid, views.peers.items, driver.now)
         self._views = views
         self._driver = driver
         self._tcp_paths = tcp_paths
@@ -66,7 +69,7 @@ class TcpNetwork:
         self._links: dict[LinkId, EstablishedLink] = {}
         self._ids = itertools.count(1)
         self._dials: set[asyncio.Task[None]] = set()
-        self._peers: dict[LinkId, PeerName] = {}
+        self._hellos: dict[LinkId, Hello] = {}
         self._encrypted: set[LinkId] = set()
         # For links that came up at an external address: that endpoint.
         self._external: dict[LinkId, str] = {}
@@ -75,13 +78,13 @@ class TcpNetwork:
 
     def is_encrypted(self, peer: PeerName | None) -> bool:
         """Whether there is an encrypted link to this peer."""
-        return any(self._peers[link] == peer for link in self._encrypted)
+        return any(self._hellos[link].name == peer for link in self._encrypted)
 
     def as_connected(self, connection: Connection) -> Connection:
         """The connection with the external address at which it came up, if it did."""
         if connection.state is ConnectionState.ESTABLISHED:
             for link, endpoint in self._external.items():
-                if self._peers[link] == connection.peer:
+                if self._hellos[link].name == connection.peer:
                     return replace(connection, address=endpoint)
         return connection
 
@@ -93,11 +96,15 @@ class TcpNetwork:
 
     def own_hello(self, epoch: int) -> Hello:
         """See Side."""
-        return self._driver.own_hello(epoch)
+        return replace(self._driver.own_hello(epoch), cluster_uid=self._cluster.uid())
 
     def judge_hello(self, hello: Hello, *, outbound: bool, epoch: int) -> Refusal | None:
         """See Side."""
-        return self._driver.judge_hello(hello, outbound=outbound, epoch=epoch)
+        refusal = self._cluster.judge(hello)
+        refusal = refusal or self._driver.judge_hello(hello, outbound=outbound, epoch=epoch)
+        if refusal is None:
+            self._cluster.accepted(hello)
+        return refusal
 
     # Network
 
@@ -142,6 +149,13 @@ class TcpNetwork:
         stranded = [link for link, each in self._links.items() if not has_address(each.local)]
         if stranded or has_moved:
             self._driver.call(lambda mesh, now: mesh.moved(stranded, now))
+
+    def leave_other_clusters(self) -> None:
+        """Ends links that came up before this node knew its cluster, and lead to another one."""
+        for link, hello in list(self._hellos.items()):
+            if refusal := self._cluster.judge(hello):
+                self.close(link, refusal)
+                self._driver.link_ended(link, refusal)
 
     # Inbound
 
@@ -235,7 +249,7 @@ class TcpNetwork:
             agreed.protocol,
         )
         self._links[link] = EstablishedLink(link, agreed.stream, self)
-        self._peers[link] = hello.name
+        self._hellos[link] = hello
         if agreed.encrypted:
             self._encrypted.add(link)
         if is_external:
@@ -250,11 +264,11 @@ class TcpNetwork:
         )
 
     def _forget(self, link: LinkId, refusal: Refusal | None) -> None:
-        peer = self._peers.pop(link, None)
+        hello = self._hellos.pop(link, None)
         self._encrypted.discard(link)
         self._external.pop(link, None)
-        if peer is not None and refusal is not None:
-            self.failures.lost(peer, refusal)
+        if hello is not None and refusal is not None:
+            self.failures.lost(hello.name, refusal)
 
     def _note_refused(self, address: str, error: LinkError) -> None:
         # Without the source port, which changes each time, repeated lines appear once a minute.

@@ -23,14 +23,19 @@ log = logging.getLogger(__name__)
 
 class OwnFacts:
     """The facts that this peer has published. `node_uid` returns the UID of its Node, or an empty
-    text."""
+    text. `cluster_uid` does the same for its cluster."""
 
     def __init__(
-        self, facts: PeerFacts, publish: Callable[[PeerFacts], None], node_uid: Callable[[], str]
+        self,
+        facts: PeerFacts,
+        publish: Callable[[PeerFacts], None],
+        node_uid: Callable[[], str],
+        cluster_uid: Callable[[], str] = str,
     ) -> None:
         self.facts = facts
         self._publish = publish
         self._node_uid = node_uid
+        self._cluster_uid = cluster_uid
 
     def update(self, addresses: tuple[bytes, ...]) -> None:
         """Publishes new underlay addresses, and a UID that was not known at the start. Without the
@@ -41,7 +46,9 @@ class OwnFacts:
         if addresses != before.underlay_addresses:
             log.info("underlay addresses are now %s", show_addresses(addresses))
         uid = before.node_uid or self._node_uid()
-        self.facts = replace(before, underlay_addresses=addresses, node_uid=uid)
+        self.facts = replace(
+            before, underlay_addresses=addresses, node_uid=uid, cluster_uid=self._cluster_uid()
+        )
         if self.facts != before:
             self._publish(self.facts)
 

@@ -130,6 +130,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             cluster.underlay_addresses if cluster else lambda: config.underlay_address, targets
         )
         facts = make_facts(config, settings, underlay.find(), widened(loaded, config.ipalloc_range))
+        cluster_uid = cluster.uid if cluster else str
+        facts = replace(facts, cluster_uid=cluster_uid())
         signer = Ed25519Signer(loaded.key, is_new=loaded.is_key_new)
         mesh = make_mesh(config, loaded, facts, targets, signer)
         now = asyncio.get_running_loop().time
@@ -147,7 +149,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         earlier_hosts = KnownHosts(views.peers.items, tuple, now, without=TCP_PATH_TLS)
         tcp_paths = TcpPaths(earlier_hosts, partial(find_member, driver))
         stack.push_async_callback(tcp_paths.close)
-        network = TcpNetwork(driver, greeting, contexts, settings.port, signer, tcp_paths, views)
+        network = TcpNetwork(
+            driver, greeting, contexts, settings.port, signer, tcp_paths, views, cluster_uid
+        )
         stack.push_async_callback(network.shut_down)
 
         driver.start(network)
@@ -162,13 +166,14 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             supervisor.start(f"listen {each.getsockname()[0]}", listener.run(each))
         changes = AddressChanges()
         stack.callback(changes.close)
-        own = OwnFacts(facts, driver.update_facts, cluster.own_uid if cluster else str)
+        own = OwnFacts(facts, driver.update_facts, cluster.own_uid if cluster else str, cluster_uid)
         supervisor.start("underlay", follow_underlay(underlay, changes, network, own))
         supervisor.start("coordination", coordination.follow())
         supervisor.start("seen documents", seen.run())
         if cluster and ranges:
             supervisor.start("range record", ranges.keep_record())
             supervisor.start("range settings", ranges.follow_settings(lambda: len(cluster.nodes())))
+            supervisor.start("cluster uid", cluster.identity.follow(network.leave_other_clusters))
             cluster.begin(supervisor, driver, views)
         supervisor.start("first view", _complete(driver, views, network, wait=bool(targets)))
         deleted = cluster.deleted if cluster else _no_nodes

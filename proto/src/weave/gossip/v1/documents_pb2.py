@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fweave/gossip/v1/documents.proto\x12\x0fweave.gossip.v1\"\xdd\x01\n\tPeerFacts\x12\x10\n\x08nickname\x18\x01 \x01(\t\x12\x10\n\x08node_uid\x18\x02 \x01(\t\x12\x10\n\x08\x66\x65\x61tures\x18\x03 \x03(\t\x12\x11\n\tuniverses\x18\x04 \x03(\t\x12\x1a\n\x12underlay_addresses\x18\x05 \x03(\x0c\x12\x13\n\x0blisten_port\x18\x06 \x01(\r\x12\x10\n\x08instance\x18\x07 \x01(\x0c\x12\x14\n\x0cmin_protocol\x18\x08 \x01(\r\x12\x14\n\x0cmax_protocol\x18\t \x01(\r\x12\x18\n\x10software_version\x18\n \x01(\t\"h\n\x05Links\x12*\n\x05links\x18\x01 \x03(\x0b\x32\x1b.weave.gossip.v1.Links.Link\x1a\x33\n\x04Link\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x10\n\x08outbound\x18\x02 \x01(\x08\x12\x0b\n\x03key\x18\x03 \x01(\x0c\"m\n\x08Removals\x12\x33\n\x08removals\x18\x01 \x03(\x0b\x32!.weave.gossip.v1.Removals.Removal\x1a,\n\x07Removal\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fweave/gossip/v1/documents.proto\x12\x0fweave.gossip.v1\"\xf2\x01\n\tPeerFacts\x12\x10\n\x08nickname\x18\x01 \x01(\t\x12\x10\n\x08node_uid\x18\x02 \x01(\t\x12\x10\n\x08\x66\x65\x61tures\x18\x03 \x03(\t\x12\x11\n\tuniverses\x18\x04 \x03(\t\x12\x1a\n\x12underlay_addresses\x18\x05 \x03(\x0c\x12\x13\n\x0blisten_port\x18\x06 \x01(\r\x12\x10\n\x08instance\x18\x07 \x01(\x0c\x12\x14\n\x0cmin_protocol\x18\x08 \x01(\r\x12\x14\n\x0cmax_protocol\x18\t \x01(\r\x12\x18\n\x10software_version\x18\n \x01(\t\x12\x13\n\x0b\x63luster_uid\x18\x0b \x01(\t\"h\n\x05Links\x12*\n\x05links\x18\x01 \x03(\x0b\x32\x1b.weave.gossip.v1.Links.Link\x1a\x33\n\x04Link\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x10\n\x08outbound\x18\x02 \x01(\x08\x12\x0b\n\x03key\x18\x03 \x01(\x0c\"m\n\x08Removals\x12\x33\n\x08removals\x18\x01 \x03(\x0b\x32!.weave.gossip.v1.Removals.Removal\x1a,\n\x07Removal\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,13 +32,13 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'weave.gossip.v1.documents_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PEERFACTS']._serialized_start=53
-  _globals['_PEERFACTS']._serialized_end=274
-  _globals['_LINKS']._serialized_start=276
-  _globals['_LINKS']._serialized_end=380
-  _globals['_LINKS_LINK']._serialized_start=329
-  _globals['_LINKS_LINK']._serialized_end=380
-  _globals['_REMOVALS']._serialized_start=382
-  _globals['_REMOVALS']._serialized_end=491
-  _globals['_REMOVALS_REMOVAL']._serialized_start=447
-  _globals['_REMOVALS_REMOVAL']._serialized_end=491
+  _globals['_PEERFACTS']._serialized_end=295
+  _globals['_LINKS']._serialized_start=297
+  _globals['_LINKS']._serialized_end=401
+  _globals['_LINKS_LINK']._serialized_start=350
+  _globals['_LINKS_LINK']._serialized_end=401
+  _globals['_REMOVALS']._serialized_start=403
+  _globals['_REMOVALS']._serialized_end=512
+  _globals['_REMOVALS_REMOVAL']._serialized_start=468
+  _globals['_REMOVALS_REMOVAL']._serialized_end=512
 # @@protoc_insertion_point(module_scope)

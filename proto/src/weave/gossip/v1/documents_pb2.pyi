@@ -34,6 +34,7 @@ class PeerFacts(_message.Message):
     MIN_PROTOCOL_FIELD_NUMBER: _builtins.int
     MAX_PROTOCOL_FIELD_NUMBER: _builtins.int
     SOFTWARE_VERSION_FIELD_NUMBER: _builtins.int
+    CLUSTER_UID_FIELD_NUMBER: _builtins.int
     nickname: _builtins.str
     node_uid: _builtins.str
     listen_port: _builtins.int
@@ -41,6 +42,10 @@ class PeerFacts(_message.Message):
     min_protocol: _builtins.int
     max_protocol: _builtins.int
     software_version: _builtins.str
+    cluster_uid: _builtins.str
+    """The UID of the namespace kube-system in its Kubernetes cluster. Empty: a plain host, or an
+    earlier release.
+    """
     @_builtins.property
     def features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -62,10 +67,11 @@ class PeerFacts(_message.Message):
         min_protocol: _builtins.int = ...,
         max_protocol: _builtins.int = ...,
         software_version: _builtins.str = ...,
+        cluster_uid: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["features", b"features", "instance", b"instance", "listen_port", b"listen_port", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "nickname", b"nickname", "node_uid", b"node_uid", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_uid", b"cluster_uid", "features", b"features", "instance", b"instance", "listen_port", b"listen_port", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "nickname", b"nickname", "node_uid", b"node_uid", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

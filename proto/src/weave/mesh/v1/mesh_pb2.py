@@ -24,47 +24,47 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18weave/mesh/v1/mesh.proto\x12\rweave.mesh.v1\"\xf0\x01\n\x08Greeting\x12\r\n\x05magic\x18\x01 \x01(\x07\x12\x14\n\x0cmin_protocol\x18\x02 \x01(\r\x12\x14\n\x0cmax_protocol\x18\x03 \x01(\r\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12\x0f\n\x07key_ids\x18\x05 \x03(\x0c\x12\r\n\x05nonce\x18\x06 \x01(\x0c\x12\x17\n\x0fsecret_optional\x18\x07 \x01(\x08\x12\x15\n\rdatagram_port\x18\x08 \x01(\r\x12\x15\n\rdatagram_peer\x18\t \x01(\x0c\x12\x14\n\x0c\x64\x61tagram_tls\x18\n \x01(\x08\x12\x18\n\x10software_version\x18\x0b \x01(\t\"\xff\x01\n\x05Hello\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\x10\n\x08nickname\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12\x10\n\x08instance\x18\x04 \x01(\x0c\x12\x10\n\x08node_uid\x18\x05 \x01(\t\x12\x10\n\x08\x66\x65\x61tures\x18\x06 \x03(\t\x12\x11\n\tuniverses\x18\x07 \x03(\t\x12\x1a\n\x12underlay_addresses\x18\x08 \x03(\x0c\x12\x13\n\x0blisten_port\x18\t \x01(\r\x12\x17\n\x0fgreeting_digest\x18\n \x01(\x0c\x12\x12\n\nlink_epoch\x18\x0b \x01(\x04\x12\x0b\n\x03key\x18\x0c \x01(\x0c\x12\r\n\x05proof\x18\r \x01(\x0c\"D\n\x07Verdict\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\'\n\x07refusal\x18\x02 \x01(\x0b\x32\x16.weave.mesh.v1.Refusal\"\x1e\n\tPathProof\x12\x11\n\tsignature\x18\x01 \x01(\x0c\"Y\n\x07Refusal\x12(\n\x04\x63ode\x18\x01 \x01(\x0e\x32\x1a.weave.mesh.v1.RefusalCode\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x14\n\x0c\x61lternatives\x18\x03 \x03(\t\"\xfe\x02\n\x05\x46rame\x12#\n\x04ping\x18\x01 \x01(\x0b\x32\x13.weave.mesh.v1.PingH\x00\x12#\n\x04pong\x18\x02 \x01(\x0b\x32\x13.weave.mesh.v1.PongH\x00\x12-\n\tdocuments\x18\x03 \x01(\x0b\x32\x18.weave.mesh.v1.DocumentsH\x00\x12+\n\x08\x61nnounce\x18\x04 \x01(\x0b\x32\x17.weave.mesh.v1.AnnounceH\x00\x12#\n\x04want\x18\x05 \x01(\x0b\x32\x13.weave.mesh.v1.WantH\x00\x12%\n\x05prune\x18\x06 \x01(\x0b\x32\x14.weave.mesh.v1.PruneH\x00\x12\'\n\x06\x64igest\x18\x07 \x01(\x0b\x32\x15.weave.mesh.v1.DigestH\x00\x12)\n\x07unicast\x18\x08 \x01(\x0b\x32\x16.weave.mesh.v1.UnicastH\x00\x12\'\n\x05\x63lose\x18\t \x01(\x0b\x32\x16.weave.mesh.v1.RefusalH\x00\x42\x06\n\x04\x62ody\"+\n\x04Ping\x12\r\n\x05nonce\x18\x01 \x01(\x04\x12\x14\n\x0cstate_digest\x18\x02 \x01(\x06\"+\n\x04Pong\x12\r\n\x05nonce\x18\x01 \x01(\x04\x12\x14\n\x0cstate_digest\x18\x02 \x01(\x06\"\x8e\x01\n\x08\x44ocument\x12%\n\x02id\x18\x01 \x01(\x0b\x32\x19.weave.mesh.v1.DocumentId\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x0f\n\x07payload\x18\x04 \x01(\x0c\x12\x11\n\twithdrawn\x18\x05 \x01(\x08\x12\x11\n\tsignature\x18\x06 \x01(\x0c\"8\n\nDocumentId\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0e\n\x06writer\x18\x02 \x01(\x0c\x12\x0b\n\x03key\x18\x03 \x01(\t\"l\n\x0f\x44ocumentVersion\x12%\n\x02id\x18\x01 \x01(\x0b\x32\x19.weave.mesh.v1.DocumentId\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x0c\n\x04hash\x18\x04 \x01(\x06\"T\n\tDocuments\x12*\n\tdocuments\x18\x01 \x03(\x0b\x32\x17.weave.mesh.v1.Document\x12\x0c\n\x04hops\x18\x02 \x01(\r\x12\r\n\x05reply\x18\x03 \x01(\x08\"<\n\x08\x41nnounce\x12\x30\n\x08versions\x18\x01 \x03(\x0b\x32\x1e.weave.mesh.v1.DocumentVersion\".\n\x04Want\x12&\n\x03ids\x18\x01 \x03(\x0b\x32\x19.weave.mesh.v1.DocumentId\"\x07\n\x05Prune\"\x91\x01\n\x06\x44igest\x12\x0f\n\x07\x62uckets\x18\x01 \x01(\r\x12\x16\n\x0e\x62ucket_digests\x18\x02 \x03(\x06\x12\x16\n\x0e\x62ucket_numbers\x18\x03 \x03(\r\x12\x30\n\x08versions\x18\x04 \x03(\x0b\x32\x1e.weave.mesh.v1.DocumentVersion\x12\x14\n\x0creply_wanted\x18\x05 \x01(\x08\"n\n\x07Unicast\x12\x0e\n\x06source\x18\x01 \x01(\x0c\x12\x13\n\x0b\x64\x65stination\x18\x02 \x01(\x0c\x12\r\n\x05topic\x18\x03 \x01(\t\x12\x0f\n\x07payload\x18\x04 \x01(\x0c\x12\x0b\n\x03ttl\x18\x05 \x01(\r\x12\x11\n\tsignature\x18\x06 \x01(\x0c*\xab\x04\n\x0bRefusalCode\x12\x1c\n\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x1a\n\x16REFUSAL_CODE_NOT_WEAVE\x10\x01\x12\x19\n\x15REFUSAL_CODE_PROTOCOL\x10\x02\x12\x18\n\x14REFUSAL_CODE_CLUSTER\x10\x03\x12\x1d\n\x19REFUSAL_CODE_SECRET_WRONG\x10\x04\x12\x1f\n\x1bREFUSAL_CODE_SECRET_MISSING\x10\x05\x12 \n\x1cREFUSAL_CODE_SECRET_UNWANTED\x10\x06\x12\x19\n\x15REFUSAL_CODE_TAMPERED\x10\x07\x12\x15\n\x11REFUSAL_CODE_SELF\x10\x08\x12\x1f\n\x1bREFUSAL_CODE_NAME_COLLISION\x10\t\x12\"\n\x1eREFUSAL_CODE_STALE_INCARNATION\x10\n\x12\x1a\n\x16REFUSAL_CODE_DUPLICATE\x10\x0b\x12\x16\n\x12REFUSAL_CODE_LIMIT\x10\x0c\x12\x19\n\x15REFUSAL_CODE_UNIVERSE\x10\r\x12\x1a\n\x16REFUSAL_CODE_MALFORMED\x10\x0e\x12\x19\n\x15REFUSAL_CODE_SHUTDOWN\x10\x0f\x12\x15\n\x11REFUSAL_CODE_SHED\x10\x10\x12\x18\n\x14REFUSAL_CODE_TIMEOUT\x10\x11\x12\x1d\n\x19REFUSAL_CODE_UNKNOWN_HOST\x10\x12\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18weave/mesh/v1/mesh.proto\x12\rweave.mesh.v1\"\xf0\x01\n\x08Greeting\x12\r\n\x05magic\x18\x01 \x01(\x07\x12\x14\n\x0cmin_protocol\x18\x02 \x01(\r\x12\x14\n\x0cmax_protocol\x18\x03 \x01(\r\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12\x0f\n\x07key_ids\x18\x05 \x03(\x0c\x12\r\n\x05nonce\x18\x06 \x01(\x0c\x12\x17\n\x0fsecret_optional\x18\x07 \x01(\x08\x12\x15\n\rdatagram_port\x18\x08 \x01(\r\x12\x15\n\rdatagram_peer\x18\t \x01(\x0c\x12\x14\n\x0c\x64\x61tagram_tls\x18\n \x01(\x08\x12\x18\n\x10software_version\x18\x0b \x01(\t\"\x94\x02\n\x05Hello\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\x10\n\x08nickname\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12\x10\n\x08instance\x18\x04 \x01(\x0c\x12\x10\n\x08node_uid\x18\x05 \x01(\t\x12\x10\n\x08\x66\x65\x61tures\x18\x06 \x03(\t\x12\x11\n\tuniverses\x18\x07 \x03(\t\x12\x1a\n\x12underlay_addresses\x18\x08 \x03(\x0c\x12\x13\n\x0blisten_port\x18\t \x01(\r\x12\x17\n\x0fgreeting_digest\x18\n \x01(\x0c\x12\x12\n\nlink_epoch\x18\x0b \x01(\x04\x12\x0b\n\x03key\x18\x0c \x01(\x0c\x12\r\n\x05proof\x18\r \x01(\x0c\x12\x13\n\x0b\x63luster_uid\x18\x0e \x01(\t\"D\n\x07Verdict\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\'\n\x07refusal\x18\x02 \x01(\x0b\x32\x16.weave.mesh.v1.Refusal\"\x1e\n\tPathProof\x12\x11\n\tsignature\x18\x01 \x01(\x0c\"Y\n\x07Refusal\x12(\n\x04\x63ode\x18\x01 \x01(\x0e\x32\x1a.weave.mesh.v1.RefusalCode\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x14\n\x0c\x61lternatives\x18\x03 \x03(\t\"\xfe\x02\n\x05\x46rame\x12#\n\x04ping\x18\x01 \x01(\x0b\x32\x13.weave.mesh.v1.PingH\x00\x12#\n\x04pong\x18\x02 \x01(\x0b\x32\x13.weave.mesh.v1.PongH\x00\x12-\n\tdocuments\x18\x03 \x01(\x0b\x32\x18.weave.mesh.v1.DocumentsH\x00\x12+\n\x08\x61nnounce\x18\x04 \x01(\x0b\x32\x17.weave.mesh.v1.AnnounceH\x00\x12#\n\x04want\x18\x05 \x01(\x0b\x32\x13.weave.mesh.v1.WantH\x00\x12%\n\x05prune\x18\x06 \x01(\x0b\x32\x14.weave.mesh.v1.PruneH\x00\x12\'\n\x06\x64igest\x18\x07 \x01(\x0b\x32\x15.weave.mesh.v1.DigestH\x00\x12)\n\x07unicast\x18\x08 \x01(\x0b\x32\x16.weave.mesh.v1.UnicastH\x00\x12\'\n\x05\x63lose\x18\t \x01(\x0b\x32\x16.weave.mesh.v1.RefusalH\x00\x42\x06\n\x04\x62ody\"+\n\x04Ping\x12\r\n\x05nonce\x18\x01 \x01(\x04\x12\x14\n\x0cstate_digest\x18\x02 \x01(\x06\"+\n\x04Pong\x12\r\n\x05nonce\x18\x01 \x01(\x04\x12\x14\n\x0cstate_digest\x18\x02 \x01(\x06\"\x8e\x01\n\x08\x44ocument\x12%\n\x02id\x18\x01 \x01(\x0b\x32\x19.weave.mesh.v1.DocumentId\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x0f\n\x07payload\x18\x04 \x01(\x0c\x12\x11\n\twithdrawn\x18\x05 \x01(\x08\x12\x11\n\tsignature\x18\x06 \x01(\x0c\"8\n\nDocumentId\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0e\n\x06writer\x18\x02 \x01(\x0c\x12\x0b\n\x03key\x18\x03 \x01(\t\"l\n\x0f\x44ocumentVersion\x12%\n\x02id\x18\x01 \x01(\x0b\x32\x19.weave.mesh.v1.DocumentId\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x0c\n\x04hash\x18\x04 \x01(\x06\"T\n\tDocuments\x12*\n\tdocuments\x18\x01 \x03(\x0b\x32\x17.weave.mesh.v1.Document\x12\x0c\n\x04hops\x18\x02 \x01(\r\x12\r\n\x05reply\x18\x03 \x01(\x08\"<\n\x08\x41nnounce\x12\x30\n\x08versions\x18\x01 \x03(\x0b\x32\x1e.weave.mesh.v1.DocumentVersion\".\n\x04Want\x12&\n\x03ids\x18\x01 \x03(\x0b\x32\x19.weave.mesh.v1.DocumentId\"\x07\n\x05Prune\"\x91\x01\n\x06\x44igest\x12\x0f\n\x07\x62uckets\x18\x01 \x01(\r\x12\x16\n\x0e\x62ucket_digests\x18\x02 \x03(\x06\x12\x16\n\x0e\x62ucket_numbers\x18\x03 \x03(\r\x12\x30\n\x08versions\x18\x04 \x03(\x0b\x32\x1e.weave.mesh.v1.DocumentVersion\x12\x14\n\x0creply_wanted\x18\x05 \x01(\x08\"n\n\x07Unicast\x12\x0e\n\x06source\x18\x01 \x01(\x0c\x12\x13\n\x0b\x64\x65stination\x18\x02 \x01(\x0c\x12\r\n\x05topic\x18\x03 \x01(\t\x12\x0f\n\x07payload\x18\x04 \x01(\x0c\x12\x0b\n\x03ttl\x18\x05 \x01(\r\x12\x11\n\tsignature\x18\x06 \x01(\x0c*\xab\x04\n\x0bRefusalCode\x12\x1c\n\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x1a\n\x16REFUSAL_CODE_NOT_WEAVE\x10\x01\x12\x19\n\x15REFUSAL_CODE_PROTOCOL\x10\x02\x12\x18\n\x14REFUSAL_CODE_CLUSTER\x10\x03\x12\x1d\n\x19REFUSAL_CODE_SECRET_WRONG\x10\x04\x12\x1f\n\x1bREFUSAL_CODE_SECRET_MISSING\x10\x05\x12 \n\x1cREFUSAL_CODE_SECRET_UNWANTED\x10\x06\x12\x19\n\x15REFUSAL_CODE_TAMPERED\x10\x07\x12\x15\n\x11REFUSAL_CODE_SELF\x10\x08\x12\x1f\n\x1bREFUSAL_CODE_NAME_COLLISION\x10\t\x12\"\n\x1eREFUSAL_CODE_STALE_INCARNATION\x10\n\x12\x1a\n\x16REFUSAL_CODE_DUPLICATE\x10\x0b\x12\x16\n\x12REFUSAL_CODE_LIMIT\x10\x0c\x12\x19\n\x15REFUSAL_CODE_UNIVERSE\x10\r\x12\x1a\n\x16REFUSAL_CODE_MALFORMED\x10\x0e\x12\x19\n\x15REFUSAL_CODE_SHUTDOWN\x10\x0f\x12\x15\n\x11REFUSAL_CODE_SHED\x10\x10\x12\x18\n\x14REFUSAL_CODE_TIMEOUT\x10\x11\x12\x1d\n\x19REFUSAL_CODE_UNKNOWN_HOST\x10\x12\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'weave.mesh.v1.mesh_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_REFUSALCODE']._serialized_start=1991
-  _globals['_REFUSALCODE']._serialized_end=2546
+  _globals['_REFUSALCODE']._serialized_start=2012
+  _globals['_REFUSALCODE']._serialized_end=2567
   _globals['_GREETING']._serialized_start=44
   _globals['_GREETING']._serialized_end=284
   _globals['_HELLO']._serialized_start=287
-  _globals['_HELLO']._serialized_end=542
-  _globals['_VERDICT']._serialized_start=544
-  _globals['_VERDICT']._serialized_end=612
-  _globals['_PATHPROOF']._serialized_start=614
-  _globals['_PATHPROOF']._serialized_end=644
-  _globals['_REFUSAL']._serialized_start=646
-  _globals['_REFUSAL']._serialized_end=735
-  _globals['_FRAME']._serialized_start=738
-  _globals['_FRAME']._serialized_end=1120
-  _globals['_PING']._serialized_start=1122
-  _globals['_PING']._serialized_end=1165
-  _globals['_PONG']._serialized_start=1167
-  _globals['_PONG']._serialized_end=1210
-  _globals['_DOCUMENT']._serialized_start=1213
-  _globals['_DOCUMENT']._serialized_end=1355
-  _globals['_DOCUMENTID']._serialized_start=1357
-  _globals['_DOCUMENTID']._serialized_end=1413
-  _globals['_DOCUMENTVERSION']._serialized_start=1415
-  _globals['_DOCUMENTVERSION']._serialized_end=1523
-  _globals['_DOCUMENTS']._serialized_start=1525
-  _globals['_DOCUMENTS']._serialized_end=1609
-  _globals['_ANNOUNCE']._serialized_start=1611
-  _globals['_ANNOUNCE']._serialized_end=1671
-  _globals['_WANT']._serialized_start=1673
-  _globals['_WANT']._serialized_end=1719
-  _globals['_PRUNE']._serialized_start=1721
-  _globals['_PRUNE']._serialized_end=1728
-  _globals['_DIGEST']._serialized_start=1731
-  _globals['_DIGEST']._serialized_end=1876
-  _globals['_UNICAST']._serialized_start=1878
-  _globals['_UNICAST']._serialized_end=1988
+  _globals['_HELLO']._serialized_end=563
+  _globals['_VERDICT']._serialized_start=565
+  _globals['_VERDICT']._serialized_end=633
+  _globals['_PATHPROOF']._serialized_start=635
+  _globals['_PATHPROOF']._serialized_end=665
+  _globals['_REFUSAL']._serialized_start=667
+  _globals['_REFUSAL']._serialized_end=756
+  _globals['_FRAME']._serialized_start=759
+  _globals['_FRAME']._serialized_end=1141
+  _globals['_PING']._serialized_start=1143
+  _globals['_PING']._serialized_end=1186
+  _globals['_PONG']._serialized_start=1188
+  _globals['_PONG']._serialized_end=1231
+  _globals['_DOCUMENT']._serialized_start=1234
+  _globals['_DOCUMENT']._serialized_end=1376
+  _globals['_DOCUMENTID']._serialized_start=1378
+  _globals['_DOCUMENTID']._serialized_end=1434
+  _globals['_DOCUMENTVERSION']._serialized_start=1436
+  _globals['_DOCUMENTVERSION']._serialized_end=1544
+  _globals['_DOCUMENTS']._serialized_start=1546
+  _globals['_DOCUMENTS']._serialized_end=1630
+  _globals['_ANNOUNCE']._serialized_start=1632
+  _globals['_ANNOUNCE']._serialized_end=1692
+  _globals['_WANT']._serialized_start=1694
+  _globals['_WANT']._serialized_end=1740
+  _globals['_PRUNE']._serialized_start=1742
+  _globals['_PRUNE']._serialized_end=1749
+  _globals['_DIGEST']._serialized_start=1752
+  _globals['_DIGEST']._serialized_end=1897
+  _globals['_UNICAST']._serialized_start=1899
+  _globals['_UNICAST']._serialized_end=2009
 # @@protoc_insertion_point(module_scope)

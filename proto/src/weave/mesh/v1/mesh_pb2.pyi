@@ -189,6 +189,7 @@ class Hello(_message.Message):
     LINK_EPOCH_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     PROOF_FIELD_NUMBER: _builtins.int
+    CLUSTER_UID_FIELD_NUMBER: _builtins.int
     name: _builtins.bytes
     """6 bytes."""
     nickname: _builtins.str
@@ -213,6 +214,10 @@ class Hello(_message.Message):
     proof: _builtins.bytes
     """A signature with that key over "weave hello 1", a zero byte, greeting_digest, name and
     instance.
+    """
+    cluster_uid: _builtins.str
+    """The UID of the namespace kube-system: in the sender's Kubernetes cluster, or for a plain host in
+    that of its peers. Two different UIDs get no link. Empty matches any: earlier releases send none.
     """
     @_builtins.property
     def features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -240,10 +245,11 @@ class Hello(_message.Message):
         link_epoch: _builtins.int = ...,
         key: _builtins.bytes = ...,
         proof: _builtins.bytes = ...,
+        cluster_uid: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["features", b"features", "greeting_digest", b"greeting_digest", "incarnation", b"incarnation", "instance", b"instance", "key", b"key", "link_epoch", b"link_epoch", "listen_port", b"listen_port", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "proof", b"proof", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_uid", b"cluster_uid", "features", b"features", "greeting_digest", b"greeting_digest", "incarnation", b"incarnation", "instance", b"instance", "key", b"key", "link_epoch", b"link_epoch", "listen_port", b"listen_port", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "proof", b"proof", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -19,6 +19,7 @@ class FactsCodec:
         return documents_pb2.PeerFacts(
             nickname=facts.nickname,
             node_uid=facts.node_uid,
+            cluster_uid=facts.cluster_uid,
             features=facts.features,
             universes=facts.universes,
             underlay_addresses=facts.underlay_addresses,
@@ -39,6 +40,7 @@ class FactsCodec:
             instance=message.instance,
             listen_port=message.listen_port,
             node_uid=printable(message.node_uid, MAX_NICKNAME),
+            cluster_uid=printable(message.cluster_uid, MAX_NICKNAME),
             features=tuple(message.features),
             universes=read_universes(message),
             underlay_addresses=tuple(message.underlay_addresses),

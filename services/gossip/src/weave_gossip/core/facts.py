@@ -32,6 +32,7 @@ class PeerFacts:
     min_protocol: int = 1
     max_protocol: int = 1
     software_version: str = ""
+    cluster_uid: str = ""
 
 
 class Link(NamedTuple):

@@ -69,6 +69,8 @@ class Hello:
     underlay_addresses: tuple[bytes, ...] = ()
     # Shows that the peer holds the private key. The shell creates and checks it.
     proof: bytes = b""
+    # The shell sets and checks it, see one_cluster.py.
+    cluster_uid: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from dataclasses import replace
 
 from weave_gossip.config import Config
 from weave_gossip.driver import Driver
 from weave_gossip.kubernetes.events import EventWriter, Observer
+from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.joining import Joining
 from weave_gossip.kubernetes.membership import Membership, Start, check_entry
 from weave_gossip.kubernetes.node_status import READY_PORT, NodeStatus
@@ -15,6 +17,9 @@ from weave_gossip.views import Views
 from weave_kubernetes.api import ApiClient
 from weave_runtime.process import Supervisor
 from weave_runtime.store import Store, unreadable
+
+# Less than the start waits for the Nodes.
+_IDENTITY_S = 5.0
 
 
 class Cluster:
@@ -27,8 +32,10 @@ class Cluster:
         observer: Observer,
         start: Start,
         underlay_address: tuple[bytes, ...],
+        identity: Identity,
     ) -> None:
         """`underlay_address`: that of the options, instead of those of the Node."""
+        self.identity = identity
         self._membership = membership
         self._status = status
         self._observer = observer
@@ -45,8 +52,13 @@ class Cluster:
         status = NodeStatus(api, config.kube_node, membership.own_uid, taint, READY_PORT)
         writer = EventWriter(api, config.kube_node, membership.own_uid)
         observer = Observer(membership, writer, READY_PORT, config.kube_trusted_subnets)
-        start = await membership.start()
-        return cls(membership, status, observer, start, config.underlay_address)
+        identity = Identity(api, store)
+        start, _ = await asyncio.gather(membership.start(), identity.start(_IDENTITY_S))
+        return cls(membership, status, observer, start, config.underlay_address, identity)
+
+    def uid(self) -> str:
+        """The UID of the cluster. Empty while it is not known."""
+        return self.identity.uid
 
     def nodes(self) -> dict[str, str]:
         """The UIDs of all Nodes, by name."""

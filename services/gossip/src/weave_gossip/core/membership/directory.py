@@ -97,6 +97,7 @@ class Directory:
             reachable=reachable,
             incarnation=known.incarnation,
             node_uid=facts.node_uid,
+            cluster_uid=facts.cluster_uid,
             underlay_addresses=facts.underlay_addresses,
             universes=facts.universes,
             features=facts.features,
