@@ -38,7 +38,7 @@ class Place:
         self.socket_path = node.run_dir
 
     @contextlib.asynccontextmanager
-    async def serving(self) -> AsyncIterator[None]:
+    async def serving(self, **options: Any) -> AsyncIterator[None]:
         """Serves on a free port of loopback. Alice is an administrator."""
         self.socket_path = Path(tempfile.mkdtemp(dir=self.node.run_dir)) / "api.sock"
         config = Config(
@@ -48,6 +48,7 @@ class Place:
             listen_addr="127.0.0.1:0",
             certificate_dir=self.server,
             administrators=("alice",),
+            **options,
         )
         async with wiring.serving(config) as listener:
             self.address = f"127.0.0.1:{listener.port}"

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from weave_cli.cluster.viewer import NoAccess, Viewer
 from weave_cli.failure import Unusable
 from weave_cli.kubectl import Done, Kubectl, OnLine
 from weave_cli.migration.objects import Cluster
@@ -20,6 +21,8 @@ _WEAVE = "from weave_cli.__main__ import main; sys.exit(main())"
 # Both reach all sockets. Agents of 0.1.0 have only the second.
 _CONTAINERS = ("weave", "cni-shim")
 _ATTEMPTS = 3
+# In the API server's refusal.
+_EXEC = 'resource "pods/exec"'
 
 
 class Agents:
@@ -43,7 +46,12 @@ class Agents:
         except Unusable as error:
             warn(f"nodes without an agent are not listed: {error}")
             nodes = {}
+        self.node_objects: dict[str, Object] = nodes
+        self._viewer = Viewer(kubectl, self._viewers, self.timeout_s)
+        # The API server's refusal of exec, once it is known.
+        self._refusal = ""
         self._dead = {name for name, node in nodes.items() if _readiness(node) == "Unknown"}
+        self.alive = self.pods.keys() - self._dead
         self.known = {*nodes, *self.pods}
         if unknown := set(options.node) - self.known:
             raise Unusable(f"--node: there is no node {', '.join(sorted(unknown))}")
@@ -62,8 +70,28 @@ class Agents:
         return self.pods[node]
 
     def weave(self, node: str, *words: str, stdin: str = "", on_line: OnLine | None = None) -> Done:
-        """Runs the command on a node, whatever its exit status."""
+        """Runs the command on a node, whatever its exit status. Without exec, the viewer asks."""
         pod = self.pod(node)
+        if not self._refusal:
+            try:
+                return self._exec(pod, words, stdin, on_line)
+            except Unusable as error:
+                if _EXEC not in str(error):
+                    raise
+                self._refusal = str(error)
+        try:
+            return self._viewer.weave(pod["status"].get("hostIP", ""), words, stdin, on_line)
+        except NoAccess as error:
+            # Without the name of the pod, the text is the same for all nodes.
+            refusal = self._refusal.partition(" is forbidden: ")[2] or self._refusal
+            raise NoAccess(f"{refusal}; and {error}") from error
+
+    def _viewers(self) -> list[list[str]]:
+        pods = self.kubectl.objects("pods", self.namespace, labels=f"app={self.name}-viewer")
+        alive = (pod for pod in pods if pod["spec"].get("nodeName") not in self._dead)
+        return [place(pod) for pod in alive if is_ready(pod)]
+
+    def _exec(self, pod: Object, words: Sequence[str], stdin: str, on_line: OnLine | None) -> Done:
         states = pod["status"].get("containerStatuses", ())
         running = {each["name"] for each in states if "running" in each["state"]}
         container = next((each for each in _CONTAINERS if each in running), None)

@@ -9,14 +9,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 
 from weave_cli import text
+from weave_cli.cluster import api_status
 from weave_cli.cluster.agents import Agents, is_ready, obstacle
 from weave_cli.cluster.questions import on_all
+from weave_cli.cluster.viewer import NoAccess
 from weave_cli.failure import Unusable
-from weave_cli.terminal import say
+from weave_cli.terminal import say, warn
 from weave_kubernetes.answers import Object
 
 _COLUMNS = ("NODE", "STATE", "VERSION", "PEERS", "PATHS", "ENCRYPTED")
 NO_ANSWER = "no answer"
+_API_SERVER = "API server"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,22 +37,27 @@ class Summary:
     trusted_paths: int = 0
     ranges: Sequence[str] = ()
     conflicts: Sequence[str] = ()
+    # Who has told it: the agent, or only the API server.
+    source: str = "agent"
 
 
 def status(agents: Agents, options: argparse.Namespace) -> int:
-    """Returns 1 if a node has a problem or does not answer, and 2 if none answers."""
+    """Returns 1 if a node has a problem or does not answer, and 2 if none answers, or if the
+    API server knows of no problem and no agent could be asked."""
     if options.part:
         if options.output == "json":
             raise Unusable("-o json is for the summary: leave the part out")
         return on_all(agents, "status", options.part)
-    found = summaries(agents)
+    found = summaries(agents, asks_api_server=True)
     if options.output == "json":
         say(json.dumps({node: asdict(each) for node, each in found.items()}, indent=2))
     else:
         say(table(found))
     if all(each.state == NO_ANSWER for each in found.values()):
         return 2
-    return int(any(each.problems for each in found.values()))
+    if any(each.problems for each in found.values()):
+        return 1
+    return 2 if _is_from_api_server(found) else 0
 
 
 def table(found: dict[str, Summary]) -> str:
@@ -57,16 +65,22 @@ def table(found: dict[str, Summary]) -> str:
     rows: list[Sequence[str]] = [_COLUMNS]
     for node, each in found.items():
         paths = text.counted([(number, kind) for kind, number in each.paths.items()])
-        peers = each.version and f"{each.reachable_peers}/{each.peers}"
+        is_told = each.version and each.source != _API_SERVER
+        peers = f"{each.reachable_peers}/{each.peers}" if is_told else ""
         encrypted = paths and f"{each.encrypted_paths}/{sum(each.paths.values())}"
         cells = node, each.state, each.version, peers, paths, encrypted
         rows.append([cell or "-" for cell in cells])
     problems = [f"{node}: {line}" for node, each in found.items() for line in each.problems]
-    return "\n".join([*text.Columns().lines(rows), "", *(problems or ["No node has a problem."])])
+    fine = (
+        "The API server knows of no problem."
+        if _is_from_api_server(found)
+        else "No node has a problem."
+    )
+    return "\n".join([*text.Columns().lines(rows), "", *(problems or [fine])])
 
 
-def summaries(agents: Agents) -> dict[str, Summary]:
-    """Asks all nodes."""
+def summaries(agents: Agents, *, asks_api_server: bool = False) -> dict[str, Summary]:
+    """Asks all nodes. `asks_api_server`: if this user can ask no agent."""
 
     def ask(node: str) -> Summary:
         try:
@@ -74,10 +88,26 @@ def summaries(agents: Agents) -> dict[str, Summary]:
         except (ValueError, KeyError, TypeError) as error:
             raise Unusable(f"this command cannot read its report: {error!r}") from error
 
+    told = dict(agents.each(ask, agents.nodes))
+    refusal = next((each for each in told.values() if isinstance(each, NoAccess)), None)
+    if refusal and asks_api_server:
+        warn(f"Only the API server answers, which knows no peers or paths: {refusal}")
+        told |= {node: _of_api_server(agents, node) for node in told if node in agents.alive}
     return {
         node: Summary([str(found)]) if isinstance(found, Unusable) else found
-        for node, found in agents.each(ask, agents.nodes)
+        for node, found in told.items()
     }
+
+
+def _of_api_server(agents: Agents, node: str) -> Summary:
+    pod = agents.pods[node]
+    problems = list(api_status.problems(pod, agents.node_objects.get(node, {})))
+    state = "ready" if is_ready(pod) else "not ready"
+    return Summary(problems, state, api_status.version(pod), source=_API_SERVER)
+
+
+def _is_from_api_server(found: dict[str, Summary]) -> bool:
+    return any(each.source == _API_SERVER for each in found.values())
 
 
 def _summary(report: Object, pod: Object) -> Summary:

@@ -56,3 +56,10 @@ class Config(CommonOptions):
         chart="api.remote.administrators",
         help="common names of clients that may change something; all others only read",
     )
+    answers_why: bool = option(
+        False,
+        env="WEAVE_REMOTE_WHY",
+        chart="web.viewer",
+        harmless=True,
+        help="every client may let this node or a peer run `weave why`, without --live",
+    )

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import grpc
 
 from weave_remote.core.access import Access, Client, Method
-from weave_remote.interfaces import interfaces, request_text
+from weave_remote.interfaces import interfaces, is_why, request_text
 from weave_runtime.client import connect, time_left
 
 # For a call without a deadline. No call of a service needs more.
@@ -57,7 +57,7 @@ class Forwarder:
         return grpc.unary_unary_rpc_method_handler(functools.partial(self._call, method))
 
     async def _call(self, method: Method, request: bytes, context: Any) -> bytes:
-        client = await self._admit(method, context)
+        client = await self._admit(method, request, context)
         ask: Any = self._channel(method).unary_unary(method.path)
         call = ask(request, timeout=time_left(context, LONGEST_CALL_S))
         if method.is_read_only:
@@ -74,7 +74,7 @@ class Forwarder:
             )
 
     async def _stream(self, method: Method, request: bytes, context: Any) -> AsyncIterator[bytes]:
-        client = await self._admit(method, context)
+        client = await self._admit(method, request, context)
         ask: Any = self._channel(method).unary_stream(method.path)
         with self._access.stream(client):
             call = ask(request, timeout=context.time_remaining())
@@ -87,7 +87,7 @@ class Forwarder:
             finally:
                 call.cancel()
 
-    async def _admit(self, method: Method, context: Any) -> Client:
+    async def _admit(self, method: Method, request: bytes, context: Any) -> Client:
         """Ends the call if the client may not make it."""
         client = self._client(context.peer())
         if client is None:
@@ -99,7 +99,7 @@ class Forwarder:
             await context.abort(
                 grpc.StatusCode.RESOURCE_EXHAUSTED, f"{client.name} makes too many calls a second"
             )
-        if refusal := self._access.refusal(client, method):
+        if refusal := self._access.refusal(client, method, is_why=is_why(method, request)):
             log.warning("refused a call of a remote client", extra=_fields(client, method))
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, refusal)
         return client

@@ -23,6 +23,9 @@ _MODULES: dict[str, Any] = {
     "router": router_pb2,
 }
 _SHOWN_CHARACTERS = 300
+_SEND = "/weave.gossip.v1.Gossip/Send"
+# The container `weave` answers the messages of this topic.
+_WHY_TOPIC = "why-1"
 
 
 def interfaces() -> Iterator[tuple[str, list[Method]]]:
@@ -40,6 +43,16 @@ def _method(folder: str, described: Any) -> Method:
         is_read_only=options.idempotency_level == options.NO_SIDE_EFFECTS,
         is_stream=described.server_streaming,
     )
+
+
+def is_why(method: Method, request: bytes) -> bool:
+    """Whether the call sends a question of `weave why` to a peer."""
+    try:
+        return (
+            method.path == _SEND and gossip_pb2.SendRequest.FromString(request).topic == _WHY_TOPIC
+        )
+    except DecodeError:
+        return False
 
 
 def request_text(method: Method, request: bytes) -> str:

@@ -48,7 +48,8 @@ async def serving(config: Config) -> AsyncIterator[Listener]:
         log.warning("%s; remote clients are refused until then", problem)
     connections = Connections(config.socket_path)
     listener = Listener(config.listen_addr, certificates, connections.join)
-    forwarder = Forwarder(config.run_dir, Access(config.administrators), connections.client)
+    access = Access(config.administrators, answers_why=config.answers_why)
+    forwarder = Forwarder(config.run_dir, access, connections.client)
     server = Server(config.socket_path, group=config.socket_group, ready=str, options=LIMITS)
     server.add(lambda part, registry: part.register(registry), forwarder)
     async with contextlib.AsyncExitStack() as stack:

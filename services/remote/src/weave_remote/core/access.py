@@ -56,7 +56,8 @@ def client_name(certificate: dict[str, Any] | None) -> str:
 class Access:
     """Decides about each call."""
 
-    def __init__(self, administrators: Collection[str]) -> None:
+    def __init__(self, administrators: Collection[str], *, answers_why: bool = False) -> None:
+        self._answers_why = answers_why
         self._administrators = frozenset(administrators)
         # The calls of each client in the current second.
         self._second = 0
@@ -67,9 +68,12 @@ class Access:
         """Whether the client may also make calls that change something."""
         return client.name in self._administrators
 
-    def refusal(self, client: Client, method: Method) -> str:
-        """Why the client may not make this call. Empty: it may."""
-        if method.is_read_only or self.is_administrator(client):
+    def refusal(self, client: Client, method: Method, *, is_why: bool = False) -> str:
+        """Why the client may not make this call. Empty: it may.
+
+        `is_why`: the call only sends a question of `weave why`.
+        """
+        if method.is_read_only or self.is_administrator(client) or (is_why and self._answers_why):
             return ""
         return f"{client.name} is not an administrator, and {method.path[1:]} is not read-only"
 
