@@ -43,6 +43,11 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
+  # Its UID tells this cluster from others.
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [kube-system]
+    verbs: [get]
   # Sets the condition NetworkUnavailable.
   - apiGroups: [""]
     resources: [nodes/status]

@@ -149,6 +149,8 @@ web:
   enabled: false
   # Only with api.remote: an existing Secret with the certificate of a remote client that is not an administrator: `tls.crt`, `tls.key` and `ca.crt`.
   existingSecret: ""
+  # Adds two pods and the ClusterRole NAME-viewer. With it, `kubectl weave status`, `why`, `flows` and `policy explain` work without pods/exec. Every remote client may then ask `why`.
+  viewer: false
 
 log:
   # Lowest level that is logged: debug, info, warning or error.

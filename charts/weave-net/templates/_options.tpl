@@ -40,6 +40,7 @@ WEAVE_POD_SOURCE: "networkPolicy.podSource"
 WEAVE_PROC_SYS: ""
 WEAVE_RANGE_FROM_CLUSTER: "ipam.ranges"
 WEAVE_REMOTE_ADMINISTRATORS: "api.remote.administrators"
+WEAVE_REMOTE_WHY: "web.viewer"
 WEAVE_RESERVE_MTU: "reserveMtu"
 WEAVE_SLEEVE_SOCKET: "encryption"
 WEAVE_STAGING: "networkPolicy.staging"
@@ -67,6 +68,7 @@ WEAVE_UNKNOWN_PODS: "networkPolicy.unknownPods"
 {{- end }}
 
 {{- define "weave-net.options.remote" }}
+            - {name: WEAVE_REMOTE_WHY, value: {{ .Values.web.viewer | quote }}}
 {{- end }}
 
 {{- define "weave-net.options.router" }}

@@ -57,6 +57,7 @@ def _redis(url: str, **more: str) -> Object:
             },
             "web.enabled=true without web.existingSecret",
         ),
+        ({"web": {"viewer": True}}, "web.viewer=true with web.enabled=false"),
         (
             {"web": {"existingSecret": "mine"}},
             "web.existingSecret=mine with web.enabled=false",
