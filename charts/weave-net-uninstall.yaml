@@ -43,6 +43,11 @@ rules:
     resources: [daemonsets/status]
     resourceNames: [weave-net]
     verbs: [patch]
+  # The pods of web.viewer must end while the network still exists.
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [weave-net-viewer]
+    verbs: [delete]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

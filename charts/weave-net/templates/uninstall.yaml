@@ -32,6 +32,11 @@ rules:
     resources: [daemonsets/status]
     resourceNames: [{{ .Values.name }}]
     verbs: [patch]
+  # The pods of web.viewer must end while the network still exists.
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ .Values.name }}-viewer]
+    verbs: [delete]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

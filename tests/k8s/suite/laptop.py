@@ -115,6 +115,7 @@ def test_missing_rights_are_named(cluster):
     cluster.kubectl("delete", "role,rolebinding", "eve", *SYSTEM)
     assert (status[0], check[0]) == (2, 2)
     assert 'resource "pods/exec"' in status[1]
+    assert "The API server knows of no problem." in status[1]
     assert "rights in kube-system: create pods, delete pods, create services" in check[1]
 
 

@@ -10,7 +10,7 @@ import pytest
 
 import weave_client
 from tests.authority import Authority
-from tests.k8s import fast_path, proxy, redis_image
+from tests.k8s import fast_path, proxy, redis_image, viewing
 from tests.k8s.agents import agents, all_ready, install, wait_ready
 from tests.k8s.cluster import HOST, PODS, Cluster, wait
 from tests.k8s.elsewhere import RedisElsewhere
@@ -42,6 +42,7 @@ class TestDualStackWithMonitoringAndRedisOnEachNode:
             "otlpEndpoint": f"http://{HOST}:4317",
             "store": {"type": "redis", "redis": {"image": redis_image.NAME}},
             "extraEnv": [{"name": "WEAVE_TEST", "value": "given"}],
+            **viewing.VALUES,
         }
         spans = []
         with operator_kinds(cluster), cleaning_up(cluster):
@@ -78,6 +79,11 @@ class TestDualStackWithMonitoringAndRedisOnEachNode:
 
         assert cluster.kubectl("exec", *command, "--", "printenv", "WEAVE_TEST") == "given\n"
         assert all(json.loads(line) for line in cluster.kubectl("logs", *command).splitlines())
+
+    def test_user_with_the_read_only_role_can_look_and_nothing_else(self, cluster):
+        with viewing.bound_role(cluster):
+            viewing.check_questions(cluster, running(cluster, "both"))
+            viewing.check_limits(cluster)
 
     def test_connections_through_a_service_take_the_fast_path(self, cluster):
         pods = running(cluster, "both")
