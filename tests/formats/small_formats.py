@@ -11,6 +11,7 @@ from weave_cli.web.model import Problem
 from weave_cli.why import passing
 from weave_cni_shim.migration import SwitchedConflist
 from weave_gossip.kubernetes import receipts
+from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.ranges import keeper
 from weave_gossip.kubernetes.ranges.choice import joined
@@ -79,7 +80,7 @@ def files(folder):
 
 
 async def of_kubernetes(folder):
-    store, demand = FakeStore(), receipts.demand_for("u")
+    store, of_identity, demand = FakeStore(), FakeStore(), receipts.demand_for("u")
     async with FakeApiServer(folder).running() as server:
         await receipts.write(server.client(), MAPS, "weave-net", demand, "uninstalled/n1")
         [receipt] = server.objects.values()
@@ -88,8 +89,11 @@ async def of_kubernetes(folder):
         await server.put("/api/v1/nodes/a", node("a", "127.0.0.1"))
         await server.put("/api/v1/nodes/b", other)
         await Membership(server.client(), "a", 6783, store).start()
+        await server.put("/api/v1/namespaces/kube-system", {"metadata": {"uid": "uid-system"}})
+        await Identity(server.client(), of_identity).start(30)
     metadata = {key: receipt["metadata"][key] for key in ("name", "labels", "ownerReferences")}
     return {
         "nodes": {key: value.decode() for key, value in (await store.load()).items()},
+        "cluster": {key: value.decode() for key, value in (await of_identity.load()).items()},
         "receipt": {"demand": demand.decode(), "object": receipt | {"metadata": metadata}},
     }

@@ -10,6 +10,7 @@ from tests.formats.recorded import SAMPLES, each_sample
 from weave_cli.launch import adoption, settings
 from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import receipts
+from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.ranges import keeper
 from weave_ipam import fence_book
@@ -110,3 +111,17 @@ async def test_cached_nodes_are_read(sample):
         ("a", "uid-a", ("127.0.0.1",), ()),
         ("b", "uid-b", ("10.99.0.2",), ("203.0.113.2",)),
     ]
+
+
+@of_each_release
+async def test_uid_of_the_cluster_is_read(sample, tmp_path):
+    """Earlier releases have stored none."""
+    stored = sample["small"].get("cluster", {})
+    async with FakeApiServer(tmp_path).running() as server:
+        server.is_away = True
+        store = FakeStore({key: text.encode() for key, text in stored.items()})
+        identity = Identity(server.client(), store)
+
+        await identity.start(30)
+
+    assert identity.uid == ("uid-system" if stored else "")
