@@ -122,6 +122,9 @@ class Initial:
         changed = isinstance(self.mode, Agreed) and self._agreed != genesis
         if changed:
             self._agreed = genesis
+        if genesis != self._proposed:
+            # Another peer was faster. If this proposal appears later, it is a false record.
+            self._proposed = None
         if changed and genesis != self._stored:
             self._stored = genesis
             self._effects.append(Persist((GenesisRecord(self._universe, genesis),)))
