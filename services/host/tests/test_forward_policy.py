@@ -17,6 +17,8 @@ BOOTED = {"note": "", "run/docker.pid": "7"}
         ({"note": ""}, RULES, 0),
         (BOOTED, "-P FORWARD ACCEPT\n", 0),
         (BOOTED | {"etc/docker/daemon.json": '{"ip-forward-no-drop": true}'}, RULES, 0),
+        (BOOTED | {"etc/docker/daemon.json": '{"ip-forward": false}'}, RULES, 0),
+        (BOOTED | {"proc/7/cmdline": "dockerd\0--ip-forward=false\0"}, RULES, 0),
         (BOOTED | {"proc/7/cmdline": "dockerd\0--ip-forward-no-drop\0"}, RULES, 0),
     ],
 )

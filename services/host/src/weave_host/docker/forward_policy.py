@@ -14,7 +14,10 @@ from pathlib import Path
 
 from weave_host import programs
 
-_OPT_OUT = re.compile(r'"ip-forward-no-drop"\s*:\s*true|--ip-forward-no-drop(=true)?\x00')
+_OPT_OUT = re.compile(
+    r'"ip-forward-no-drop"\s*:\s*true|--ip-forward-no-drop(=true)?\x00'
+    r'|"ip-forward"\s*:\s*false|--ip-forward=(?i:false|f|0)\x00'
+)
 # A dockerd that has no rules after this many looks does not use iptables.
 _MAX_LOOKS = 240
 
