@@ -33,9 +33,14 @@ def test_empty_or_binary_secret_is_refused(word):
         wanted(word)
 
 
-@pytest.mark.parametrize("name", ["WEAVE_PASSWORD", "WEAVE_PASSWORD_PREVIOUS"])
 @pytest.mark.parametrize("text", ["", " \t", "\r", "\ufeff"])
-def test_secret_variable_that_is_set_but_empty_is_refused(name, text):
+def test_empty_former_secret_is_ignored(text):
+    assert wanted(WEAVE_PASSWORD_PREVIOUS=text) == KEPT
+
+
+@pytest.mark.parametrize("text", ["", " \t", "\r", "\ufeff"])
+def test_secret_variable_that_is_set_but_empty_is_refused(text):
+    name = "WEAVE_PASSWORD"
     with pytest.raises(Failure, match=f"{name} is empty"):
         wanted(**{name: text})
     assert name not in wanted(f"--unset={name}", **{name: text})
@@ -50,6 +55,7 @@ def test_secret_of_an_option_replaces_an_empty_variable():
     [
         ({}, "no secret: any host can join, and nothing is encrypted"),
         ({"WEAVE_ENCRYPTION": "off"}, "no secret"),
+        (KEPT | {"WEAVE_ENCRYPTION": "off"}, "packets of containers are not encrypted"),
         (KEPT | {"WEAVE_PASSWORD_OPTIONAL": "true\r"}, "any host can join"),
         (KEPT | {"WEAVE_PUBLISHED_ONLY": "false"}, "other networks reach all ports"),
     ],

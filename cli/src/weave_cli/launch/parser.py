@@ -17,6 +17,7 @@ from weave_runtime.variable_names import SECRETS
 from weave_runtime.variables import warnings
 
 # Each option sets one variable of the services, which check its value.
+_SECRET = "WEAVE_PASSWORD"  # noqa: S105 - its name
 _OPTIONS = (
     ("--password", "WEAVE_PASSWORD", "SECRET", "the secret of all hosts; it turns encryption on"),
     ("--ipalloc-range", "IPALLOC_RANGE", "CIDR", "addresses of containers; default 10.32.0.0/12"),
@@ -68,7 +69,7 @@ def variables(
     given = {
         name: text
         for name, text in environ.items()
-        if (text or name in SECRETS) and settings.is_option(name)
+        if settings.is_option(name) and _is_given(name, text)
     }
     for flag, name, *_ in (*_OPTIONS, *_SWITCHES):
         if (text := getattr(arguments, name)) == "":
@@ -91,11 +92,20 @@ def variables(
     return {name: text for name, text in {**kept, **given}.items() if name not in arguments.unset}
 
 
+def _is_given(name: str, text: str) -> bool:
+    """An empty secret counts, so that it is refused. A former one is empty after a rotation."""
+    return name == _SECRET or not (_is_blank(text) if name in SECRETS else text == "")
+
+
+def _is_blank(text: str) -> bool:
+    return not text.lstrip("\ufeff").strip()
+
+
 def _check_texts(given: Mapping[str, str], unset: Container[str]) -> None:
     for name, text in given.items():
         if "\0" in text or text.encode(errors="replace").decode() != text:
             raise Unusable(f"{name} must be text in UTF-8")
-        if name in SECRETS and name not in unset and not text.lstrip("\ufeff").strip():
+        if name == _SECRET and name not in unset and _is_blank(text):
             raise Unusable(f"{name} is empty: give a secret, or run without it by `--unset {name}`")
 
 

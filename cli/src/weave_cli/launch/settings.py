@@ -71,10 +71,16 @@ def last_line(variables: Mapping[str, str], advice: str) -> str:
         return variables.get(name, default).strip()
 
     off = []
-    if "WEAVE_PASSWORD" not in variables:
-        off.append("there is no secret: any host can join, and nothing is encrypted")
+    has_secret = "WEAVE_PASSWORD" in variables
+    is_plain = text_of("WEAVE_ENCRYPTION", "on" if has_secret else "off").lower() == "off"
+    if not has_secret:
+        off.append(
+            f"there is no secret: any host can join{', and nothing is encrypted' * is_plain}"
+        )
     elif parse_bool(text_of("WEAVE_PASSWORD_OPTIONAL", "false")):
         off.append("the secret is optional: any host can join")
+    if has_secret and is_plain:
+        off.append("with WEAVE_ENCRYPTION=off, packets of containers are not encrypted")
     if not parse_bool(text_of("WEAVE_PUBLISHED_ONLY", "true")):
         off.append("other networks reach all ports of containers")
     return ". WARNING: ".join([f"weave-net is running; {advice}", *off])
