@@ -46,7 +46,8 @@ class OneCluster:
             f"{hello.nickname} is in the mesh of another Kubernetes cluster: its namespace"
             f" kube-system has the UID {theirs!r}, not {ours!r}. Two clusters cannot share a mesh"
         )
-        return Refusal(RefusalCode.CLUSTER, reason)
+        advice = "" if self._own_uid() else ". A plain host leaves its cluster by `weave reset`"
+        return Refusal(RefusalCode.CLUSTER, reason + advice)
 
     def accepted(self, hello: Hello) -> None:
         """From now on other clusters are refused, also in handshakes that run at the same time."""

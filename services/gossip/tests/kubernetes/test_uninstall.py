@@ -147,3 +147,14 @@ async def test_job_with_the_role_of_an_earlier_release_says_what_to_do(server):
         await uninstall.uninstall(server.client(), "ns", "weave-net", "a=b")
 
     assert server.objects == {}
+
+
+async def test_failed_uninstall_leaves_no_sign_that_a_node_could_use(server):
+    await server.put(AGENTS, {})
+    await server.put(f"{FOLDER}/configmaps/weave-net", {"data": {"weave.format": "99"}})
+
+    with pytest.raises(DomainError):
+        await uninstall.uninstall(server.client(), "ns", "weave-net", "a=b")
+
+    conditions = server.objects[AGENTS].get("status", {}).get("conditions", [])
+    assert "True" not in [each["status"] for each in conditions]

@@ -67,10 +67,15 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
             (await api.request("GET", f"{folder}/{name}"))["metadata"]["uid"]
         )
     sign = UninstallSign(api, namespace, name)
-    await sign.give(demand)
     # Any node may have written another value before.
     present = await coordination.get(KEY)
-    await coordination.compare_and_swap(KEY, present.revision if present else 0, demand)
+    await sign.give(demand)
+    try:
+        await coordination.compare_and_swap(KEY, present.revision if present else 0, demand)
+    except DomainError:
+        # Otherwise a node could use the sign later.
+        await sign.give(b"")
+        raise
     log.info("waiting for nodes to clean up", extra={"nodes": len(nodes)})
     left, pauses = nodes, Pauses(_POLL_S, 4 * _POLL_S)
     with suppress(TimeoutError):

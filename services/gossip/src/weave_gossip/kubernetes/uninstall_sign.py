@@ -90,7 +90,8 @@ class UninstallSign:
         text = (
             f"the ConfigMap {self._name} has the key 'uninstall', but the DaemonSet does not "
             "confirm it, so nothing is uninstalled. To uninstall, use the chart or "
-            "weave-net-uninstall.yaml of the running version. Otherwise delete the key"
+            "weave-net-uninstall.yaml of the running version. Otherwise delete the key: "
+            "after a rollback, agents of an earlier release would obey it"
         )
         log.warning("%s", text)
         moment = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
