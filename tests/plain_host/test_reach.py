@@ -15,7 +15,7 @@ from weave_lab import cgroups, layout
 from weave_lab.command import check
 from weave_lab.engines import Docker, install_podman
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
 NAME = "t-reach"
 RANGE = "10.32.0.0/12,fd00:32::/48"
