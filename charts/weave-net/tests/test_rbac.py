@@ -8,6 +8,7 @@ from tests.k8s.rendering import one, render
 
 POLICY = "ValidatingAdmissionPolicy"
 ALWAYS = {
+    "namespaces kube-system": "get",
     "nodes": "get list watch",
     "nodes/status": "patch",
     "pods": "list",

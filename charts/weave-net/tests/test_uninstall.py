@@ -52,6 +52,7 @@ def test_job_has_only_the_necessary_verbs() -> None:
         ("configmaps", "weave-net"): ["get", "update", "patch", "delete"],
         ("configmaps",): ["create", "list"],
         ("daemonsets/status", "weave-net"): ["patch"],
+        ("statefulsets", "weave-net-viewer"): ["delete"],
         ("pods",): ["list"],
         ("jobs", NAME): ["get"],
     }
