@@ -59,7 +59,7 @@ spec:
         !variables.isNode || variables.new.?spec.?taints.orValue([]).all(taint,
         taint in variables.old.?spec.?taints.orValue([]) ||
         (variables.isAgent && taint.key == 'weave-net.io/not-ready' && taint.effect == 'NoSchedule'))
-    - message: only the taints of weave-net may be removed
+    - message: only the taints of {{ .Values.name }} may be removed
       reason: Forbidden
       expression: >-
         !variables.isNode || variables.old.?spec.?taints.orValue([]).all(taint,
