@@ -33,6 +33,8 @@ NAMES = st.from_regex(r"[a-zA-Z0-9][a-zA-Z0-9_.\-]{0,20}", fullmatch=True)
 
 families = st.sampled_from(Family)
 epochs = st.integers(0, MAX_EPOCH - 1).map(Epoch)
+# Those in Coordination leave room for later ones.
+recorded_epochs = st.integers(0, MAX_EPOCH // 2 - 1).map(Epoch)
 peer_names = st.binary(min_size=6, max_size=6).filter(any).map(PeerName)
 
 
@@ -49,9 +51,9 @@ geneses = st.lists(peer_names, min_size=1, unique=True).map(lambda n: Genesis(tu
 blocks = st.builds(Block, prefixes(), UINT64)
 grants = st.builds(Grant, prefixes(), UINT64, peer_names, epochs, UINT64.filter(bool))
 ended = st.lists(st.builds(Ended, peer_names, epochs)).map(tuple)
-registrations = st.lists(st.builds(Registration, peer_names, epochs, st.text(max_size=50))).map(
-    tuple
-)
+registrations = st.lists(
+    st.builds(Registration, peer_names, recorded_epochs, st.text(max_size=50))
+).map(tuple)
 ring_documents = st.builds(
     RingDocument,
     universe=prefixes(),
@@ -82,7 +84,7 @@ messages = st.one_of(
         st.lists(hosts).map(tuple),
     ),
 )
-fences = st.builds(Fence, peer_names, epochs, peer_names)
+fences = st.builds(Fence, peer_names, recorded_epochs, peer_names)
 attachment_keys = st.builds(
     AttachmentKey, NAMES, NAMES.map(ContainerId), st.just("eth0") | st.just("net1")
 )
