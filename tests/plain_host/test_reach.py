@@ -206,3 +206,4 @@ def test_who_reaches_whom_is_as_documented(release, variables):
             host.sh("weave stop; iptables -P FORWARD ACCEPT; ip6tables -P FORWARD ACCEPT")
         scene.add_private_network(2)
         scene.assert_table("stopped, with the policy ACCEPT", engine_allows=None)
+    assert cgroups.members(NAME) == set()

@@ -23,6 +23,16 @@ def left(lab: str) -> Iterator[Path]:
     yield from _MOUNTS.glob(f"*/{_ROOT}/{lab}")
 
 
+def members(lab: str) -> set[int]:
+    """The processes in the groups of the lab."""
+    found: set[int] = set()
+    for path in (each for top in left(lab) for each in top.rglob("cgroup.procs")):
+        with contextlib.suppress(OSError):
+            found.update(map(int, path.read_text().split()))
+    # 0 stands for a process in another PID namespace.
+    return found - {0}
+
+
 def remove(lab: str) -> None:
     """Removes the groups. All their processes must have ended. Idempotent."""
     for top in list(left(lab)):

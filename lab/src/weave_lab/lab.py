@@ -204,6 +204,8 @@ class Lab:
                 node.reap()
             api_server.reap(self.layout)
             underlay.remove(self.layout, [node.layout for node in self.nodes()])
+        # Containers of Docker and podman have namespaces of their own.
+        processes.kill_all(processes.records(cgroups.members(self.name)))
         cgroups.remove(self.name)
         shutil.rmtree(self.layout.disk_dir, ignore_errors=True)
         # In one step: as long as its directory exists, a lab can be opened and removed.

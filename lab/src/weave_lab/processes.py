@@ -10,7 +10,7 @@ import json
 import os
 import signal
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
 from multiprocessing.connection import wait
 from pathlib import Path
@@ -140,11 +140,19 @@ def namespace_id(pid: int | str, kind: str) -> int:
 def inside(namespaces: Collection[int]) -> list[ProcessRecord]:
     """All processes with a network or mount namespace among these. The caller
     must hold the namespaces."""
+    return records(
+        pid
+        for pid in living()
+        if namespace_id(pid, "net") in namespaces or namespace_id(pid, "mnt") in namespaces
+    )
+
+
+def records(pids: Iterable[int]) -> list[ProcessRecord]:
+    """Those of the processes that still run."""
     found = []
-    for pid in living():
-        if namespace_id(pid, "net") in namespaces or namespace_id(pid, "mnt") in namespaces:
-            with contextlib.suppress(LabError):
-                found.append(ProcessRecord.of(pid))
+    for pid in pids:
+        with contextlib.suppress(LabError):
+            found.append(ProcessRecord.of(pid))
     return found
 
 
