@@ -106,7 +106,7 @@ def test_pods_pass_a_firewall_that_refuses_unknown_packets(
     wait_until(lambda: is_ready(lab.node("n1")))
 
 
-@pytest.mark.parametrize("direction", ["iifname", "oifname"])
+@pytest.mark.parametrize("direction", all_at_night(["iifname", "oifname"], each_push=["oifname"]))
 def test_status_names_a_rule_that_refuses_tunnels_by_name(
     lab: Lab, pods: list[Pod], wall: Callable[[str], None], direction: str
 ) -> None:

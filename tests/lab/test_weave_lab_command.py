@@ -139,7 +139,11 @@ def test_failed_up_gives_the_reason_and_leaves_nothing() -> None:
     assert Snapshot.take(LabLayout("t-refuse")).since(before) == []
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "number",
+    [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.nightly)],
+    ids=lambda each: each.name,
+)
 def test_interrupted_demo_cleans_up(number: signal.Signals) -> None:
     before = Snapshot.take(LabLayout("t-demo"))
     # Started as a background job of a shell, which ignores SIGINT.

@@ -64,7 +64,7 @@ def in_lab_of(path):
 
 
 def matrix(cases):
-    """Each push runs a sixth of the cases over VXLAN and a few encrypted. The night runs all."""
+    """Each push runs a twelfth of the cases over VXLAN and a few encrypted. The night runs all."""
     return [
         pytest.param(
             path,
@@ -77,7 +77,7 @@ def matrix(cases):
         if path.name in case.only or not case.only
         if case.node in ("n2", "n3") or path.name in ALSO_ON_ONE_NODE
         for is_sampled in [
-            {"vxlan": number % 6 == 0, ENCRYPTED: case.name in SAMPLE}.get(path.name)
+            {"vxlan": number % 12 == 0, ENCRYPTED: case.name in SAMPLE}.get(path.name)
         ]
     ]
 

@@ -45,7 +45,11 @@ def weave(node: Node, *argv: str) -> str:
     return node.exec(["weave", *argv]).stdout
 
 
-@pytest.mark.parametrize("secret", ["", SECRET], ids=["without a secret", "with a secret"])
+@pytest.mark.parametrize(
+    "secret",
+    [pytest.param("", marks=pytest.mark.nightly), SECRET],
+    ids=["without a secret", "with a secret"],
+)
 def test_reported_encryption_matches_captured_packets(secret: str, tmp_path: Path) -> None:
     environment = {"WEAVE_PASSWORD": secret, "WEAVE_ENCRYPTION": "off"} if secret else {}
     spec = LabSpec(name="t-words", nodes=2, environment=environment)
