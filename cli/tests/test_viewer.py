@@ -101,6 +101,18 @@ async def test_status_flows_and_explain_work_without_exec(plugin, weave):
 
 
 @pytest.mark.slow
+async def test_drops_and_dry_run_work_without_exec(plugin, node, tmp_path):
+    (tmp_path / "policy.json").write_text('{"kind": "NetworkPolicy"}')
+
+    drops = await plugin("policy", "drops")
+    await plugin("policy", "dry-run", "-n", "shop", "--node=n1", str(tmp_path / "policy.json"))
+
+    assert (drops[0], "ingress denied" in drops[1]) == (0, True)
+    [asked] = [request for _, rpc, request in node.requests if rpc == "DryRun"]
+    assert "NetworkPolicy" in str(asked)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("source", "peer"), [("shop/web-1", N1), (REMOTE, N2)])
 async def test_node_of_the_source_runs_why(plugin, pods, source, peer):
     sent = queue.Queue()

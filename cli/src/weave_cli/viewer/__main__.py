@@ -25,7 +25,7 @@ from weave_cli.viewer.messages import MAX_QUESTION_BYTES, PORT, Part, Question, 
 
 # A question comes with its connection.
 _QUESTION_S = 10.0
-# Each process needs about 15 MiB of its own.
+# Each question is a process, so this bounds the memory.
 _MAX_QUESTIONS = 48
 _LONGEST_LIMIT_S = 3600
 
