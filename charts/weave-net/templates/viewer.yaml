@@ -4,7 +4,7 @@
 {{- fail "web.viewer=true with web.enabled=false: the viewer uses the certificate of the page; set web.enabled=true." }}
 {{- end }}
 {{- $name := print .Values.name "-viewer" }}
-# Whoever is bound to this role can use `kubectl weave status`, `why`, `flows` and `policy` without pods/exec.
+# A user with this role can use `kubectl weave status`, `why`, `flows` and `policy` without pods/exec.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

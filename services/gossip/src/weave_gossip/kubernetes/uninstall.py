@@ -100,7 +100,7 @@ async def _remove_viewer(api: ApiClient, namespace: str, name: str) -> None:
             await api.request(
                 "DELETE", f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}-viewer"
             )
-            while (await api.list_as(pods, bool))[0]:  # noqa: ASYNC110
+            while (await api.list_as(pods, bool))[0]:  # noqa: ASYNC110 - it asks a server
                 await asyncio.sleep(_POLL_S)
 
 
