@@ -11,6 +11,9 @@ from weave_client import Node
 
 def ends_within(seconds: float | None) -> bool:
     """Waits until the reader has exited, at most this long. None: forever."""
+    if sys.platform == "win32":
+        # There, only a write shows it.
+        return threading.Event().wait(seconds)
     try:
         output = sys.stdout.fileno()
     except ValueError:

@@ -17,6 +17,8 @@ from weave_kubernetes.answers import Object
 
 LABEL = "weave-net.io/check"
 SOURCE = files("weave_cli.cluster").joinpath("probe.py").read_text(encoding="utf-8")
+# They end the plugin as Ctrl-C does. No system has all three.
+ENDINGS = [getattr(signal, n) for n in ("SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, n)]
 _POLICIES = "networkpolicies.networking.k8s.io"
 _KINDS = ("pods", "services", _POLICIES)
 # Then the pods end, even if this command was killed.
@@ -91,8 +93,7 @@ class Rig:
         kubectl = self._kubectl.another()
         words = "delete", ",".join(_KINDS), self._here, f"--selector={self._selector}"
         failures = []
-        endings = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
-        former = {each: signal.signal(each, signal.SIG_IGN) for each in endings}
+        former = {each: signal.signal(each, signal.SIG_IGN) for each in (signal.SIGINT, *ENDINGS)}
         # Twice, because the API server may still work on an interrupted `create`.
         for _ in range(2):
             try:

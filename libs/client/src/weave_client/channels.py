@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import socket
+import sys
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -116,6 +117,9 @@ class Channels(Generic[C]):
 
         Raises NotAnswering. Never blocks.
         """
+        if sys.platform == "win32":
+            reason = "Windows reaches a node only by its address"
+            raise NotAnswering(f"{service}: {reason}", grpc.StatusCode.UNAVAILABLE, reason)
         path = self._path(service)
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
             probe.setblocking(False)

@@ -12,7 +12,8 @@ from typing import TypeAlias
 # Load balancers often close an idle connection after 60 s.
 IDLE_S = 50.0
 # A watch may be silent for minutes. Keep-alive packets of the kernel detect a dead server.
-_KEEPALIVE = {socket.TCP_KEEPIDLE: 15, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 3}
+# `kubectl weave` also imports this module on macOS, which lacks the first name.
+_KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 
 # Otherwise asyncio keeps 256 KiB for each watch. A record of TLS has at most 16 KiB.
 sslproto.SSLProtocol.max_size = 32 << 10
@@ -27,7 +28,7 @@ async def connect(host: str, port: int, context: ssl.SSLContext) -> Connection:
     with suppress(OSError):
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, seconds in _KEEPALIVE.items():
-            raw.setsockopt(socket.IPPROTO_TCP, option, seconds)
+            raw.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), seconds)
     return reader, writer
 
 
