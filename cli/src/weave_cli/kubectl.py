@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
+import os
 import re
 import subprocess
 import tempfile
 import threading
 from collections.abc import Callable, Sequence
+from subprocess import PIPE
 from typing import IO, Any, NamedTuple
 
 from weave_cli.failure import Unusable
+from weave_cli.login import SharedLogin, kubeconfigs, user_of
+from weave_cli.terminal import warn
 from weave_cli.text import printable
 
 _TIMEOUT_S = 300
 _UNKNOWN_KIND = "the server doesn't have a resource type"
+_REFUSED = "You must be logged in"
 _EXITED = "command terminated with exit code"
 # `kubectl exec` passes no signal on, but the standard input ends with it. The first line is the
 # input of the program.
@@ -53,14 +59,20 @@ class Done(NamedTuple):
 class Kubectl:
     """Has the rights of the user. Its methods raise Unusable, and any thread may call them."""
 
-    def __init__(self, kubeconfig: str = "", context: str = "", user: str = "") -> None:
-        self._given = {"kubeconfig": kubeconfig, "context": context, "as": user}
+    def __init__(
+        self, kubeconfig: str = "", context: str = "", user: str = "", others: Sequence[str] = ()
+    ) -> None:
+        """`user` is impersonated. `others` are further global options, each as one word."""
+        given = {"kubeconfig": kubeconfig, "context": context, "as": user}
+        self._launcher = _Launcher([*(f"--{k}={v}" for k, v in given.items() if v), *others])
         self._running: set[subprocess.Popen[str]] = set()
         self.closed = threading.Event()
 
     def another(self) -> Kubectl:
         """One for the same cluster, which is not closed."""
-        return Kubectl(*self._given.values())
+        other = copy.copy(self)
+        other._running, other.closed = set(), threading.Event()  # noqa: SLF001
+        return other
 
     def close(self) -> None:
         """Ends all calls, also later ones."""
@@ -124,7 +136,9 @@ class Kubectl:
             process.kill()
 
         timer = threading.Timer(timeout_s, give_up)
-        with tempfile.TemporaryFile() as errors, self._start(words, errors) as process:
+        launcher = self._launcher
+        launcher.log_in(timeout_s)
+        with tempfile.TemporaryFile() as errors, launcher.start(words, errors) as process:
             assert process.stdin
             assert process.stdout
             try:
@@ -133,8 +147,8 @@ class Kubectl:
                     raise Unusable("interrupted")
                 if not on_line:
                     timer.start()
-                # kubectl may have failed already.
-                with contextlib.suppress(BrokenPipeError):
+                # kubectl may have failed already. Windows has no BrokenPipeError for that.
+                with contextlib.suppress(OSError):
                     print(stdin, end="", file=process.stdin, flush=True)
                     if words[0] != "exec":
                         process.stdin.close()
@@ -145,23 +159,90 @@ class Kubectl:
                 timer.cancel()
                 process.kill()
                 self._running.discard(process)
-                with contextlib.suppress(BrokenPipeError):
+                with contextlib.suppress(OSError):
                     process.stdin.close()
             if is_late.is_set():
                 raise Unusable(f"kubectl {' '.join(words[:2])}: no answer in {timeout_s:g} s")
             errors.seek(0)
-            return Done(status, "".join(lines), errors.read().decode(errors="replace"))
+            done = Done(status, "".join(lines), errors.read().decode(errors="replace"))
+        launcher.ended(done)
+        return done
 
-    def _start(self, words: Sequence[str], errors: IO[bytes]) -> subprocess.Popen[str]:
-        options = [f"--{name}={value}" for name, value in self._given.items() if value]
+
+class _Launcher:
+    """Starts kubectl with the user's options and login."""
+
+    def __init__(self, options: Sequence[str]) -> None:
+        self._options = options
+        self._turn = threading.Lock()
+        self._is_prepared = False
+        self._login: SharedLogin | None = None
+
+    def log_in(self, timeout_s: float) -> None:
+        """The first call may ask the user, who has no time limit."""
+        with self._turn:
+            if self._is_prepared:
+                return
+            self._is_prepared = True
+            config = self._output("config", "view", "--raw", "--output=json", timeout_s=timeout_s)
+            name, user = user_of(config, self._value("context"), self._value("user"))
+            if not user.get("exec"):
+                return
+            if SharedLogin.fits(user):
+                self._login = SharedLogin(name, user, kubeconfigs(self._value("kubeconfig")))
+                self._output("get", "--raw=/version", "--request-timeout=10s")
+                if self._login.failure:
+                    raise Unusable(self._login.failure)
+                if self._login.was_asked:
+                    return
+            # kubectl has another credential, or allows only certain plugins. Then the plugin itself
+            # must keep what it gets in this call.
+            self._login = None
+            self._output("get", "--raw=/version", has_terminal=True)
+
+    def start(
+        self, words: Sequence[str], errors: IO[bytes] | int | None, stdin: int | None = PIPE
+    ) -> subprocess.Popen[str]:
+        """Its output is a pipe."""
+        login = self._login
+        # This option would hide the kubeconfig of the login.
+        options = [o for o in self._options if not (login and o.startswith("--kubeconfig="))]
         try:
             return subprocess.Popen(
                 ["kubectl", *options, *words],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
+                env=os.environ | login.variables if login else None,
+                stdin=stdin,
+                stdout=PIPE,
                 stderr=errors,
                 encoding="utf-8",
                 errors="replace",
             )
         except OSError as error:
             raise Unusable(f"this command needs kubectl in PATH: {error.strerror}") from error
+
+    def ended(self, done: Done) -> None:
+        """Shows the log that `-v` asks for. Raises Unusable if the login has failed."""
+        if done.err and self._value("v") not in ("", "0"):
+            warn(done.err.rstrip())
+        if done.status and self._login:
+            if self._login.failure:
+                raise Unusable(self._login.failure)
+            if _REFUSED in done.err:
+                self._login.forget()
+
+    def _output(
+        self, *words: str, timeout_s: float | None = None, has_terminal: bool = False
+    ) -> str:
+        """Errors are left to the next call."""
+        stream = None if has_terminal else subprocess.DEVNULL
+        with self.start(words, stream, stream) as process:
+            try:
+                return process.communicate(timeout=timeout_s)[0]
+            except subprocess.TimeoutExpired:
+                return ""
+            finally:
+                process.kill()
+
+    def _value(self, option: str) -> str:
+        given = dict(each.partition("=")[::2] for each in self._options)
+        return given.get(f"--{option}", "")

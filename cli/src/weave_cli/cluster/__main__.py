@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.parser import common_options, make_parser
+from weave_cli.cluster.rig import ENDINGS
 from weave_cli.failure import Failure
 from weave_cli.kubectl import Kubectl
 from weave_cli.migration import command as migration
@@ -22,10 +23,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         words = [*words[1:], "--help"]
     options = make_parser().parse_args(words)
     vars(options).update({name: value for name, value in vars(common).items() if value})
-    for each in (signal.SIGTERM, signal.SIGHUP):
+    for each in ENDINGS:
         if signal.getsignal(each) is signal.SIG_DFL:
             signal.signal(each, signal.default_int_handler)
-    kubectl = Kubectl(options.kubeconfig, options.context, options.user)
+    kubectl = Kubectl(options.kubeconfig, options.context, options.user, options.kubectl_options)
     try:
         if options.command != "migration":
             return int(options.ask(Agents(kubectl, options), options))

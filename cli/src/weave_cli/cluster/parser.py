@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from weave_cli.cluster import check, questions, report, status, web
@@ -13,6 +14,26 @@ from weave_cli.migration.parser import add_migration
 from weave_model.version import VERSION
 
 _END = "[NAMESPACE/][KIND/]NAME of a pod or workload, a node, an address, or outside"
+# The other global options of kubectl 1.35, which are only passed on.
+_WITH_VALUE = (
+    *("as-group", "as-uid", "as-user-extra", "cache-dir", "certificate-authority"),
+    *("client-certificate", "client-key", "cluster", "kuberc", "log-flush-frequency", "password"),
+    *("profile", "profile-output", "request-timeout", "server", "tls-server-name", "token"),
+    *("user", "username", "v", "vmodule"),
+)
+_SHORT = {"server": ["-s"], "v": ["-v"]}
+_SWITCHES = (
+    *("disable-compression", "insecure-skip-tls-verify"),
+    *("match-server-version", "warnings-as-errors"),
+)
+
+
+class _PassOn(argparse.Action):
+    """Adds the option as one word to `kubectl_options`."""
+
+    def __call__(self, _: Any, options: Any, value: Any, word: str | None = None) -> None:
+        word = word if self.nargs == 0 else f"{self.option_strings[0]}={value}"
+        options.kubectl_options = [*options.kubectl_options, word]
 
 
 def _positive(word: str) -> int:
@@ -24,7 +45,16 @@ def _positive(word: str) -> int:
 def common_options() -> argparse.ArgumentParser:
     """As with kubectl, they may stand anywhere. So they are parsed first."""
     parser = argparse.ArgumentParser(prog="kubectl weave", add_help=False, allow_abbrev=False)
-    add = parser.add_argument_group("options of all commands").add_argument
+    text = "Those of `kubectl options` also work, such as --user and --request-timeout."
+    add = parser.add_argument_group("options of all commands", text).add_argument
+    pass_on = partial(
+        add, action=_PassOn, dest="kubectl_options", default=[], help=argparse.SUPPRESS
+    )
+    for name in _WITH_VALUE:
+        pass_on(f"--{name}", *_SHORT.get(name, ()))
+    for name in _SWITCHES:
+        # An optional value would take the next word.
+        pass_on(f"--{name}", f"--{name}=true", f"--{name}=false", nargs=0)
     add("--kubeconfig", default="", metavar="FILE", help="as for kubectl")
     add("--context", default="", metavar="NAME", help="as for kubectl")
     add("--as", dest="user", default="", help="as for kubectl")
