@@ -95,6 +95,9 @@ lint: setup ## Style, format, types, import rules, and changes that break gRPC c
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	for system in darwin win32; do \
+		$(BIN)/mypy --config-file cli/mypy-plugin.ini --platform $$system --cache-dir .mypy_cache/$$system || exit 1; \
+	done
 	$(BIN)/lint-imports --no-logo
 	$(BIN)/python -m scripts.compatibility
 

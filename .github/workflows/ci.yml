@@ -36,3 +36,28 @@ jobs:
         with:
           name: pictures-of-the-page
           path: build/screenshots
+  # `kubectl weave`, installed as its users do, with a real kubectl.
+  plugin:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-15, windows-2025]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          # The version of a build counts the commits.
+          fetch-depth: 0
+      - run: command -v kubectl || brew install kubernetes-cli
+      - run: pipx install .
+      - run: kubectl weave --version
+      # The package has no fakes, so the tests get an editable install. conftest.py needs Linux.
+      - run: |
+          python -m venv "$RUNNER_TEMP/tests"
+          source "$RUNNER_TEMP"/tests/*/activate
+          python -m pip install --editable . pytest pytest-asyncio pytest-timeout
+          python -m pytest --noconftest cli/tests/test_kubectl.py
