@@ -96,7 +96,9 @@ def _binding_removed(scene: Scene) -> None:
 
 
 FAULTS = [
-    Fault("forwarding is off", _no_forwarding, "does not forward packets of default/web"),
+    Fault(
+        "forwarding is off", _no_forwarding, "Run `sysctl -w net.ipv4.ip_forward=1` on this node"
+    ),
     Fault("host lost the route to the pod", _route_removed, "does not forward packets"),
     Fault("foreign route to a pod of this node", _route_elsewhere, "to foreign"),
     Fault("foreign route to another node", _route_elsewhere, "to foreign", node="n2"),

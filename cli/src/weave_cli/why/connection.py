@@ -141,7 +141,7 @@ def fault(packet: Packet, node: str, what: str) -> Step | None:
             return _dropped(last, node, what)
         case Packet.END_UNROUTED:
             text = f"{node} does not route {what}: there is no route, or rp_filter drops it"
-            return stops(PART, text, "Compare `ip rule` and `ip route` with `weave status`")
+            return stops(PART, text, f"Look at `ip rule`, `ip route` and rp_filter on {node}")
         case Packet.END_LOST:
             text = f"{what} disappears on {node}, probably by a rule of iptables-legacy"
             return stops(PART, text, "Look at the output of `iptables-legacy-save`")
@@ -167,7 +167,8 @@ def _reply(case: Case, trace: Trace) -> Step:
     match trace.response.reply:
         case Response.REPLY_NO_PORT:
             text = f"{case.source} has no free port for another connection to {there}"
-            return stops(PART, text, "Close connections, or widen net.ipv4.ip_local_port_range")
+            advice = "Close connections, or widen net.ipv4.ip_local_port_range there"
+            return stops(PART, text, advice)
         case reply if not sent.end:
             return _unseen(case, sent, is_silent=reply == Response.REPLY_SILENT)
         case Response.REPLY_REFUSED:

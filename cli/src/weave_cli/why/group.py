@@ -10,7 +10,7 @@ from weave.router.v1 import router_pb2 as pb
 from weave_cli import traffic
 from weave_cli.answers import ask
 from weave_cli.failure import Unusable
-from weave_cli.why import reading, way
+from weave_cli.why import reading, remedies, way
 from weave_cli.why.ends import Ends, pair
 from weave_cli.why.facts import Case, End, Item, Place, nickname
 from weave_cli.why.steps import Result, Step, passes, stops, unclear
@@ -51,7 +51,12 @@ def examine(node: Node, source: str, group: str, port: str) -> tuple[Case, list[
 
 def _obstacles(case: Case, listed: pb.ListGroupsResponse) -> Iterator[Step]:
     if listed.off:
-        yield stops("node", f"this node carries no multicast: {listed.off}")
+        advice = (
+            "Turn it on with the chart value multicast.enabled, or with that variable"
+            if listed.off.startswith("turned off")
+            else "Use a kernel with NFT_DUP_IPV4 and NFT_DUP_IPV6, and keep that NFLOG group free"
+        )
+        yield stops("node", f"this node carries no multicast: {listed.off}", advice)
     if case.source.place not in (Place.POD, Place.REMOTE_POD):
         yield stops("source", f"{case.source} is not a pod, and only pods can send to groups")
     if not groups.is_carried(case.destination.address):
@@ -110,4 +115,5 @@ def _policies(node: Node, case: Case, member: End | None) -> Iterator[Step]:
     for each in answer.directions:
         if each.name == ("ingress" if member else "egress"):
             text = f"{member or case.source}: {each.text}"
-            yield passes("policies", text) if each.allowed else stops("policies", text, advice)
+            remedy = remedies.of_policy(each.text, advice)
+            yield passes("policies", text) if each.allowed else stops("policies", text, remedy)

@@ -18,6 +18,7 @@ from weave.router.v1.router_pb2_grpc import RouterStub
 from weave_cli.failure import Unusable
 from weave_cli.verify.beliefs import bare
 from weave_cli.verify.seen import Hop
+from weave_cli.why import remedies
 from weave_cli.why.facts import Case, addresses_of, nickname
 from weave_cli.why.steps import Step, passes, stops, unclear
 from weave_client import Node
@@ -78,10 +79,11 @@ def path(case: Case, found: Hop) -> Step:
     assert case.remote is not None
     name, gossip = case.node_of(case.remote), case.answers.gossip
     if found.refusal:
-        return stops("path", f"this node does not send packets to {name}: {found.refusal}")
+        text = f"this node does not send packets to {name}: {found.refusal}"
+        return stops("path", text, remedies.of_refusal(case, found.refusal))
     if found.device.startswith(_WIREGUARD):
         return passes("path", f"packets to {name} enter {found.device}")
-    advice, is_tunnel = "The router restores it when it starts", found.device in _VXLAN
+    advice, is_tunnel = remedies.of_node(case), found.device in _VXLAN
     if is_tunnel and found.end is None:
         text = f"{found.device} has lost the FDB entry or the neighbour entry for {name}"
         return stops("path", text, advice)
@@ -99,7 +101,7 @@ def path(case: Case, found: Hop) -> Step:
         owner = nickname(case.answers, meant)
         return stops("path", f"the FDB entry for {owner} leads to {end}, not to {owner}", advice)
     text = f"a route or rule of this node leads packets for {case.remote} to {found.device}"
-    return stops("routes", text, f"Find it with `ip route get {case.remote.bare}`")
+    return stops("routes", text, remedies.of_wrong_route(case, case.remote))
 
 
 def _peer_at(case: Case, address: Prefix | None) -> str:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave.router.v1 import router_pb2 as pb
+from weave_cli.why import remedies
 from weave_cli.why.facts import Case, End, Item, Place, Sandbox, path_to
 from weave_cli.why.steps import Step, passes, stops, unclear
 from weave_model.prefix import Family
 
-_NEW_POD = "Delete the pod, so that a new one gets a complete interface"
 # Settings of the node, and of the node's end of the pod's link.
 _FORWARDING = {
     Family.IPV4: ("net.ipv4.ip_forward", "net.ipv4.conf.{}.forwarding"),
@@ -38,7 +38,7 @@ def steps(case: Case, sandbox: Sandbox, other: End) -> Iterator[Step]:
         return
     if lost := _about(sandbox):
         # Later ones usually follow from the first.
-        yield stops(part, _lost(case, pod, lost[0]), _NEW_POD)
+        yield stops(part, _lost(case, pod, lost[0]), _remedy(case, pod, lost[0]))
     elif sandbox.view is None:
         yield unclear(part, f"the router cannot look into the sandbox: {sandbox.problem}")
     elif other.address == pod.address:
@@ -90,13 +90,26 @@ def _lost(case: Case, pod: End, difference: pb.CheckResponse.Difference) -> str:
             return f"the connection of {pod} with its node is incomplete: {expected}: {found}"
 
 
+def _remedy(case: Case, pod: End, difference: pb.CheckResponse.Difference) -> str:
+    assert pod.item is not None
+    words = difference.expected.split()
+    if difference.kind == "sysctl":
+        return remedies.of_forwarding(case, pod, words[-1])
+    is_on_host = pod.item.host_interface in words or difference.kind in ("binding", "table")
+    # The routes of a pod have no such word.
+    if is_on_host or words[0] == "route":
+        return remedies.of_node(case, pod)
+    return remedies.of_pod(case, pod)
+
+
 def _hops(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) -> list[Step]:
     pod, item = sandbox.end, sandbox.end.item
     assert item is not None
     part, interface = _part(case, sandbox), item.attachment.key.interface
     first = view.first
     if first.refusal:
-        return [stops(part, f"{pod} cannot send to {other}: {first.refusal}", _NEW_POD)]
+        advice = remedies.of_refusal_in_pod(case, pod, first.refusal)
+        return [stops(part, f"{pod} cannot send to {other}: {first.refusal}", advice)]
     if first.interface != interface:
         text = (
             f"packets from {pod} to {other} leave the pod through {first.interface}, "
@@ -115,7 +128,8 @@ def _hops(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) ->
     # A pod without an entry asks, and the gateway answers.
     if first.mac and first.mac != case.gateway_mac:
         text = f"{pod} has the wrong hardware address {first.mac} for its gateway {first.gateway}"
-        return [stops(part, text, _NEW_POD)]
+        advice = f"Run `ip neigh del {first.gateway} dev {interface}` in the pod"
+        return [stops(part, text, advice)]
     return _on_host(case, pod, view, other)
 
 
@@ -135,13 +149,15 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
         # The router itself holds these packets back. The step about the path says why.
         return [unclear("routes", f"the router of {node} has no route for {there}")]
     if hop.refusal:
-        return [stops("routes", f"{node} does not forward {there}: {hop.refusal}", _ROUTES)]
+        advice = remedies.of_refusal(case, hop.refusal, pod)
+        return [stops("routes", f"{node} does not forward {there}: {hop.refusal}", advice)]
     if far.place is Place.POD:
         assert other.item is not None
         is_right = hop.interface == other.item.host_interface
         if is_right and hop.mac and other.item.attachment.mac not in ("", hop.mac):
             text = f"{node} sends packets for {other} to the hardware address {hop.mac}"
-            return [stops("routes", text, f"The pod has {other.item.attachment.mac}")]
+            advice = f"The pod has {other.item.attachment.mac}, so the neighbour entry is wrong"
+            return [stops("routes", text, f"{advice}. {remedies.of_node(case, other)}")]
     elif far.place is Place.REMOTE_POD and other.place in (Place.POD, Place.REMOTE_POD):
         # An older router names no device. On a direct path, IPv6 takes the tunnel.
         is_right = not (path and path.device) or hop.interface in (path.device, path.tunnel_device)
@@ -149,17 +165,15 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
         is_right = True
     back = f"packets from {other} that arrive through {hop.interface}"
     if is_right and answer.refusal:
-        return [stops("routes", f"{node} does not accept {back}: {answer.refusal}", _ROUTES)]
+        advice = remedies.of_refusal(case, answer.refusal, pod)
+        return [stops("routes", f"{node} does not accept {back}: {answer.refusal}", advice)]
     if is_right and answer.interface not in ("", pod.item.host_interface):
         text = f"a route or rule of {node} leads {back} to {answer.interface}, not to {pod}"
-        return [stops("routes", text, f"Find it with `ip rule` and `ip route get {pod.bare}`")]
+        return [stops("routes", text, remedies.of_wrong_route(case, pod, pod))]
     if is_right:
         return []
     text = f"a route or rule of {node} leads {there} to {hop.interface}"
-    return [stops("routes", text, f"Find it with `ip route get {other.bare}` and remove it")]
-
-
-_ROUTES = "Compare `ip route` with `weave status`, which lists what other programs changed"
+    return [stops("routes", text, remedies.of_wrong_route(case, other, pod))]
 
 
 def _way(item: Item, view: pb.InspectResponse, other: End) -> str:

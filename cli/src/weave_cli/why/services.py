@@ -65,7 +65,8 @@ def steps(case: Case) -> Iterator[Step]:
         yield stops(
             "service",
             f"no pod is behind {there}: chain {refused_by} refuses the connection",
-            "Compare the selector of the Service with the labels of pods. Only ready pods count",
+            "Compare the selector of the Service with the labels of pods. Only ready pods count,"
+            " and with a traffic policy Local only those of this node",
         )
     elif refused_by:
         yield unclear("service", f"chain {refused_by} refuses a test packet to {there}")

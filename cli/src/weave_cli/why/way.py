@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from weave_cli import text
 from weave_cli.states import takes_spare_port
-from weave_cli.why import masquerade, offline
+from weave_cli.why import masquerade, offline, remedies
 from weave_cli.why.connection import far_router
 from weave_cli.why.facts import Case, Place, nickname, path_to
 from weave_cli.why.steps import Result, Step, passes, stops, stops_some, unclear
 from weave_client import Cause, Path, read_path
-from weave_model.footprint import FOOTPRINT
+from weave_model.prefix import Family
 
 # The share of the table of tracked connections that is in use at its limit.
 _FULL = 0.99
@@ -52,7 +52,8 @@ def policies(case: Case) -> Iterator[Step]:
             yield stops("policies", each.text, advice)
         else:
             nearest = f"The nearest rule is {each.nearest}" if each.nearest else ""
-            yield stops("policies", each.text, nearest or "Add a policy that allows the connection")
+            advice = nearest or "Add a policy that allows the connection"
+            yield stops("policies", each.text, remedies.of_policy(each.text, advice))
 
 
 def this_node(case: Case) -> Iterator[Step]:
@@ -118,7 +119,8 @@ def path(case: Case) -> Iterator[Step]:
             yield unclear("path", f"the router does not know a path to {name}")
             continue
         found = read_path(told)
-        yield _path(case, name, found, _ports(told.wireguard_device))
+        advice = remedies.of_path(found, has_wireguard=bool(told.wireguard_device))
+        yield _path(case, name, found, advice)
         if found.state != "failed" and not _is_in_mesh(case, end.peer):
             error = _last_error(case, end.peer)
             text = f"the agents do not reach {name}{error}: new pods may be unknown here"
@@ -134,7 +136,7 @@ def _path_without_router(case: Case, in_kernel: Step) -> Iterator[Step]:
         yield stops("path", text, "Look at the firewalls on and between the nodes")
 
 
-def _path(case: Case, name: str, found: Path, ports: str) -> Step:
+def _path(case: Case, name: str, found: Path, advice: str) -> Step:
     if (
         found.transport == "blocked"
         and found.not_encrypted_reason
@@ -146,14 +148,14 @@ def _path(case: Case, name: str, found: Path, ports: str) -> Step:
         return stops("path", held, "See `weave encryption status`")
     if found.state == "failed":
         if found.cause is Cause.REFUSED_HERE:
-            return stops("path", f"packets to and from {name} are {found.fault}")
+            return stops("path", f"packets to and from {name} are {found.fault}", advice)
         if _is_in_mesh(case, found.peer) and case.is_far_router_down:
             return far_router(case, f"its tunnel is silent: {found.fault}", "path")
         if _is_in_mesh(case, found.peer):
             return stops(
                 "path",
                 f"packets of pods do not reach {name}, but its agent answers: {found.fault}",
-                f"Open UDP {ports} between the two nodes, in both directions",
+                advice,
             )
         return stops(
             "path",
@@ -181,14 +183,10 @@ def size(case: Case) -> Iterator[Step]:
     """Whether large packets pass a connection that begins."""
     if case.lost_size:
         text = f"packets of {case.lost_size} bytes get lost on the way to {case.destination}"
-        advice = "Let firewalls pass the ICMP message `fragmentation needed`, or lower the MTU"
+        is_ipv6 = case.source.address.family is Family.IPV6
+        message = "packet too big" if is_ipv6 else "fragmentation needed"
+        advice = f"Let firewalls pass the ICMP message `{message}`, or lower the MTU"
         yield stops_some("size", f"{text}, and only smaller ones arrive", advice)
-
-
-def _ports(wireguard_device: str) -> str:
-    """The usual ports of a tunnel. WireGuard changes between two with each key rotation."""
-    ports = FOOTPRINT.wireguard_ports if wireguard_device else (FOOTPRINT.vxlan_port,)
-    return " and ".join(map(str, ports))
 
 
 def _claimed_address(case: Case, peer: str) -> str:
