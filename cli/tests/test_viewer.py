@@ -79,6 +79,21 @@ def plugin(refused, viewer, monkeypatch):
     return lambda *words: asyncio.to_thread(refused.run, *words)
 
 
+async def test_lost_port_forward_is_opened_again(plugin, viewer, monkeypatch):
+    forwards = []
+
+    def forward(_, *words, on_line):
+        forwards.append(words)
+        on_line(f"Forwarding from 127.0.0.1:{viewer} -> 6793\n")
+        raise Unusable("lost connection to pod")
+
+    monkeypatch.setattr(Kubectl, "run", forward)
+
+    await plugin("status", "--parallel=1", "--node=n1", "--node=n2")
+
+    assert len(forwards) == 2
+
+
 async def ask(port, data):
     def read():
         with socket.create_connection(("127.0.0.1", port), 30) as connection:

@@ -12,6 +12,7 @@ import pytest
 import pytest_asyncio
 
 from cli.tests.browser import Browser, started
+from cli.tests.web.slow_link import slow_link
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server
 from weave_cli.web.testing.simulated import WORKLOADS, SimulatedCluster
@@ -34,6 +35,7 @@ class Opened:
 
     browser: Browser
     cluster: SimulatedCluster
+    port: int
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -56,9 +58,11 @@ async def opened(
         await browser.resize(1400, 900)
         await browser.until("document.querySelectorAll('.node').length")
         try:
-            yield Opened(browser, cluster)
+            yield Opened(browser, cluster, server.port)
             elsewhere = [
-                each for each in browser.requests if not each.startswith((address, "data:"))
+                each
+                for each in browser.requests
+                if not each.startswith((address, "data:", "blob:"))
             ]
             assert (browser.errors, elsewhere) == ([], [])
         finally:
@@ -79,6 +83,24 @@ async def test_isolated_node_appears_and_recovers(browser: Browser) -> None:
         page.cluster.heal()
         await page.browser.until(f"!{text_of('.summary')}.includes('unreachable')")
         await page.browser.picture("3-nodes-healed")
+
+
+async def test_page_loads_through_a_link_that_delays_and_drops(browser: Browser) -> None:
+    async with (
+        opened(browser, 3) as page,
+        slow_link(page.port, delay_s=0.2, is_lossy=True) as port,
+    ):
+        await browser.close()
+        await browser.open(f"http://127.0.0.1:{port}/{KEY}/")
+        await browser.until("document.body?.innerText.includes('Loading')")
+        await browser.until("document.querySelectorAll('.node').length")
+        page.cluster.isolate(2)
+        await browser.until(f"{text_of('.summary')}.includes('1 unreachable')")
+
+        assert not await browser.evaluate("document.body.innerText.includes('Loading')")
+        assert await browser.evaluate("getComputedStyle(document.body).margin") == "0px"
+        await browser.close()
+        await browser.open("data:,")
 
 
 async def test_large_cluster_fits_in_both_colour_schemes(browser: Browser) -> None:

@@ -14,6 +14,7 @@ from urllib.parse import quote
 import pytest
 
 from cli.tests.command import Weave
+from cli.tests.web.slow_link import slow_link
 from weave_cli.web import command
 from weave_cli.web.finding import MOST
 from weave_cli.web.live import WAIT_S
@@ -22,6 +23,7 @@ from weave_cli.web.questions import MAX_RUNNING, Questions
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server, read_files
 from weave_cli.web.testing.simulated import SimulatedCluster
+from weave_runtime.http_client import fetch
 from weave_runtime.testing.lost_errors import lost_errors
 from weave_runtime.testing.waiting import in_virtual_time
 
@@ -49,11 +51,21 @@ async def test_only_this_machine_can_connect(server: Server) -> None:
     assert {each.getsockname()[0] for each in listening.sockets} == {"127.0.0.1"}
 
 
+@pytest.mark.slow
+async def test_request_may_come_seconds_after_its_connection(server: Server) -> None:
+    async with (
+        slow_link(server.port, delay_s=2.5) as port,
+        fetch("127.0.0.1", port, f"/{KEY}/") as page,
+    ):
+        assert page.status == HTTPStatus.OK
+
+
 async def test_page_and_its_files_are_served(server: Server) -> None:
     page = await server.page(f"/{KEY}/")
     script = await server.page(f"/{KEY}/main.js")
 
-    assert b'src="main.js"' in page.body
+    assert b"Loading" in page.body
+    assert json.loads((await server.page(f"/{KEY}/files")).body)["main.js"] == script.body.decode()
     assert (page.kind, script.kind) == (
         "text/html; charset=utf-8",
         "text/javascript; charset=utf-8",

@@ -60,16 +60,18 @@ class Viewer:
                     self._port = self._forward(pod)
                     if isinstance(self._port, int):
                         break
-        if isinstance(self._port, str):
-            raise NoAccess(self._port)
-        return self._port
+            if isinstance(self._port, str):
+                raise NoAccess(self._port)
+            return self._port
 
     def _forward(self, pod: Sequence[str]) -> int | str:
         """The local port, or why there is none. kubectl runs until the plugin ends."""
         outcome: queue.Queue[int | str] = queue.Queue()
+        has_begun = threading.Event()
 
         def on_line(text: str) -> None:
             if found := _FORWARDING.match(text):
+                has_begun.set()
                 outcome.put(int(found[1]))
 
         def run() -> None:
@@ -78,6 +80,10 @@ class Viewer:
                 self._kubectl.run(*words, on_line=on_line)
             except Unusable as error:
                 outcome.put(str(error))
+                if has_begun.is_set():
+                    # The next question gets a new one.
+                    with self._turn:
+                        self._port = None
 
         threading.Thread(target=run, daemon=True).start()
         try:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import hmac
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -20,6 +22,8 @@ from weave_model.errors import Invalid
 from weave_runtime.http import NOT_FOUND, Page, PageServer
 
 _JSON = "application/json"
+# Through a port-forward, a request can come long after its connection.
+_SLOW_LINK_S = 60.0
 _KINDS = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",
@@ -38,13 +42,13 @@ class Server(PageServer):
         recorder: Recorder,
         on_request: Callable[[], None] = lambda: None,
     ) -> None:
-        super().__init__(f"127.0.0.1:{port}", option="--port")
+        super().__init__(f"127.0.0.1:{port}", option="--port", head_timeout_s=_SLOW_LINK_S)
         self._key = key
         self._source = source
         self._recorder = recorder
         self._on_request = on_request
         self._questions = Questions()
-        self._files = read_files()
+        self._files = _with_loader(read_files())
 
     async def page(self, path: str) -> Page:
         """`/KEY/` is the page. Below it are its files and its data, such as `/KEY/now/17`."""
@@ -95,6 +99,15 @@ def read_files() -> Mapping[str, Page]:
         for ending, kind in _KINDS.items()
         if each.name.endswith(ending)
     }
+
+
+def _with_loader(found: Mapping[str, Page]) -> Mapping[str, Page]:
+    """index.html with loader.js inside, and `files` with the text of all that this asks for."""
+    page, loader = found["index.html"], found["loader.js"].body
+    allowed = b"sha256-" + base64.b64encode(hashlib.sha256(loader).digest())
+    body = page.body.replace(b"{hash}", allowed).replace(b"{loader}", loader)
+    texts = {name: each.body.decode() for name, each in found.items()}
+    return {**found, "index.html": page._replace(body=body), "files": _json(texts)}
 
 
 def _number(word: str) -> int:

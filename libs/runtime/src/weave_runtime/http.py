@@ -42,7 +42,8 @@ NOT_FOUND = Page(b"not found\n", HTTPStatus.NOT_FOUND)
 class PageServer(ABC):
     """Serves pages on `host:port` inside `async with`."""
 
-    def __init__(self, address: str, *, option: str) -> None:
+    def __init__(self, address: str, *, option: str, head_timeout_s: float | None = None) -> None:
+        self._head_timeout_s = head_timeout_s or _HEAD_TIMEOUT_S
         try:
             host, self._port = split_port(address)
         except ValueError as error:
@@ -92,7 +93,7 @@ class PageServer(ABC):
             del self._open[oldest]
             oldest.transport.abort()
         try:
-            async with asyncio.timeout(_HEAD_TIMEOUT_S):
+            async with asyncio.timeout(self._head_timeout_s):
                 head = await reader.readuntil(b"\r\n\r\n")
             async with asyncio.timeout(_ANSWER_TIMEOUT_S):
                 writer.write(await self._respond(head))

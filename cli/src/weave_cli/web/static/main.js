@@ -3,7 +3,7 @@
 import { render } from "./lit-html.js";
 import { MINUTES } from "./flows.js";
 import { page } from "./page.js";
-import { Refused, ask } from "./server.js";
+import { Lost, Refused, ask } from "./server.js";
 
 const RETRY_MS = 1000;
 const FLOWS_MS = 2000;
@@ -86,7 +86,7 @@ const safe = Object.fromEntries(
       try {
         await action(...values);
       } catch (error) {
-        if (!(error instanceof Refused || error instanceof TypeError)) throw error;
+        if (!(error instanceof Refused || error instanceof Lost)) throw error;
         if (name === "compare" || name === "choose") view.policies.fault = error.message;
         draw();
       }
@@ -94,7 +94,11 @@ const safe = Object.fromEntries(
   ]),
 );
 
-const draw = () => view.live && render(page(view, safe), document.body);
+function draw() {
+  if (!view.live) return;
+  document.getElementById("loading")?.remove();
+  render(page(view, safe), document.body);
+}
 
 async function readPods() {
   const asked = view.selected;

@@ -1,9 +1,21 @@
 // Asks the server of this page. All addresses are relative, so the page also works behind a proxy.
 
+// A port-forward loses answers, or keeps them forever. No question changes anything.
+const ATTEMPTS = 4;
+const PATIENCE_MS = 60000;
+
 export class Refused extends Error {}
+export class Lost extends Error {}
 
 export async function ask(...words) {
-  const answer = await fetch(words.map(encodeURIComponent).join("/"), { cache: "no-store" });
-  if (!answer.ok) throw new Refused((await answer.text()).trim());
-  return answer.json();
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const answer = await fetch(words.map(encodeURIComponent).join("/"), { cache: "no-store", signal: AbortSignal.timeout(PATIENCE_MS) });
+      if (!answer.ok) throw new Refused((await answer.text()).trim());
+      return await answer.json();
+    } catch (error) {
+      if (error instanceof Refused) throw error;
+      if (attempt === ATTEMPTS) throw new Lost("weave web does not answer.");
+    }
+  }
 }
