@@ -68,7 +68,7 @@ def page(address, path="now/0"):
 
 def results(text):
     """The result of each check."""
-    return {name: word for word, name in re.findall(r"(?m)^(ok|FAIL|skip|\?) +(\w+)", text)}
+    return {name: word for word, name in re.findall(r"(?m)^(ok|FAIL|skip|\?) +([\w-]+)", text)}
 
 
 def wait_until_clean(cluster):

@@ -122,7 +122,7 @@ def test_missing_rights_are_named(cluster):
 def test_check_passes_under_strict_rules(cluster, strict):
     start = time.monotonic()
 
-    status, text = plugin(cluster, "check", "-n", strict)
+    status, text = plugin(cluster, "check", "-n", strict, "--request-timeout=30s")
 
     figures.note("kubectl weave check", f"{time.monotonic() - start:.0f} s (aim: 60 s)")
     assert status == 0

@@ -14,7 +14,7 @@ import pytest
 
 from tests.k8s import proxy
 from tests.k8s.agents import CHART, wait_ready
-from tests.k8s.cluster import HOST, ROOT, wait
+from tests.k8s.cluster import HOST, PODS, ROOT, wait
 from tests.k8s.plugin import (
     SYSTEM,
     finish,
@@ -26,7 +26,7 @@ from tests.k8s.plugin import (
     wait_until_clean,
     wait_until_healthy,
 )
-from tests.k8s.workload import deploy, is_ready
+from tests.k8s.workload import deploy, is_ready, remove
 from weave_cli.cluster.check import OPTIONAL
 
 VALUES = {
@@ -110,7 +110,7 @@ def failed(text):
 def test_all_checks_pass(cluster):
     status, text = plugin(cluster, "check")
 
-    assert (status, list(results(text).values())) == (0, ["ok"] * 10)
+    assert (status, list(results(text).values())) == (0, ["ok"] * 14)
 
 
 def test_check_names_the_rule_between_two_pods(cluster):
@@ -127,8 +127,55 @@ def test_check_finds_faults_that_small_unicast_packets_miss(cluster):
     with dropping(cluster.nodes[1], *(f'iifname "veth*" {each}' for each in kinds)):
         status, text = plugin(cluster, "check")
 
-    assert (status, failed(text)) == (1, {"mtu", "dns", "multicast", "service"})
+    assert (status, failed(text)) == (1, {"mtu", "dns", "multicast", "service", "api-server"})
     assert "why: The connection fails" in text.partition("FAIL  service")[0]
+
+
+def test_check_finds_faults_with_a_node_at_one_end(cluster):
+    node = cluster.nodes[0]
+    hook = "type filter hook output priority 0"
+    rule = f"ip daddr {PODS} tcp dport 28080 tcp flags & (syn|ack) == syn drop"
+    kinds = "tcp dport 10250", "tcp dport 443"
+    names = "node-to-pod", "pod-to-node", "api-server"
+
+    node.exec("nft", f"table inet site {{ chain out {{ {hook}; {rule}; }}; }}")
+    with dropping(cluster.nodes[1], *(f'iifname "veth*" {each}' for each in kinds)):
+        status, text = plugin(cluster, "check", "--patience=3", *only(*names))
+    node.exec("nft", "delete table inet site")
+
+    assert (status, failed(text)) == (1, set(names))
+    assert "chain inet site out" in text
+    assert "chain inet planted early" in text.partition("FAIL  pod-to-node")[2]
+
+
+def test_check_finds_a_node_port_that_is_closed(cluster):
+    with dropping(cluster.nodes[1], "tcp dport 30000-32767 tcp flags syn"):
+        status, text = plugin(cluster, "check", "--patience=5", *only("nodeport"))
+
+    assert (status, failed(text)) == (1, {"nodeport"})
+    assert "node1 to the NodePort of node2" in text
+
+
+def test_check_runs_on_a_node_whose_cpu_is_all_requested(cluster):
+    """A LimitRange makes the pods request some, and then the kubelet refuses one."""
+    limits = {"limits": [{"type": "Container", "min": {"cpu": "5m"}}]}
+    minimum = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "a"}, "spec": limits}
+    others = cluster.get("pods", "-A", "--field-selector=spec.nodeName=node2")["items"]
+    asked = [c["resources"].get("requests", {}) for p in others for c in p["spec"]["containers"]]
+    used = sum(int(each.get("cpu", "0m").removesuffix("m")) for each in asked)
+    whole = int(cluster.get("node", "node2")["status"]["allocatable"]["cpu"]) * 1000
+    deploy(cluster, "filler", 1, nodeName="node2")
+    cluster.kubectl("set", "resources", "deployment/filler", f"--requests=cpu={whole - used}m")
+    cluster.kubectl("rollout", "status", "deployment/filler", "--timeout=90s")
+
+    free, _ = plugin(cluster, "check", *only())
+    cluster.kubectl("create", *SYSTEM, "-f-", stdin=json.dumps(minimum))
+    status, text = plugin(cluster, "check", *only())
+
+    cluster.kubectl("delete", *SYSTEM, "limitrange", "a")
+    remove(cluster, "filler")
+    assert (free, status, failed(text)) == (0, 2, set())
+    assert "node2, whose kubelet refuses the pod (OutOfcpu)" in text
 
 
 def test_check_finds_a_policy_that_is_not_enforced(cluster):

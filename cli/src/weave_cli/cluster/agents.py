@@ -92,14 +92,13 @@ class Agents:
         return [place(pod) for pod in alive if is_ready(pod)]
 
     def _exec(self, pod: Object, words: Sequence[str], stdin: str, on_line: OnLine | None) -> Done:
-        states = pod["status"].get("containerStatuses", ())
-        running = {each["name"] for each in states if "running" in each["state"]}
-        container = next((each for each in _CONTAINERS if each in running), None)
-        if not container:
-            raise Unusable(f"its agent does not run: {obstacle(pod)}")
-        where = [*place(pod), f"--container={container}"]
         return self.kubectl.python(
-            where, _WEAVE, *words, stdin=stdin, timeout_s=self.timeout_s, on_line=on_line
+            place_of_agent(pod),
+            _WEAVE,
+            *words,
+            stdin=stdin,
+            timeout_s=self.timeout_s,
+            on_line=on_line,
         )
 
     def answer(self, node: str, *words: str, stdin: str = "") -> Done:
@@ -162,6 +161,16 @@ def place(pod: Object) -> list[str]:
     return [pod["metadata"]["name"], f"--namespace={pod['metadata']['namespace']}"]
 
 
+def place_of_agent(pod: Object) -> list[str]:
+    """The same, with a container that has the command `weave`. Raises Unusable."""
+    states = pod["status"].get("containerStatuses", ())
+    running = {each["name"] for each in states if "running" in each["state"]}
+    container = next((each for each in _CONTAINERS if each in running), None)
+    if not container:
+        raise Unusable(f"its agent does not run: {obstacle(pod)}")
+    return [*place(pod), f"--container={container}"]
+
+
 def is_ready(pod: Object) -> bool:
     """Whether it is Ready, and not being deleted."""
     return _readiness(pod) == "True" and "deletionTimestamp" not in pod["metadata"]
@@ -177,6 +186,13 @@ def addresses(pod: Object) -> list[str]:
     if pod["status"]["phase"] in ("Succeeded", "Failed") or "deletionTimestamp" in pod["metadata"]:
         return []
     return [each["ip"] for each in pod["status"].get("podIPs", ())]
+
+
+def host_addresses(pod: Object) -> list[str]:
+    """Those of its node, at most one of each family."""
+    status = pod["status"]
+    listed = [each["ip"] for each in status.get("hostIPs", ())] or [status.get("hostIP")]
+    return list(filter(None, listed))
 
 
 def obstacle(pod: Object) -> str:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import argparse
 import json
 import secrets
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from weave_cli.cluster import probe, verdicts
-from weave_cli.cluster.agents import Agents, addresses, place
-from weave_cli.cluster.rig import SOURCE, Rig
+from weave_cli.cluster.agents import Agents, addresses, host_addresses, place, place_of_agent
+from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
 from weave_cli.cluster.status import NO_ANSWER, summaries
 from weave_cli.cluster.verdicts import Result, Verdict, judge
 from weave_cli.failure import Unusable
@@ -19,7 +19,15 @@ from weave_cli.terminal import say, warn
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import prefixes
 
-OPTIONAL = ("mtu", "service", "dns", "multicast", "policy", "encryption", "addresses")
+OPTIONAL = (
+    *("mtu", "service", "node-to-pod", "pod-to-node", "api-server", "nodeport"),
+    *("dns", "multicast", "policy", "encryption", "addresses"),
+)
+_NEVER_TRIED = (
+    "host ports, connections from and to the outside, a pod's connection to itself through a"
+    " Service, egress policies and ClusterNetworkPolicies"
+)
+_KUBELET_PORT = 10250
 # All pairs of a large cluster would take hours.
 _TARGETS = 10
 # In each check. More failures mostly have the same cause.
@@ -28,7 +36,7 @@ _NO_PAIR = Verdict(Result.UNKNOWN, "there are no pods to try it with")
 
 
 class Probe(NamedTuple):
-    """One attempt of a pod. The last four fields are for `probe.py`."""
+    """One attempt of a test pod or an agent. The last four fields are for `probe.py`."""
 
     source: Object
     target: str
@@ -58,6 +66,7 @@ def check(agents: Agents, options: argparse.Namespace) -> int:
         f"{each.name.capitalize()}: {', '.join(names[each])}." for each in names if names[each]
     )
     say(f"\n{' '.join(totals)}")
+    say(f"Not tried: {', '.join([*names[Result.SKIPPED], _NEVER_TRIED])}.")
     return 1 if names[Result.FAILED] else 2 if names[Result.UNKNOWN] else 0
 
 
@@ -70,8 +79,10 @@ class _Run:
         self._nodes = summaries(agents)
         self._pods: list[Object] = []
         self._service: list[str] = []
-        # The pairs that reach each other, and what later checks therefore leave out.
+        # The pairs that reach each other, and what the checks of pairs therefore leave out.
         self._pairs: list[Probe] = []
+        self._unconnected: list[str] = []
+        # What all checks with packets leave out.
         self._gaps: list[str] = []
         has_ipv4 = any("." in each for node in self._nodes.values() for each in node.ranges)
         self._group = f"{'239.67.83.' if has_ipv4 else 'ff15::6783:'}{secrets.randbelow(256)}"
@@ -86,6 +97,10 @@ class _Run:
             "pairs": self._connect,
             "mtu": self._mtu,
             "service": self._through_service,
+            "node-to-pod": self._node_to_pod,
+            "pod-to-node": self._pod_to_node,
+            "api-server": self._api_server,
+            "nodeport": self._node_port,
             "dns": self._dns,
             "multicast": self._multicast,
             "policy": self._policy,
@@ -115,15 +130,22 @@ class _Run:
         self._pods = [pod for pod in running if pod not in old]
         if missing := sorted(self._nodes.keys() - map(_node, self._pods)):
             self._gaps.append(f"{', '.join(missing)}, without a test pod in weave-net")
-        return judge(f"{len(running)} of {len(nodes)} run", faults, self._gaps)
+        everywhere = [each for pod in self._pods for each in addresses(pod)]
+        self._gaps += (
+            f"{'IPv4' if ':' in addresses(pod)[0] else 'IPv6'} of {_node(pod)}, whose pod has none"
+            for pod in self._pods
+            if _usable(everywhere, addresses(pod)) != everywhere
+        )
+        refused = [each for each in faults if isinstance(each, NotAdmitted)]
+        faults = [each for each in faults if each not in refused]
+        return judge(f"{len(running)} of {len(nodes)} run", faults, [*refused, *self._gaps])
 
     def _connect(self) -> Verdict:
-        pods = self._pods
         probes = [
-            Probe(source, _node(target), "tcp", address, probe.OPEN, target["metadata"]["name"])
-            for at, source in enumerate(pods)
-            for target in (pods[at + 1 :] + pods[:at])[:_TARGETS]
-            for address in addresses(target)
+            Probe(source, _node(target), "tcp", address, probe.OPEN, _name(target))
+            for source, target in _neighbours(self._pods)
+            if source is not target
+            for address in _usable(addresses(target), addresses(source))
         ]
         tried = {(_node(p.source), p.target) for p in probes if _node(p.source) != p.target}
         count = len(self._nodes)
@@ -132,20 +154,78 @@ class _Run:
         verdict = self._judge(text, results)
         self._pairs = [each for each, fault in results if not fault]
         if len(self._pairs) < len(probes):
-            self._gaps.append("the pairs without a connection")
+            self._unconnected.append("the pairs without a connection")
         return verdict
 
     def _mtu(self) -> Verdict:
         probes = [each._replace(kind="full") for each in self._pairs]
-        return self._judge("full-size UDP packets, there and back", self._try(probes))
+        text = "full-size UDP packets, there and back"
+        return self._judge(text, self._try(probes), self._unconnected)
 
     def _through_service(self) -> Verdict:
         probes = [
             Probe(pod, "the Service", "tcp", address, probe.OPEN, "")
             for pod in self._pods
-            for address in self._service
+            for address in _usable(self._service, addresses(pod))
+            if any(_usable([address], addresses(each)) for each in self._pods if each is not pod)
         ]
         return self._judge("connections through a ClusterIP to another pod", self._try(probes))
+
+    def _node_to_pod(self) -> Verdict:
+        """The way of the kubelet's probes, and of the API server to webhooks."""
+        probes = [
+            Probe(self._agent(source), _node(target), "tcp", address, probe.OPEN, _name(target))
+            for source, target in _neighbours(self._one_of_each_node())
+            for address in _usable(addresses(target), addresses(source))
+        ]
+        return self._judge("connections from nodes to pods", self._try(probes))
+
+    def _pod_to_node(self) -> Verdict:
+        """The way of metrics-server. A kubelet may be closed on purpose, but then also to nodes."""
+        probes = [
+            Probe(source, f"the kubelet of {_node(target)}", "open", address, port, "")
+            for source, target in _neighbours(self._one_of_each_node())
+            for address in _usable(host_addresses(self._agent(target)), addresses(source))
+            for port in [self._kubelet_port(_node(target))]
+        ]
+        results = self._try(probes)
+        failed = [each for each, fault in results if fault and isinstance(fault, str)]
+        controls = self._try([p._replace(source=self._agent(p.source)) for p in failed], 0)
+        closed = [each for each, fault in controls if fault and isinstance(fault, str)]
+        gaps = [f"{_node(p.source)} itself does not reach {p.target} ({p.address})" for p in closed]
+        left_out = set(map(str, closed))
+        results = [(each, fault) for each, fault in results if str(each) not in left_out]
+        return self._judge("connections from pods to nodes", results, gaps)
+
+    def _api_server(self) -> Verdict:
+        if not self._pods:
+            return _NO_PAIR
+        kubectl, timeout_s = self._agents.kubectl, self._agents.timeout_s
+        done = kubectl.python(place(self._pods[0]), SOURCE, "api", timeout_s=timeout_s)
+        host, _, port = done.out.strip().partition(" ")
+        if not port.isdecimal():
+            raise Unusable(f"the pods are told no address of the API server: {done.cause}")
+        probes = [
+            Probe(pod, "the API server", "tls", host, int(port), "")
+            for pod in self._one_of_each_node()
+        ]
+        return self._judge("TLS handshakes of pods with the API server", self._try(probes))
+
+    def _node_port(self) -> Verdict:
+        """Only one pod is behind it, so each other node must forward the connection."""
+        pods = self._one_of_each_node()
+        if not pods:
+            return _NO_PAIR
+        port, served = self._rig.publish(pods[0])
+        served, agents = _usable(served, addresses(pods[0])), list(map(self._agent, pods))
+        probes = [
+            Probe(source, f"the NodePort of {_node(target)}", "tcp", address, port, _name(pods[0]))
+            for source, target in zip(agents, agents[1:] + agents[:1], strict=True)
+            for address in _usable(_usable(host_addresses(target), served), host_addresses(source))
+        ]
+        if not probes:
+            return Verdict(Result.SKIPPED, "nodes and Services have no address family in common")
+        return self._judge("connections of nodes to a NodePort", self._try(probes))
 
     def _dns(self) -> Verdict:
         name = f"{self._rig.name}.{self._rig.namespace}"
@@ -157,17 +237,23 @@ class _Run:
         return self._judge("lookups of a new Service", results)
 
     def _multicast(self) -> Verdict:
-        pairs, gaps = self._pairs_with("WEAVE_MULTICAST")
-        if gaps and not pairs:
-            return Verdict(Result.SKIPPED, "it is off, or the agents are too old")
+        off = self._without("WEAVE_MULTICAST")
+        asked = [node for node in map(_node, self._one_of_each_node()) if node not in off]
+        # If a router does not answer, the datagrams decide.
+        told = self._agents.each(self._why_no_multicast, asked)
+        off |= {node: reason for node, reason in told if reason and isinstance(reason, str)}
+        if self._is_everywhere(off):
+            return Verdict(Result.SKIPPED, "; ".join(dict.fromkeys(off.values())))
+        pairs, gaps = self._pairs_outside(off)
         pairs = [each for each in pairs if (":" in each.address) == (":" in self._group)]
         probes = [each._replace(kind="udp", address=self._group) for each in pairs]
         return self._judge("datagrams to a member of a group", self._try(probes), gaps)
 
     def _policy(self) -> Verdict:
-        pairs, gaps = self._pairs_with("EXPECT_NPC")
-        if gaps and not pairs:
+        off = self._without("EXPECT_NPC")
+        if self._is_everywhere(off):
             return Verdict(Result.SKIPPED, "it is off: policies are NOT enforced")
+        pairs, gaps = self._pairs_outside(off)
         results = self._try([each._replace(port=probe.DENIED) for each in pairs])
         if not results or any(fault for _, fault in results):
             return self._judge("connections that a NetworkPolicy allows", results, gaps)
@@ -182,23 +268,54 @@ class _Run:
         results += self._try(pairs)
         return self._judge("connections that a NetworkPolicy allows or denies", results, gaps)
 
-    def _pairs_with(self, switch: str) -> tuple[list[Probe], list[str]]:
-        """The pairs whose agents have a feature, and the nodes without it."""
-        agents = self._agents.pods
-        off = {n for n in map(_node, self._pods) if variables(agents[n]).get(switch) != "true"}
-        pairs = [each for each in self._pairs if not {_node(each.source), each.target} & off]
-        return pairs, [f"{node}, whose agent is older or has it off" for node in sorted(off)]
+    def _why_no_multicast(self, node: str) -> str:
+        done = self._agents.answer(node, "status", "multicast", "--output=json")
+        try:
+            return str(json.loads(done.out)["multicast"]["off"])
+        except (ValueError, KeyError, TypeError) as error:
+            raise Unusable(done.cause) from error
 
-    def _try(self, probes: Sequence[Probe]) -> list[tuple[Probe, str | Unusable]]:
+    def _without(self, switch: str) -> dict[str, str]:
+        """The nodes whose agents do not turn a feature on, each with that reason."""
+        return {
+            _node(pod): "it is off, or the agent is too old"
+            for pod in self._pods
+            if variables(self._agent(pod)).get(switch) != "true"
+        }
+
+    def _is_everywhere(self, off: Mapping[str, str]) -> bool:
+        return bool(off) and all(_node(pod) in off for pod in self._pods)
+
+    def _pairs_outside(self, off: Mapping[str, str]) -> tuple[list[Probe], list[str]]:
+        """The pairs whose nodes have a feature, and what that leaves out."""
+        pairs = [p for p in self._pairs if _node(p.source) not in off and p.target not in off]
+        return pairs, [*self._unconnected, *(f"{n}: {why}" for n, why in sorted(off.items()))]
+
+    def _one_of_each_node(self) -> list[Object]:
+        return list({_node(pod): pod for pod in self._pods}.values())
+
+    def _agent(self, pod: Object) -> Object:
+        """It has the network of the pod's node."""
+        return self._agents.pods[_node(pod)]
+
+    def _kubelet_port(self, node: str) -> int:
+        status = self._agents.node_objects.get(node, {}).get("status", {})
+        endpoint = status.get("daemonEndpoints", {}).get("kubeletEndpoint", {})
+        return int(endpoint.get("Port") or _KUBELET_PORT)
+
+    def _try(
+        self, probes: Sequence[Probe], patience_s: int | None = None
+    ) -> list[tuple[Probe, str | Unusable]]:
         """Each probe with its fault, or with the reason why it did not run."""
         by_pod: dict[str, list[Probe]] = {}
         for each in probes:
             by_pod.setdefault(full_name(each.source), []).append(each)
 
         def ask(own: list[Probe]) -> list[str]:
+            source = own[0].source
             done = self._agents.kubectl.python(
-                place(own[0].source),
-                *(SOURCE, "ask", str(self._patience_s)),
+                place_of_agent(source) if source is self._agent(source) else place(source),
+                *(SOURCE, "ask", str(self._patience_s if patience_s is None else patience_s)),
                 stdin=json.dumps([each[2:] for each in own]),
                 timeout_s=self._agents.timeout_s + self._patience_s,
             )
@@ -216,7 +333,7 @@ class _Run:
     def _judge(
         self, text: str, results: Sequence[tuple[Probe, str | Unusable]], gaps: Sequence[str] = ()
     ) -> Verdict:
-        if not results:
+        if not results and not gaps:
             return _NO_PAIR
         failed = [(each, fault) for each, fault in results if fault and isinstance(fault, str)]
         silent = [f"{_node(p.source)}: {why}" for p, why in results if isinstance(why, Unusable)]
@@ -237,8 +354,26 @@ class _Run:
             return f"`kubectl weave policy verify --node {each.target}` examines and repairs rules"
         address = fault.split()[-1] if each.kind == "dns" else each.address
         port = f"{each.port}/{'UDP' if each.kind in ('dns', 'udp') else 'TCP'}"
-        done = self._agents.answer(_node(each.source), "why", full_name(each.source), address, port)
+        node = _node(each.source)
+        source = node if each.source is self._agent(each.source) else full_name(each.source)
+        done = self._agents.answer(node, "why", source, address, port)
         return done.out.rpartition("\n\n")[2] if done.status else "it finds no cause"
+
+
+def _neighbours(items: list[Object]) -> Iterator[tuple[Object, Object]]:
+    """Each with itself, and with the next few."""
+    for at, item in enumerate(items):
+        for other in (items[at:] + items[:at])[: _TARGETS + 1]:
+            yield item, other
+
+
+def _usable(wanted: Sequence[str], own: Sequence[str]) -> list[str]:
+    """The addresses of a family that `own` has. The kernel of a node may lack IPv6."""
+    return [each for each in wanted if any((":" in each) == (":" in mine) for mine in own)]
+
+
+def _name(pod: Object) -> str:
+    return str(pod["metadata"]["name"])
 
 
 def _node(pod: Object) -> str:

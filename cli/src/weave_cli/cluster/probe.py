@@ -1,16 +1,20 @@
 """Runs in the pods of `kubectl weave check`. They get it as text, so any release's image will do.
 
-`serve NAME [GROUP]` answers with its name. `ask SECONDS` tries the probes on its standard input.
+`serve NAME [GROUP]` answers with its name. `ask SECONDS` tries the probes on its standard input,
+also in an agent. `api` prints the address and port of the API server.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
+import os
 import socket
+import ssl
 import sys
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -58,6 +62,20 @@ def _connect(address: str, port: int, name: str) -> str:
     return "" if is_right else f"the answer came from {found!r}"
 
 
+def _open(address: str, port: int, _name: str) -> str:
+    socket.create_connection((address, port), _ANSWER_S).close()
+    return ""
+
+
+def _handshake(address: str, port: int, _name: str) -> str:
+    """The certificate needs large packets. Nothing is sent that its owner must not see."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with socket.create_connection((address, port), _ANSWER_S) as server:
+        context.wrap_socket(server).close()
+    return ""
+
+
 def _blocked(address: str, port: int, _name: str) -> str:
     try:
         socket.create_connection((address, port), _ANSWER_S).close()
@@ -92,7 +110,15 @@ def _resolve(name: str, port: int, address: str) -> str:
     return "" if found == address else f"got '{found}' instead of {address}, server {server}"
 
 
-_KINDS = {"tcp": _connect, "blocked": _blocked, "udp": _datagram, "full": _full, "dns": _resolve}
+_KINDS: dict[str, Callable[[str, int, str], str]] = {
+    "tcp": _connect,
+    "open": _open,
+    "tls": _handshake,
+    "blocked": _blocked,
+    "udp": _datagram,
+    "full": _full,
+    "dns": _resolve,
+}
 
 
 def _attempt(kind: str, address: str, port: int, expected: str) -> str:
@@ -111,5 +137,8 @@ def _attempt(kind: str, address: str, port: int, expected: str) -> str:
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
         _serve(*sys.argv[2:])
+    if sys.argv[1] == "api":
+        print(os.environ["KUBERNETES_SERVICE_HOST"], os.environ["KUBERNETES_SERVICE_PORT"])
+        sys.exit()
     with ThreadPoolExecutor(64) as pool:
         print(json.dumps(list(pool.map(lambda each: _attempt(*each), json.load(sys.stdin)))))

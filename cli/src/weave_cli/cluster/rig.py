@@ -23,10 +23,21 @@ _POLICIES = "networkpolicies.networking.k8s.io"
 _KINDS = ("pods", "services", _POLICIES)
 # Then the pods end, even if this command was killed.
 _LIFE_S = 3600
+# With the name of the object.
+_OWN_LABEL = f"{LABEL}-object"
+# A node whose resources are all requested still admits a pod that requests none.
+_NO_REQUESTS = {"cpu": "0", "memory": "0"}
+_REQUESTS = {"cpu": "10m", "memory": "32Mi"}
+
+
+class NotAdmitted(str):
+    """Why the kubelet has refused a pod, for example on a full node. The network had no part."""
+
+    __slots__ = ()
 
 
 class Rig:
-    """Pods, a Service and two policies. Methods raise Unusable."""
+    """Pods, Services and two policies. Methods raise Unusable."""
 
     def __init__(self, agents: Agents, namespace: str) -> None:
         self.name = f"weave-check-{secrets.token_hex(4)}"
@@ -56,17 +67,29 @@ class Rig:
             "ports": [{"port": probe.OPEN}],
             "ipFamilyPolicy": "PreferDualStack",
         }
+        requests = self._requests(nodes[0])
         items = [
             self._policy("", [{"from": own, "ports": [{"port": probe.OPEN}]}]),
             # Everything, because `why` tests the MTU with pings.
             self._policy("-open", [{}]),
             self._object("Service", "", service),
-            *(self._pod(f"-{number}", node, group) for number, node in enumerate(nodes)),
+            *(self._pod(f"-{number}", node, group, requests) for number, node in enumerate(nodes)),
         ]
-        listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
-        self._kubectl.run("create", "--filename=-", self._here, stdin=listed)
+        self._create({"apiVersion": "v1", "kind": "List", "items": items})
         (made,) = self._kubectl.objects("services", self.namespace, self.name)
         return list(made["spec"]["clusterIPs"])
+
+    def publish(self, pod: Object) -> tuple[int, list[str]]:
+        """Creates a Service for one pod. Returns its NodePort and its addresses."""
+        spec = {
+            "type": "NodePort",
+            "selector": {_OWN_LABEL: pod["metadata"]["name"]},
+            "ports": [{"port": probe.OPEN}],
+            "ipFamilyPolicy": "PreferDualStack",
+        }
+        self._create(self._object("Service", "-node-port", spec))
+        (made,) = self._kubectl.objects("services", self.namespace, f"{self.name}-node-port")
+        return made["spec"]["ports"][0]["nodePort"], list(made["spec"]["clusterIPs"])
 
     def started(self) -> tuple[list[Object], list[str]]:
         """Waits for the pods. Returns those that run, and the faults of the others."""
@@ -77,11 +100,7 @@ class Rig:
                 break
             time.sleep(1)
         running = [pod for pod in pods if pod["status"]["phase"] == "Running" and addresses(pod)]
-        return running, [
-            f"{pod['spec']['nodeName']}: {obstacle(pod)} {self._warning(pod)}"
-            for pod in pods
-            if pod not in running
-        ]
+        return running, [self._fault(pod) for pod in pods if pod not in running]
 
     def deny(self) -> None:
         """From now on no policy of the check allows the port `DENIED`."""
@@ -105,6 +124,24 @@ class Rig:
         if len(failures) == 2:
             raise Unusable(f"{failures[-1]}. Clean up with: kubectl {' '.join(words)}")
 
+    def _create(self, item: Object, *options: str) -> None:
+        self._kubectl.run("create", "--filename=-", self._here, *options, stdin=json.dumps(item))
+
+    def _requests(self, node: str) -> Object:
+        """A LimitRange or an admission policy may demand some."""
+        try:
+            self._create(self._pod("-0", node, "", _NO_REQUESTS), "--dry-run=server")
+        except Unusable:
+            return _REQUESTS
+        return _NO_REQUESTS
+
+    def _fault(self, pod: Object) -> str:
+        node, status = pod["spec"]["nodeName"], pod["status"]
+        # A pod whose container has failed has no reason of its own.
+        if status["phase"] == "Failed" and (reason := status.get("reason")):
+            return NotAdmitted(f"{node}, whose kubelet refuses the pod ({reason}): {obstacle(pod)}")
+        return f"{node}: {obstacle(pod)} {self._warning(pod)}"
+
     def _warning(self, pod: Object) -> str:
         """Only an Event has the error of the CNI plugin."""
         chosen = f"--field-selector=type=Warning,involvedObject.name={pod['metadata']['name']}"
@@ -116,9 +153,10 @@ class Rig:
 
     def _object(self, kind: str, suffix: str, spec: Object, version: str = "v1") -> Object:
         # The proxy of a service mesh would answer in place of the network.
+        name = self.name + suffix
         metadata = {
-            "name": self.name + suffix,
-            "labels": self._labels | {"sidecar.istio.io/inject": "false"},
+            "name": name,
+            "labels": self._labels | {_OWN_LABEL: name, "sidecar.istio.io/inject": "false"},
             "annotations": {"linkerd.io/inject": "disabled"},
         }
         return {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
@@ -128,7 +166,7 @@ class Rig:
         spec = {"podSelector": {"matchLabels": self._labels}, "ingress": ingress, "egress": [{}]}
         return self._object("NetworkPolicy", suffix, spec, "networking.k8s.io/v1")
 
-    def _pod(self, suffix: str, node: str, group: str) -> Object:
+    def _pod(self, suffix: str, node: str, group: str, requests: Object) -> Object:
         agent = self._agents.pods[node]
         container = {
             "name": "check",
@@ -137,7 +175,7 @@ class Rig:
             "imagePullPolicy": "IfNotPresent",
             "command": ["python3", "-c", SOURCE, "serve", self.name + suffix, group],
             "resources": {
-                "requests": {"cpu": "10m", "memory": "32Mi"},
+                "requests": requests,
                 "limits": {"cpu": "1", "memory": "128Mi"},
             },
             "securityContext": {
