@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import socket
+import ssl
 import subprocess
 import tempfile
 from pathlib import Path
@@ -192,21 +193,31 @@ async def test_operator_vouches_for_a_redis_without_config(redis_server):
 
 @pytest.fixture
 def with_tls(redis_server, tmp_path):
-    """The URL of the Redis with TLS, and its certificate."""
-    key, certificate = tmp_path / "key", tmp_path / "certificate"
-    command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=redis"
-    command += f" -addext subjectAltName=IP:127.0.0.1 -keyout {key} -out {certificate}"
-    subprocess.run(command.split(), check=True, capture_output=True)
+    """The URL of the Redis with TLS, and the certificate of its CA, which has no key usage."""
+    key, certificate, authority = tmp_path / "key", tmp_path / "certificate", tmp_path / "ca"
+    signed = f"-CA {authority} -CAkey {authority}.key -addext subjectAltName=IP:127.0.0.1"
+    for options in (
+        f"-subj /CN=ca -keyout {authority}.key -out {authority}",
+        f"-subj /CN=redis -keyout {key} -out {certificate} {signed}",
+    ):
+        command = f"openssl req -x509 -newkey ed25519 -nodes {options}"
+        subprocess.run(command.split(), check=True, capture_output=True)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     tls = {"port": port, "cert-file": certificate, "key-file": key, "auth-clients": "no"}
     redis_server.kill()
     redis_server.start(bind="127.0.0.1", **{f"tls-{name}": str(v) for name, v in tls.items()})
-    return f"rediss://127.0.0.1:{port}", str(certificate)
+    return f"rediss://127.0.0.1:{port}", str(authority)
 
 
 @pytest.mark.slow
-async def test_tls_needs_a_known_authority(with_tls, monkeypatch):
+async def test_tls_needs_a_known_authority_but_no_key_usage(with_tls, monkeypatch):
+    def as_from_python_3_13(create=ssl.create_default_context):
+        context = create()
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    monkeypatch.setattr(ssl, "create_default_context", as_from_python_3_13)
     url, certificate = with_tls
     with pytest.raises(StoreError, match="certificate verify failed"):
         await open_at(url)

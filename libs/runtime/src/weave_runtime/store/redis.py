@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
@@ -29,6 +30,8 @@ _TIMEOUT_S = 5.0
 _RETRIES = 3
 # Without these settings Redis may lose a write that it has confirmed.
 _NEEDED = {"appendonly": "yes", "appendfsync": "always", "no-appendfsync-on-rewrite": "no"}
+# From 3.13 on, Python refuses a CA without key usage, which `openssl req` makes by default.
+_TLS: dict[str, Any] = {"ssl_exclude_verify_flags": [ssl.VERIFY_X509_STRICT]}
 
 
 class RedisBackend:
@@ -50,6 +53,7 @@ class RedisBackend:
                 socket_connect_timeout=_TIMEOUT_S,
                 retry=Retry(ExponentialBackoff(cap=1.0, base=0.05), _RETRIES),
                 retry_on_error=[RedisConnectionError, RedisTimeoutError],
+                **(_TLS if url.startswith("rediss:") else {}),
             )
         except ValueError as error:
             raise StoreError(f"{self.name} is not a Redis URL: {error}") from None
