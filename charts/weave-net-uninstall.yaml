@@ -112,7 +112,7 @@ spec:
             - {key: node.kubernetes.io/pid-pressure, operator: Exists}
             - {key: node-role.kubernetes.io/control-plane, operator: Exists}
             - {key: CriticalAddonsOnly, operator: Exists}
-            - {key: weave-net.io/not-ready, operator: Exists}
+            - {key: "weave-net.io/not-ready", operator: Exists}
           securityContext:
             seccompProfile: {type: RuntimeDefault}
             runAsUser: 56786

@@ -86,7 +86,7 @@ rules:
     verbs: [create]
 ---
 # Source: weave-net/templates/rbac.yaml
-# Keeps the taint weave-net.io/not-ready, and removes kubernetes.startupTaint.
+# Keeps the taint kubernetes.notReadyTaint, and removes kubernetes.startupTaint.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -555,6 +555,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: WEAVE_KUBE_NOT_READY_TAINT, value: "weave-net.io/not-ready"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           startupProbe:
@@ -612,7 +613,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-7d551de3
+  name: weave-secret-59394849
   namespace: kube-system
   labels:
     name: weave-net
@@ -641,7 +642,7 @@ spec:
         - {key: node.kubernetes.io/pid-pressure, operator: Exists}
         - {key: node-role.kubernetes.io/control-plane, operator: Exists}
         - {key: CriticalAddonsOnly, operator: Exists}
-        - {key: weave-net.io/not-ready, operator: Exists}
+        - {key: "weave-net.io/not-ready", operator: Exists}
         # All nodes of a new cluster may have such a taint. A node that does not answer also has NoExecute.
         - {operator: Exists, effect: NoSchedule}
       securityContext: {fsGroup: 56780, seccompProfile: {type: RuntimeDefault}}
@@ -737,12 +738,14 @@ spec:
       expression: >-
         !variables.isNode || variables.new.?spec.?taints.orValue([]).all(taint,
         taint in variables.old.?spec.?taints.orValue([]) ||
-        (variables.isAgent && taint.key == 'weave-net.io/not-ready' && taint.effect == 'NoSchedule'))
+        (variables.isAgent && taint.key in ["weave-net.io/not-ready"] && taint.effect == 'NoSchedule'))
+    # The value marks the taint of an agent that had another key.
     - message: only the taints of weave-net may be removed
       reason: Forbidden
       expression: >-
         !variables.isNode || variables.old.?spec.?taints.orValue([]).all(taint,
         taint in variables.new.?spec.?taints.orValue([]) ||
+        taint.?value.orValue('') == 'weave-net.io' ||
         taint.key in ["weave-net.io/not-ready"])
     - message: of a Node's status, only the condition NetworkUnavailable may change
       reason: Forbidden

@@ -97,6 +97,8 @@ store:
 kubernetes:
   # host:port of the API server. Needed if its Service address does not work before the pod network runs. Empty: the Service address.
   apiServer: ""
+  # Key of the taint of a node that cannot add pods. Autoscalers know some prefixes: see docs/install.md.
+  notReadyTaint: weave-net.io/not-ready
   # Key of a taint that is removed from a node as soon as its network works. Empty: none.
   startupTaint: ""
   # Limits the account of an agent to weave-net's own fields of its own Node, with a ValidatingAdmissionPolicy. See docs/security.md.

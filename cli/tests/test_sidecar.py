@@ -5,11 +5,12 @@ import asyncio
 import pytest
 
 from weave_cli.answers import Answers
+from weave_cli.sidecar import scheduling as module
 from weave_cli.sidecar.scheduling import Scheduling
 from weave_cli.sidecar.story import Line, Story
 from weave_client.testing.answers import UNIVERSE, gossip_status, ipam_status, router_status
 from weave_kubernetes.migration import ANNOTATION, LABEL
-from weave_kubernetes.taints import NOT_READY
+from weave_kubernetes.taints import NOT_READY, parse_key
 from weave_kubernetes.testing.fixtures import server
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
@@ -18,6 +19,11 @@ __all__ = ["server"]
 
 NODE = "/api/v1/nodes/n1"
 OTHER, OURS = {"key": "other", "effect": "NoExecute"}, {"key": NOT_READY, "effect": "NoSchedule"}
+
+FIRST, SECOND = (
+    {"key": f"example.com/{name}", "value": "weave-net.io", "effect": "NoSchedule"}
+    for name in ("first", "second")
+)
 
 
 def answers():
@@ -60,6 +66,54 @@ async def test_taint_comes_and_goes_beside_others(server):
     await cancel_until_done(task)
 
     assert server.objects[NODE]["spec"]["taints"] == [OTHER]
+
+
+@pytest.mark.parametrize("is_wanted", [True, False])
+@pytest.mark.parametrize(("former", "own"), [(OURS, FIRST), (FIRST, SECOND), (FIRST, OURS)])
+async def test_taint_of_a_former_key_does_not_stay(server, former, own, is_wanted):
+    await server.put(NODE, {"spec": {"taints": [OTHER, former]}})
+    scheduling = Scheduling(server.client(), "n1", "ns", key=own["key"])
+    task = asyncio.create_task(scheduling.run())
+
+    scheduling.keep_pods_away(is_wanted)
+
+    await eventually(lambda: server.objects[NODE]["spec"]["taints"] == [OTHER, *[own] * is_wanted])
+    await cancel_until_done(task)
+
+
+@pytest.mark.parametrize("following", [FIRST, SECOND, OURS])
+async def test_agent_leaves_the_key_that_the_next_one_knows(server, following):
+    """One of the last release knows only the default, and has no variable for it."""
+    await server.put(NODE, {"spec": {"taints": [FIRST]}})
+    env = [{"name": "WEAVE_KUBE_NOT_READY_TAINT", "value": following["key"]}] * (following != OURS)
+    spec = {"template": {"spec": {"containers": [{"name": "weave", "env": env}]}}}
+    await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {"spec": spec})
+
+    await Scheduling(server.client(), "n1", "ns", key=FIRST["key"]).hand_over(is_uninstalled=False)
+
+    assert server.objects[NODE]["spec"]["taints"] == [following]
+
+
+async def test_startup_taint_that_an_autoscaler_adds_late_goes_soon(server, monkeypatch):
+    monkeypatch.setattr(module, "_FIRST_RECHECK_S", 0.01)
+    await server.put(NODE, {"spec": {"taints": [OURS]}})
+    scheduling = Scheduling(server.client(), "n1", "ns")
+    task = asyncio.create_task(scheduling.run())
+    scheduling.keep_pods_away(is_wanted=False)
+    await eventually(lambda: not server.objects[NODE]["spec"]["taints"])
+
+    await server.put(NODE, {"spec": {"taints": [OURS]}})
+
+    await eventually(lambda: not server.objects[NODE]["spec"]["taints"])
+    await cancel_until_done(task)
+
+
+@pytest.mark.parametrize(
+    "key", ["", "a b", "a/b/c", "a=b:NoSchedule", "node.kubernetes.io/not-ready"]
+)
+def test_key_that_is_invalid_or_belongs_to_kubernetes_is_refused(key):
+    with pytest.raises(ValueError, match="expected"):
+        parse_key(key)
 
 
 @pytest.mark.parametrize("before", [[], [OURS]])

@@ -47,11 +47,22 @@ name: {{ .Values.name }}
 {{- if or .Values.alwaysRenderHooks (include "weave-net.seesCluster" .) }}true{{ end }}
 {{- end }}
 
+{{/* The keys that the taint of a node without a pod network may have, with spaces between: also that of the running agents. */}}
+{{- define "weave-net.notReadyTaints" -}}
+{{- $keys := list "weave-net.io/not-ready" .Values.kubernetes.notReadyTaint }}
+{{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name) }}
+{{- range .env }}{{ if eq .name "WEAVE_KUBE_NOT_READY_TAINT" }}{{ $keys = append $keys .value }}{{ end }}{{ end }}
+{{- end }}
+{{- $keys | compact | uniq | join " " }}
+{{- end }}
+
 {{/* The nodes of the agent and of sleeve. Both must also run where no other pod can be added. */}}
 {{- define "weave-net.placement" -}}
 {{- $tolerations := .Values.tolerations | default list -}}
 {{- if not (has (dict "operator" "Exists") $tolerations) }}
-{{- $tolerations = append $tolerations (dict "key" "weave-net.io/not-ready" "operator" "Exists") }}
+{{- range splitList " " (include "weave-net.notReadyTaints" .) }}
+{{- $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}
+{{- end }}
 {{- end -}}
 nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
 tolerations: {{- toYaml $tolerations | nindent 2 }}
@@ -115,7 +126,9 @@ does not answer. Such a node is often the emptiest, so the scheduler would prefe
 {{- end }}
 - {key: node-role.kubernetes.io/control-plane, operator: Exists}
 - {key: CriticalAddonsOnly, operator: Exists}
-- {key: weave-net.io/not-ready, operator: Exists}
+{{- range splitList " " (include "weave-net.notReadyTaints" .) }}
+- {key: {{ . | quote }}, operator: Exists}
+{{- end }}
 {{- with .Values.kubernetes.startupTaint }}
 - {key: {{ . | quote }}, operator: Exists}
 {{- end }}

@@ -22,6 +22,7 @@ WEAVE_KUBE_API_SERVER: "kubernetes.apiServer"
 WEAVE_KUBE_DAEMON_SET: "name"
 WEAVE_KUBE_NAMESPACE: ""
 WEAVE_KUBE_NODE: ""
+WEAVE_KUBE_NOT_READY_TAINT: "kubernetes.notReadyTaint"
 WEAVE_KUBE_STARTUP_TAINT: "kubernetes.startupTaint"
 WEAVE_KUBE_TRUSTED_SUBNETS: "trustedSubnets"
 WEAVE_LOG_FORMAT: "log.format"
@@ -80,4 +81,5 @@ WEAVE_UNKNOWN_PODS: "networkPolicy.unknownPods"
 {{- end }}
 
 {{- define "weave-net.options.weave" }}
+            - {name: WEAVE_KUBE_NOT_READY_TAINT, value: {{ .Values.kubernetes.notReadyTaint | quote }}}
 {{- end }}

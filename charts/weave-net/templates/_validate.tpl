@@ -35,6 +35,10 @@
 {{- if not (regexMatch "^(|([a-z0-9.-]+/)?[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)$" .Values.kubernetes.startupTaint) }}
 {{- fail (printf "kubernetes.startupTaint=%s: expected only the key of a taint, such as example.com/not-ready." .Values.kubernetes.startupTaint) }}
 {{- end }}
+{{- $notReady := .Values.kubernetes.notReadyTaint }}
+{{- if or (not (regexMatch "^([a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$" $notReady)) (regexMatch "^node[a-z.-]*[.]kubernetes[.]io/" $notReady) }}
+{{- fail (printf "kubernetes.notReadyTaint=%s: expected only the key of a taint that Kubernetes itself does not use, such as readiness.k8s.io/weave-net." $notReady) }}
+{{- end }}
 {{- $hasIpv6 := contains ":" (join "," .Values.ipam.ranges) }}
 {{- if and $hasIpv6 (gt (int .Values.mtu) 0) (lt (int .Values.mtu) 1280) }}
 {{- fail (printf "mtu=%d: IPv6 needs at least 1280; raise mtu, set it to 0, or take the IPv6 range out of ipam.ranges." (int .Values.mtu)) }}

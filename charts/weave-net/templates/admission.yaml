@@ -4,6 +4,8 @@
 {{- $hasApi := or ($apis.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") (not ($apis.Has "apps/v1/DaemonSet")) }}
 {{- if and .Values.kubernetes.admissionPolicy $hasApi }}
 {{- $account := printf "system:serviceaccount:%s:%s" .Release.Namespace .Values.name }}
+{{- /* Agents that an upgrade has not replaced yet may have the default. */}}
+{{- $notReady := list "weave-net.io/not-ready" .Values.kubernetes.notReadyTaint | uniq }}
 # Each node has a token of the agents' account. RBAC can limit it neither to its own Node nor to some fields.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -53,18 +55,20 @@ spec:
       expression: >-
         !variables.isNode ||
         {{- include "weave-net.onlyChanges" (list ".?spec" "key == 'taints'") | nindent 8 }}
-    - message: only the taint weave-net.io/not-ready:NoSchedule may be added, and only by an agent
+    - message: only the taint {{ .Values.kubernetes.notReadyTaint }}:NoSchedule may be added, and only by an agent
       reason: Forbidden
       expression: >-
         !variables.isNode || variables.new.?spec.?taints.orValue([]).all(taint,
         taint in variables.old.?spec.?taints.orValue([]) ||
-        (variables.isAgent && taint.key == 'weave-net.io/not-ready' && taint.effect == 'NoSchedule'))
+        (variables.isAgent && taint.key in {{ $notReady | toJson }} && taint.effect == 'NoSchedule'))
+    # The value marks the taint of an agent that had another key.
     - message: only the taints of {{ .Values.name }} may be removed
       reason: Forbidden
       expression: >-
         !variables.isNode || variables.old.?spec.?taints.orValue([]).all(taint,
         taint in variables.new.?spec.?taints.orValue([]) ||
-        taint.key in {{ list "weave-net.io/not-ready" .Values.kubernetes.startupTaint | compact | toJson }})
+        taint.?value.orValue('') == 'weave-net.io' ||
+        taint.key in {{ append $notReady .Values.kubernetes.startupTaint | compact | toJson }})
     - message: of a Node's status, only the condition NetworkUnavailable may change
       reason: Forbidden
       expression: >-

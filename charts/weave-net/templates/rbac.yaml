@@ -121,7 +121,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Values.name
 subjects:
   - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}
 ---
-# Keeps the taint weave-net.io/not-ready, and removes kubernetes.startupTaint.
+# Keeps the taint kubernetes.notReadyTaint, and removes kubernetes.startupTaint.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

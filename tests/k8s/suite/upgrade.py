@@ -90,6 +90,35 @@ def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version, w
     clean_helm_uninstall(cluster)
 
 
+@pytest.mark.nightly
+@pytest.mark.timeout(900)
+def test_no_taint_of_a_former_key_stays(cluster, former_version):
+    first, second = "readiness.k8s.io/weave-net", "example.com/second"
+    broken = "store.type=redis,store.redis.url=unix:///run/absent.sock"
+
+    def upgrade(key, *more):
+        # Without the usual toleration of all taints, a forgotten one would keep the agent away.
+        values = f"--set=kubernetes.notReadyTaint={key}", "--set-json=tolerations=[]"
+        cluster.helm("upgrade", "weave-net", CHART, "--reset-values", *values, *more)
+
+    def keys():
+        nodes = cluster.get("nodes")["items"]
+        return {taint["key"] for node in nodes for taint in node["spec"].get("taints", [])}
+
+    upgrade(first, "--set", broken)
+    wait("the first node has only the first key", lambda: keys() == {first}, 120)
+    # This agent leaves the first key, and the next one never starts.
+    upgrade(first, "--set=image.tag=absent,image.pullPolicy=Never")
+    wait("an image is missing", lambda: "ErrImageNeverPull" in str(agents(cluster)), 120)
+    upgrade(second, "--set", broken)
+    wait("the first node has only the second key", lambda: keys() == {second}, 120)
+    cluster.helm("rollback", "weave-net", "1")
+
+    _wait_for_version(cluster, former_version)
+    assert keys() == set()
+    clean_helm_uninstall(cluster)
+
+
 def _check_new_agents(cluster):
     assert all(VERSION in text.splitlines()[0] for text in _logs(cluster))
     assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"

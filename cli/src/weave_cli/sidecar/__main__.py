@@ -16,6 +16,7 @@ from weave_cli.sidecar.observer import Observer
 from weave_cli.sidecar.scheduling import Scheduling
 from weave_client import Node
 from weave_kubernetes.api import ApiClient
+from weave_kubernetes.taints import NOT_READY, parse_key
 from weave_model.errors import DomainError
 from weave_model.options import option
 from weave_model.prefix import Prefix
@@ -39,6 +40,13 @@ class Config:
     kube_namespace: str = option("kube-system", chart="", help="namespace of the DaemonSet")
     kube_daemon_set: str = option(
         "weave-net", chart="name", harmless=True, help="name of the DaemonSet"
+    )
+    kube_not_ready_taint: str = option(
+        NOT_READY,
+        parse=parse_key,
+        chart="kubernetes.notReadyTaint",
+        harmless=True,
+        help="key of the taint of a Node that cannot add pods",
     )
     migration_from: tuple[Prefix, ...] = option(
         (), parse=parse_range, help="pod CIDRs of an old network; empty: a migration may finish"
@@ -64,6 +72,7 @@ async def run(config: Config) -> int:
         config.kube_namespace,
         config.kube_daemon_set,
         is_migrating=bool(config.migration_from),
+        key=config.kube_not_ready_taint,
     )
     with Node(config.run_dir) as node:
         observer = Observer(node, config.run_dir, scheduling.keep_pods_away)

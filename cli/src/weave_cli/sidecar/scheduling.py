@@ -8,13 +8,16 @@ import logging
 from weave_cli.sidecar.migration import uses_old_network
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.taints import NOT_READY, set_taint
+from weave_kubernetes.taints import NOT_READY, set_not_ready
 from weave_runtime.logs import once_per
 from weave_runtime.waits import is_set_within
 
 RETRY_S = 2.0
 # Other programs change taints, too, and a Node that is registered again has none.
 _RECHECK_S = {True: 30.0, False: 600.0}
+# The pauses grow from this one. Karpenter may add its startup taints after the agent has started.
+_FIRST_RECHECK_S = 10.0
+_KEY_VARIABLE = "WEAVE_KUBE_NOT_READY_TAINT"
 # The next agent waits for the end of this one.
 _HAND_OVER_S = 5.0
 
@@ -24,7 +27,7 @@ _failures.addFilter(once_per(60))
 
 
 class Scheduling:
-    """Owns the taint `NOT_READY` of one Node. One on the old network never has it."""
+    """Owns the taint `key` of one Node. One on the old network never has it."""
 
     def __init__(
         self,
@@ -34,7 +37,9 @@ class Scheduling:
         name: str = "weave-net",
         *,
         is_migrating: bool = False,
+        key: str = NOT_READY,
     ) -> None:
+        self._key = key
         self._is_migrating = is_migrating
         self._api = api
         self._node = node
@@ -51,15 +56,16 @@ class Scheduling:
     async def run(self) -> None:
         """Runs until cancelled."""
         await self._changed.wait()
-        pauses = Pauses(RETRY_S)
+        pauses, recheck_s = Pauses(RETRY_S), _FIRST_RECHECK_S
         while True:
             self._changed.clear()
             is_wanted = bool(self._is_wanted)
-            pause_s = _RECHECK_S[is_wanted]
+            pause_s = min(recheck_s, _RECHECK_S[is_wanted])
+            recheck_s = max(recheck_s, 2 * pause_s)
             try:
-                await self._set(is_wanted=is_wanted)
+                await self._set(self._key, is_wanted=is_wanted)
             except (ApiAway, ApiRefused) as error:
-                _failures.warning("could not update the taint %s: %s", NOT_READY, error)
+                _failures.warning("could not update the taint %s: %s", self._key, error)
                 pause_s = pauses.next_s()
             else:
                 pauses.reset()
@@ -67,27 +73,32 @@ class Scheduling:
 
     async def hand_over(self, *, is_uninstalled: bool) -> None:
         """No pod can be added until the next agent runs, whose image may never arrive. So this one
-        leaves the taint, but only if the next one knows how to remove it."""
+        leaves the taint, but only if the next one knows how to remove it, and with its key."""
         try:
             async with asyncio.timeout(_HAND_OVER_S):
-                await self._set(is_wanted=not is_uninstalled and await self._has_successor())
+                key = "" if is_uninstalled else await self._key_of_successor()
+                await self._set(key or self._key, is_wanted=bool(key))
         except (ApiAway, ApiRefused, TimeoutError) as error:
-            log.warning("the taint %s stays as it is: %s", NOT_READY, str(error) or "no answer")
+            log.warning("the taint %s stays as it is: %s", self._key, str(error) or "no answer")
 
-    async def _has_successor(self) -> bool:
+    async def _key_of_successor(self) -> str:
+        """Empty: there is none that removes a taint."""
         try:
             agents = await self._api.request("GET", self.daemon_set)
         except ApiRefused:
             # It is deleted, or the Role is that of a release without this container.
-            return False
-        names = [each["name"] for each in agents["spec"]["template"]["spec"]["containers"]]
-        return "weave" in names and "deletionTimestamp" not in agents["metadata"]
+            return ""
+        containers = {c["name"]: c for c in agents["spec"]["template"]["spec"]["containers"]}
+        if "weave" not in containers or "deletionTimestamp" in agents["metadata"]:
+            return ""
+        given = {each["name"]: each.get("value") for each in containers["weave"].get("env", ())}
+        return given.get(_KEY_VARIABLE) or NOT_READY
 
-    async def _set(self, *, is_wanted: bool) -> None:
+    async def _set(self, key: str, *, is_wanted: bool) -> None:
         def is_exempt(node: Object) -> bool:
             nonlocal is_wanted
             is_wanted = not uses_old_network(node, is_migrating=self._is_migrating)
             return not is_wanted
 
-        if await set_taint(self._api, self._node, NOT_READY, is_wanted=is_wanted, unless=is_exempt):
-            log.info("%s the taint %s:NoSchedule", "added" if is_wanted else "removed", NOT_READY)
+        if await set_not_ready(self._api, self._node, key, is_wanted=is_wanted, unless=is_exempt):
+            log.info("%s the taint %s:NoSchedule", "added" if is_wanted else "removed", key)

@@ -3,8 +3,9 @@
 import pytest
 
 from weave_gossip.kubernetes.joining import Joining
-from weave_gossip.kubernetes.nodes import NOT_READY, see
+from weave_gossip.kubernetes.nodes import see
 from weave_kubernetes.survey import WORKS
+from weave_kubernetes.taints import MARK, NOT_READY
 
 
 @pytest.mark.parametrize(
@@ -29,3 +30,4 @@ def test_node_without_an_agent_is_not_waited_for():
 
     assert see(node).serves
     assert not see(node | {"spec": {"taints": [{"key": NOT_READY}]}}).serves
+    assert not see(node | {"spec": {"taints": [{"key": "a.b/c", "value": MARK}]}}).serves

@@ -10,6 +10,7 @@ import pytest
 from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
+from weave_kubernetes.taints import MARK, NOT_READY
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.errors import DomainError
 from weave_runtime.cancelling import cancel_until_done
@@ -62,13 +63,13 @@ async def test_hook_uninstalls_only_for_helm(server, annotations, writer, is_mea
     metadata = {"annotations": annotations, "managedFields": [{"manager": writer}]}
     await server.put("/apis/batch/v1/namespaces/ns/jobs/job", {"metadata": metadata})
     await server.put(f"{FOLDER}/configmaps/weave-net", {"data": {}})
-    taints = [{"key": "other"}, {"key": uninstall.NOT_READY}]
+    taints = [{"key": "other"}, {"key": NOT_READY}, {"key": "a.b/c", "value": MARK}]
     await server.put("/api/v1/nodes/n1", {"metadata": {"name": "n1"}, "spec": {"taints": taints}})
 
     assert await uninstall.uninstall(server.client(), "ns", "weave-net", "a=b", "job") == 0
 
     assert (f"{FOLDER}/configmaps/weave-net" not in server.objects) is is_meant
-    assert server.objects["/api/v1/nodes/n1"]["spec"]["taints"] == taints[: 1 if is_meant else 2]
+    assert server.objects["/api/v1/nodes/n1"]["spec"]["taints"] == taints[: 1 if is_meant else 3]
 
 
 async def test_uninstall_removes_the_marks_of_a_migration(server):

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import WORKS
-from weave_kubernetes.taints import set_taint
+from weave_kubernetes.taints import remove_taint
 from weave_model.footprint import FOOTPRINT
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.logs import once_per
@@ -82,7 +82,7 @@ class NodeStatus:
             kind="application/strategic-merge-patch+json",
         )
         if self._startup_taint:
-            await set_taint(self._api, self._node, self._startup_taint, is_wanted=False)
+            await remove_taint(self._api, self._node, self._startup_taint)
 
 
 def _condition(now: str) -> Object:

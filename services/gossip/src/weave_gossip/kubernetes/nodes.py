@@ -13,7 +13,7 @@ from typing import Any
 from weave_gossip.core.status import PeerView
 from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.survey import WORKS
-from weave_kubernetes.taints import NOT_READY
+from weave_kubernetes.taints import is_not_ready
 from weave_model.peer import PeerName
 
 
@@ -99,7 +99,7 @@ def _serves(item: Mapping[str, Any]) -> bool:
     ready = (found.get("Ready") or {}).get("status") == "True"
     # An agent that was taken off its Node has left the condition, and the taint.
     taints = (item.get("spec") or {}).get("taints") or ()
-    if any(each.get("key") == NOT_READY for each in taints):
+    if any(map(is_not_ready, taints)):
         return False
     return ready and network.get("status") == "False" and network.get("reason") == WORKS
 

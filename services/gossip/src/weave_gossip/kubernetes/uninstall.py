@@ -27,7 +27,7 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, WORKS
-from weave_kubernetes.taints import NOT_READY, set_taint
+from weave_kubernetes.taints import is_not_ready, set_not_ready
 from weave_model.errors import DomainError
 from weave_runtime import logs
 
@@ -118,11 +118,11 @@ async def _clean_node_objects(api: ApiClient) -> None:
     """Removes our taint, the marks of a migration, and the word that weave-net is up."""
 
     def marks(node: Object) -> tuple[str, bool, bool, bool]:
-        keys = [each.get("key") for each in (node.get("spec") or {}).get("taints") or ()]
+        is_tainted = any(map(is_not_ready, (node.get("spec") or {}).get("taints") or ()))
         said = [each.get("reason") for each in (node.get("status") or {}).get("conditions") or ()]
         metadata = node["metadata"]
         named = {*(metadata.get("labels") or ()), *(metadata.get("annotations") or ())}
-        return metadata["name"], NOT_READY in keys, WORKS in said, bool(named & {LABEL, ANNOTATION})
+        return metadata["name"], is_tainted, WORKS in said, bool(named & {LABEL, ANNOTATION})
 
     patch = {"status": {"conditions": [{"type": "NetworkUnavailable", "reason": "WeaveIsRemoved"}]}}
     try:
@@ -134,12 +134,12 @@ async def _clean_node_objects(api: ApiClient) -> None:
                 kind = "application/merge-patch+json"
                 await api.request("PATCH", f"{NODES}/{name}", unmark, kind=kind)
             if is_tainted:
-                await set_taint(api, name, NOT_READY, is_wanted=False)
+                await set_not_ready(api, name, is_wanted=False)
             if is_up:
                 kind = "application/strategic-merge-patch+json"
                 await api.request("PATCH", f"{NODES}/{name}/status", patch, kind=kind)
     except ApiRefused as error:
-        log.warning("%s: run `kubectl taint nodes --all %s-`", error, NOT_READY)
+        log.warning("%s: remove the taint with `kubectl taint nodes --all KEY-`", error)
 
 
 async def _write_once(coordination: Coordination, key: str, value: bytes) -> None:
