@@ -77,7 +77,6 @@ def test_conflist_keeps_the_name_by_which_portmap_finds_its_rules(folder, tmp_pa
     ("name", "text", "reason"),
     [
         ("00-multus.conf", '{"type": "multus"}', "calls multus"),
-        (OLD, listing("flannel", "portmap", "istio-cni"), "chains istio-cni"),
         (OLD, listing("flannel", "bandwidth"), "set cni.bandwidth=true"),
         (OLD, listing("weave-net"), "another port"),
         (OLD, "{", "cannot be read"),

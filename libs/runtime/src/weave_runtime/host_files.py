@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from pathlib import Path
+from typing import Any
 
 from weave_model.footprint import FOOTPRINT
 
@@ -46,10 +47,19 @@ def our_executables(bin_dir: Path) -> list[Path]:
 def is_our_conflist(path: Path) -> bool:
     """Whether this is our conflist, of any release."""
     try:
-        first = json.loads(path.read_bytes())["plugins"][0]
-        capabilities = set(first["capabilities"])
-        return bool(first["type"] == EXECUTABLES[0]) and {"ips", "mac"} <= capabilities
-    except (OSError, ValueError, LookupError, TypeError, AttributeError):
+        return lists_our_plugin(json.loads(path.read_bytes()))
+    except (OSError, ValueError, RecursionError):
+        return False
+
+
+def lists_our_plugin(conflist: Any) -> bool:
+    """Whether a parsed conflist has our entry. Other programs may have put theirs before it."""
+    try:
+        return any(
+            entry["type"] == EXECUTABLES[0] and {"ips", "mac"} <= set(entry["capabilities"])
+            for entry in conflist["plugins"]
+        )
+    except (LookupError, TypeError):
         return False
 
 
@@ -58,11 +68,14 @@ def our_conflists(conf_dir: Path) -> list[Path]:
     return list(filter(is_our_conflist, (conf_dir / EARLY_CONFLIST, conf_dir / _USUAL_CONFLIST)))
 
 
+def name_aside(path: Path) -> Path:
+    """The name that `set_aside` gives a file."""
+    return path.with_name(path.name + ASIDE)
+
+
 def set_aside(path: Path) -> Path:
     """Renames a file so that no runtime reads it. Returns the new path. Raises OSError."""
-    aside = path.with_name(path.name + ASIDE)
-    path.rename(aside)
-    return aside
+    return path.rename(name_aside(path))
 
 
 def put_back(folder: Path) -> list[Path]:

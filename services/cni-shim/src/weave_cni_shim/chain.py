@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import logging
 import os
 import shutil
 from collections.abc import Callable, Sequence
@@ -31,6 +32,11 @@ _PORTMAP = "portmap"
 _PATH = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 # containerd calls it for each pod, although no conflist names it.
 _LOOPBACK = "loopback"
+# What we assume of a plugin of another program that gives no answer. Many lack the newest version.
+_ASSUMED = frozenset(OFFERED[:-1])
+_ABSENT = (0, 0, 0)
+
+log = logging.getLogger(__name__)
 
 
 class _Plugin(NamedTuple):
@@ -48,6 +54,8 @@ class Chain:
 
     `bundled`: a folder with plugins for hosts that lack them. A link that leads out of the
     container counts as a missing plugin. The files of the host stay as they are.
+
+    `others` gives the plugins that other programs have added to the conflist.
     """
 
     def __init__(
@@ -57,7 +65,11 @@ class Chain:
         offer: Callable[[Sequence[str]], None],
         has_iptables: Callable[[], bool] = lambda: bool(shutil.which("iptables", path=_PATH)),
         bundled: Path | None = None,
+        *,
+        others: Callable[[], Sequence[str]] = tuple,
     ) -> None:
+        self._others = others
+        self._of_others: dict[str, _Plugin] = {}
         self._wanted = names
         # The plugins in the current chain.
         self.names: tuple[str, ...] = ()
@@ -66,7 +78,7 @@ class Chain:
         self._has_iptables = has_iptables
         self._bundled = bundled if bundled and bundled.is_dir() else None
         self._known: dict[str, _Plugin] = {}
-        self._offered: dict[str, _Plugin] = {}
+        self._offered: tuple[dict[str, _Plugin], dict[str, _Plugin]] = {}, {}
 
     @property
     def types(self) -> dict[str, str]:
@@ -79,20 +91,34 @@ class Chain:
         self._provide_loopback()
         self.names = await self._chosen()
         self._known = {name: self._known[name] for name in self.names}
+        self._of_others = {name: await self._other(name) for name in self._others()}
+        plugins = self._known | self._of_others
         shared = [
             version
             for version in OFFERED
-            if all(version in plugin.versions for plugin in self._known.values())
+            if all(version in plugin.versions for plugin in plugins.values())
         ]
         if not shared:
-            spoken = "; ".join(
-                f"{name} {sorted(self._known[name].versions)}" for name in self.names
-            )
+            spoken = "; ".join(f"{name} {sorted(each.versions)}" for name, each in plugins.items())
             return f"chained plugins share none of {', '.join(OFFERED)}: {spoken}"
-        if self._known != self._offered:
-            self._offered = dict(self._known)
+        if (self._known, self._of_others) != self._offered:
+            self._offered = dict(self._known), self._of_others
             self._offer(shared)
         return ""
+
+    async def _other(self, name: str) -> _Plugin:
+        """It never makes the node unready: the runtime may find or run what we cannot."""
+        path = self._bin_dir / Path(name).name
+        identity = _ABSENT
+        with contextlib.suppress(OSError, ValueError):
+            identity = _identity(path)
+        if (known := self._of_others.get(name)) and known.identity == identity:
+            return known
+        try:
+            return _Plugin(path, identity, await _versions(path))
+        except NotReady as error:
+            log.warning("another program has added a plugin to the conflist, but %s", error)
+            return _Plugin(path, identity, _ASSUMED)
 
     def _provide_loopback(self) -> None:
         if self._bundled and not os.path.lexists(target := self._bin_dir / _LOOPBACK):
@@ -125,13 +151,17 @@ class Chain:
 
     async def _ask_if_new(self, name: str, path: Path) -> None:
         try:
-            facts = path.stat()  # noqa: ASYNC240 - a local file
+            identity = _identity(path)
         except OSError as error:
             raise NotReady(f"chained plugin {path}: {error.strerror}") from error
-        identity = facts.st_ino, facts.st_size, facts.st_mtime_ns
         known = self._known.get(name)
         if known is None or known.identity != identity:
             self._known[name] = _Plugin(path, identity, await _versions(path))
+
+
+def _identity(path: Path) -> tuple[int, int, int]:
+    facts = path.stat()
+    return facts.st_ino, facts.st_size, facts.st_mtime_ns
 
 
 async def _versions(path: Path) -> frozenset[str]:

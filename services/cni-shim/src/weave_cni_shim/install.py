@@ -9,6 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_cni_shim import shared_file
+from weave_cni_shim.core import other_entries
 from weave_model.errors import Invalid, NotReady
 from weave_runtime import host_files
 from weave_runtime.files import replace_file
@@ -80,8 +82,8 @@ class Conflist:
     def publish(self) -> None:
         """Writes the conflist. Idempotent.
 
-        A file of another network with this name is renamed. Raises Invalid or NotReady with the
-        path.
+        The entries of other programs stay. A file of another network with this name is renamed.
+        Raises Invalid or NotReady with the path.
         """
         self._needs()
         # Runtimes read this file before ours, and it has no chained plugins.
@@ -90,19 +92,44 @@ class Conflist:
         try:
             if os.path.lexists(older):
                 host_files.set_aside(older)
-            if _is(self.path, self._text, 0o644):
-                return
-            if os.path.lexists(self.path) and not self._is_ours():
-                host_files.set_aside(self.path)
-            replace_file(self.path, self._text, 0o644)
+            self._write()
         except OSError as error:
             raise Invalid(f"conflist {self.path} cannot be written: {error.strerror}") from error
+
+    def other_plugins(self) -> list[str]:
+        """The types of the entries that other programs have added."""
+        found = shared_file.read(self.path) or self._predecessor()
+        entries = other_entries.of_others(found.body) if found and found.body else []
+        return [entry["type"] for entry in entries]
 
     def leave(self) -> None:
         """Removes our conflist permanently, and restores renamed files. Idempotent."""
         if self._is_ours():
             self.path.unlink(missing_ok=True)
         host_files.put_back(self.path.parent)
+
+    def _write(self) -> None:
+        found = shared_file.read_whole(self.path)
+        if found and (found.content, found.mode) == (self._text, found.safe_mode):
+            return
+        wanted = other_entries.parse(self._text)
+        if found and found.body and wanted and host_files.lists_our_plugin(found.body):
+            body = other_entries.with_those_of(found.body, wanted, with_keys=True)
+            shared_file.update(self.path, found, body)
+            return
+        former = found if found and _is_of_weave_net(found) else self._predecessor()
+        is_damaged = found and not found.body and host_files.name_aside(self.path).exists()
+        if os.path.lexists(self.path) and not (is_damaged or self._is_ours()):
+            host_files.set_aside(self.path)
+        if former and former.body and wanted:
+            body = other_entries.with_those_of(former.body, wanted, with_keys=False)
+            shared_file.update(self.path, former, body)
+        else:
+            replace_file(self.path, self._text, shared_file.USUAL_MODE)
+
+    def _predecessor(self) -> shared_file.Found | None:
+        """The conflist under another name whose place ours takes."""
+        return None
 
     def _is_ours(self) -> bool:
         return host_files.is_our_conflist(self.path) or _is(self.path, self._text, 0o644)
@@ -118,6 +145,11 @@ class HostFiles:
     def remove_executable(self) -> list[Path]:
         """See `remove_executable`."""
         return remove_executable(self.executable.parent)
+
+
+def _is_of_weave_net(found: shared_file.Found) -> bool:
+    plugins = found.body["plugins"] if found.body else []
+    return any(entry["type"] == "weave-net" for entry in plugins)
 
 
 def _is_copy(path: Path, source: Path) -> bool:

@@ -8,6 +8,7 @@ A runtime may send a DEL to the present conflist, whichever made the pod. So:
 - Our conflist takes the network name of the old one, and keeps it afterwards. portmap, bandwidth
   and the runtime's cache and GC find a pod by this name.
 - The host executable passes each DEL on to the plugin in OLD_PLUGIN (weave-net.c).
+- The entries of other programs, such as a service mesh, follow each switch.
 - After a switch back, the collector removes our attachments when their sandboxes are gone.
 """
 
@@ -19,7 +20,8 @@ import threading
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from weave_cni_shim import old_network
+from weave_cni_shim import old_network, shared_file
+from weave_cni_shim.core import other_entries
 from weave_cni_shim.install import Conflist
 from weave_model.attachment import NETWORK
 from weave_model.errors import Conflict, NotReady
@@ -111,6 +113,7 @@ class SwitchedConflist(Conflist):
         """New pods get the old network, if the host has it."""
         with self._lock:
             if self.is_wanted and self.has_old_network:
+                self._give_entries_back()
                 self.path.unlink(missing_ok=True)
                 self.is_wanted = False
 
@@ -134,6 +137,18 @@ class SwitchedConflist(Conflist):
             self._require_switch()
             self._old_plugin.unlink(missing_ok=True)
             self.is_migrating = False
+
+    def _predecessor(self) -> shared_file.Found | None:
+        old = old_network.old_configuration(self.path.parent) if self.is_migrating else None
+        return shared_file.read(old.path) if old else None
+
+    def _give_entries_back(self) -> None:
+        old, ours = old_network.old_configuration(self.path.parent), shared_file.read(self.path)
+        found = self._predecessor()
+        if old and found and found.body and ours and ours.body:
+            body = other_entries.with_missing(found.body, ours.body)
+            if body != found.body:
+                shared_file.update(old.path, found, body)
 
     def _require_switch(self) -> None:
         if not self.is_present:

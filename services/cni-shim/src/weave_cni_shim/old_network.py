@@ -51,10 +51,9 @@ def why_not_replaceable(ours: Path, chain: Collection[str]) -> str:
             return f"{name} calls {each.types[0]}, which a switch cannot keep: remove it first"
         if each.types[0] in host_files.EXECUTABLES:
             return "Weave Net has the name of our executable: install with another port"
-        if lost := [plugin for plugin in each.types[1:] if plugin not in chain]:
-            remedies = {"portmap": "set cni.hostPort=true", "bandwidth": "set cni.bandwidth=true"}
-            remedy = remedies.get(lost[0], "remove it there first")
-            return f"{name} chains {lost[0]}, which new pods would lose: {remedy}"
+        remedies = {"portmap": "set cni.hostPort=true", "bandwidth": "set cni.bandwidth=true"}
+        if lost := [plugin for plugin in each.types if plugin in remedies and plugin not in chain]:
+            return f"{name} chains {lost[0]}, which new pods would lose: {remedies[lost[0]]}"
         return f"{name} sorts before {ours.name}: rename it" if is_first else ""
     return ""
 

@@ -69,6 +69,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             render(mtu=config.mtu, chain=chain.names, versions=versions, types=chain.types)
         ),
         bundled=config.plugin_dir,
+        others=conflist.other_plugins,
     )
     async with AsyncExitStack() as stack:
         needed: dict[str, grpc.aio.Channel] = {}

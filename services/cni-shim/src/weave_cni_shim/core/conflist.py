@@ -19,6 +19,8 @@ _CHAINED: dict[str, dict[str, object]] = {
     "bandwidth": {"type": "bandwidth", "capabilities": {"bandwidth": True}},
 }
 CHAINABLE = tuple(_CHAINED)
+# The key that lists our reference plugins. It tells them from those that an operator has added.
+WRITTEN_BY_US = "weaveNetChain"
 
 
 def render(
@@ -47,5 +49,6 @@ def render(
         "cniVersions": list(versions),
         "name": NETWORK,
         "plugins": [own, *chained],
+        WRITTEN_BY_US: list(chain),
     }
     return json.dumps(body, indent=2) + "\n"
