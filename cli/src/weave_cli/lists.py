@@ -78,6 +78,7 @@ def ipam(answers: Answers) -> str:
         lines += [_share_line(share, family.active) for share in shares]
         lines += [f"waiting: {pending}" for pending in family.pending]
         lines += [f"problem: {conflict}" for conflict in family.conflicts]
+        lines += [f"warning: {family.scarcity}"] if family.scarcity else []
     if answers.ipam.reason not in ("", *lines):
         lines.append(f"problem: {answers.ipam.reason}")
     return "\n".join(lines)

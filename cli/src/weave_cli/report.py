@@ -203,6 +203,7 @@ def _ipam(ipam: ipam_pb2.GetStatusResponse, family: ipam_pb2.GetStatusResponse.F
         ],
         "PendingAllocates": list(family.pending),
         "Conflicts": list(family.conflicts),
+        **({"Scarcity": family.scarcity} if family.scarcity else {}),
         "Store": ipam.store,
     }
 

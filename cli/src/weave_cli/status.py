@@ -147,6 +147,7 @@ def _ipam(answers: Answers) -> list[str]:
             text.field("Status", answers.ipam.reason if is_held_up else family.status),
             text.field("Range", family.universe),
             text.field("DefaultSubnet", family.default_subnet),
+            *([text.field("Warning", family.scarcity)] if family.scarcity else []),
         ]
     return lines or [text.field("Status", answers.ipam.reason)]
 

@@ -96,6 +96,8 @@ def _addresses(answers: Answers) -> Iterator[Problem]:
     for family in answers.ipam.families:
         for conflict in family.conflicts:
             yield Problem("ipam", conflict)
+        if family.scarcity:
+            yield Problem("ipam", family.scarcity)
 
 
 def _policies(answers: Answers) -> Iterator[Problem]:

@@ -42,6 +42,7 @@ COMMENTS = {
     (4, 24, 3, 1, 2, 1): ' "10.32.0.0/12".\n',
     (4, 24, 3, 1, 2, 3): ' Weave\'s words: "idle", "awaiting consensus (quorum: 2, known: 1)", "priming", "ready",\n "waiting for IP(s) to become available", "all IP ranges owned by unreachable peers ...".\n "no free address is left in ..." while `exhausted`.\n',
     (4, 24, 3, 1, 2, 13): ' The default subnet is exhausted: this peer has no free address, and neither has any peer that\n it can ask. False while that is unknown. An Allocate waits, or fails with RESOURCE_EXHAUSTED.\n Existing allocations are not affected.\n',
+    (4, 24, 3, 1, 2, 14): ' A warning while few addresses are left on reachable peers, with the remedy. Otherwise empty.\n',
     (4, 24, 2, 2): ' True while Allocate would succeed.\n',
     (4, 24, 2, 3): ' The reason why not. Empty: ready.\n',
     (4, 24, 2, 5): ' The reason why a family is exhausted. Empty: none is. Then `ready` is false and `reason` may\n have this text. Health and readiness of the process do not change.\n',

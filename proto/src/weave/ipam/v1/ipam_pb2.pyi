@@ -682,6 +682,7 @@ class GetStatusResponse(_message.Message):
         PENDING_FIELD_NUMBER: _builtins.int
         CONFLICTS_FIELD_NUMBER: _builtins.int
         EXHAUSTED_FIELD_NUMBER: _builtins.int
+        SCARCITY_FIELD_NUMBER: _builtins.int
         family: _builtins.int
         """4 or 6."""
         universe: _builtins.str
@@ -702,6 +703,8 @@ class GetStatusResponse(_message.Message):
         it can ask. False while that is unknown. An Allocate waits, or fails with RESOURCE_EXHAUSTED.
         Existing allocations are not affected.
         """
+        scarcity: _builtins.str
+        """A warning while few addresses are left on reachable peers, with the remedy. Otherwise empty."""
         @_builtins.property
         def shares(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Share]: ...
         @_builtins.property
@@ -727,10 +730,11 @@ class GetStatusResponse(_message.Message):
             pending: _abc.Iterable[_builtins.str] | None = ...,
             conflicts: _abc.Iterable[_builtins.str] | None = ...,
             exhausted: _builtins.bool = ...,
+            scarcity: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["ring", b"ring"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["active", b"active", "conflicting", b"conflicting", "conflicts", b"conflicts", "default_subnet", b"default_subnet", "exhausted", b"exhausted", "family", b"family", "free", b"free", "pending", b"pending", "quarantined", b"quarantined", "ready", b"ready", "ring", b"ring", "shares", b"shares", "status", b"status", "universe", b"universe"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["active", b"active", "conflicting", b"conflicting", "conflicts", b"conflicts", "default_subnet", b"default_subnet", "exhausted", b"exhausted", "family", b"family", "free", b"free", "pending", b"pending", "quarantined", b"quarantined", "ready", b"ready", "ring", b"ring", "scarcity", b"scarcity", "shares", b"shares", "status", b"status", "universe", b"universe"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

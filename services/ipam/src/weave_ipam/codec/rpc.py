@@ -67,6 +67,7 @@ def family_to_proto(
         pending=status.pending,
         conflicts=[*map(_conflict_text, status.conflicting), *status.troubles],
         exhausted=bool(status.exhausted),
+        scarcity=status.scarcity,
     )
 
 

@@ -199,15 +199,21 @@ class Progress:
         if parts.leaving.step(now, may_grant=may_write and self._epoch is not None):
             self.touch()
         self._serve()
+        self._exchange_blocks(now, may_gain=may_gain)
+        self._answer_primes()
+
+    def _exchange_blocks(self, now: float, *, may_gain: bool) -> None:
+        parts = self._parts
         may_donate, is_registered = self.obstacle() is None, self._epoch is not None
         for pool in self._pools:
             if may_donate and pool.has_postponed:
                 pool.donate_postponed(now, parts.queue.needs(pool.family))
+            if pool.spread(now, may_donate=may_donate):
+                self.touch()
             wanted = parts.queue.wanted_prefixes(pool.family) if is_registered else set()
             pool.ask(wanted, now, recover=may_gain and is_registered)
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
-        self._answer_primes()
 
     def _update_life(self, now: float) -> None:
         written = FIRST

@@ -143,6 +143,8 @@ class FamilyStatus:
     # Why the default subnet has no free address. Empty if an address is free, or may be free on
     # another peer.
     exhausted: str
+    # A warning while few addresses are left.
+    scarcity: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,9 @@ WAITING = "waiting for IP(s) to become available"
 READY = "ready"
 # For comparison: in a cluster of a thousand peers each one has a few blocks.
 MANY_BLOCKS = 8192
+_MANY_FOR_EACH = 8
+# The warning comes when this part of the default subnet is free, or twice as much by rounding.
+SCARCE_PARTS = 8
 
 
 def describe(
@@ -72,7 +75,22 @@ def _family(
         conflicting=_conflicts(pool, queue),
         troubles=_troubles(pool, peers, delay),
         exhausted=pool.exhaustion(),
+        scarcity=_scarcity(pool, peers, delay),
     )
+
+
+def _scarcity(pool: Pool, peers: Peers, delay: str) -> str:
+    view, subnet, available = pool.ring.view, pool.options.default_subnet, pool.available()
+    if view is None or not available or available * SCARCE_PARTS >= subnet.size:
+        return ""
+    parts = [f"{subnet} is running out of addresses: {available} to {2 * available} are left"]
+    unowned = sum([prefix.size for prefix in pool.ring.unowned()])
+    away = sum([size for peer, size in view.sizes().items() if not peers.is_reachable(peer)])
+    if unowned and delay:
+        parts.append(f"{unowned} of removed nodes are waiting for {delay}")
+    if away:
+        parts.append(f"{away} are owned by unreachable peers: start those, or remove them")
+    return ". ".join(parts if len(parts) > 1 else [*parts, "Widen the range"])
 
 
 def _troubles(pool: Pool, peers: Peers, delay: str) -> tuple[str, ...]:
@@ -92,7 +110,7 @@ def _crowding(pool: Pool, peers: Peers) -> str:
     There is no hard limit, because it would take addresses that pods use.
     """
     blocks = pool.ring.report.ring.blocks if pool.ring.report.ring is not None else ()
-    if len(blocks) <= MANY_BLOCKS:
+    if len(blocks) <= max(MANY_BLOCKS, _MANY_FOR_EACH * len(peers.names)):
         return ""
     owners = Counter(block.owner for block in blocks).most_common(2)
     most = " and ".join(f"{peers.label(owner)} ({count})" for owner, count in owners)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from weave_ipam.core.documents import SpaceDenied, SpaceRequest
 from weave_ipam.core.effects import Effect, SendMessage
 from weave_ipam.core.peers import Peers
+from weave_ipam.core.pool import grant_sizes
 from weave_ipam.core.pool.block_requests import ANSWER_S
 from weave_ipam.core.pool.space import Space
 from weave_ipam.core.ring.changes import give
@@ -73,7 +74,8 @@ class Donor:
         if not within.is_host and self._space.usable_count(within) <= needs.count:
             self._deny(source, within, self._refusal(within))
             return None
-        gift = self._space.gift(within, frozenset() if request.in_use else needs.named)
+        kept = frozenset() if request.in_use else needs.named
+        gift = self._space.gift(within, kept, self._size_for(source, within))
         epoch = max(request.epoch, self._ring.replicas.epoch_of(source))
         given = give(own, [gift], source, epoch) if gift is not None else own
         if given == own:
@@ -92,6 +94,11 @@ class Donor:
                 del self._postponed[source]
                 if now < until and self._peers.is_reachable(source):
                     yield source, request
+
+    def _size_for(self, source: PeerName, within: Prefix) -> int:
+        segments = self._ring.view.within(within) if self._ring.view is not None else ()
+        owned = sum([each.end - each.start for each in segments if each.owner == source])
+        return grant_sizes.wanted(within, owned)
 
     def _has_open_grant(self, source: PeerName, within: Prefix) -> bool:
         grants = self._ring.own.grants if self._ring.own is not None else ()

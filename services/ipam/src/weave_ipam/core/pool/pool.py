@@ -20,12 +20,13 @@ from weave_ipam.core.documents import (
 from weave_ipam.core.effects import Effect, SendMessage
 from weave_ipam.core.options import FamilyOptions
 from weave_ipam.core.peers import Peers
-from weave_ipam.core.pool.advice import Advice
+from weave_ipam.core.pool.advice import MAX_ADVICE, Advice
 from weave_ipam.core.pool.block_requests import BlockRequests
 from weave_ipam.core.pool.candidates import Candidates
 from weave_ipam.core.pool.conflicts import Conflicts
 from weave_ipam.core.pool.donor import Donor, Needs
 from weave_ipam.core.pool.space import Space
+from weave_ipam.core.pool.spreading import Spreading
 from weave_ipam.core.ring.changes import give
 from weave_ipam.core.ring.paxos import acceptor_fault
 from weave_ipam.core.ring.ring import Ring
@@ -65,6 +66,7 @@ class Pool:
         self._effects = effects
         self._held: list[Prefix] = []
         self._donor = Donor(ring, self.space, peers, effects, self.quarantine)
+        self._spreading = Spreading(options.default_subnet, self.space, peers)
 
     @property
     def me(self) -> PeerName:
@@ -151,6 +153,21 @@ class Pool:
         for source, request in self._donor.due(now):
             self.donate(source, request, now, needs)
 
+    def spread(self, now: float, *, may_donate: bool) -> bool:
+        """Grants a large block if this peer has most free addresses. Returns whether it did."""
+        own, view = self.ring.own, self.ring.view
+        if not self._spreading.is_due(now):
+            return False
+        sizes = view.sizes() if view is not None and own is not None and not own.grants else {}
+        owned = {peer: size for peer, size in sizes.items() if self.ring.may_receive(peer)}
+        peer = self._spreading.choose(owned if may_donate else {}, now)
+        if own is None or peer is None:
+            return False
+        gift = self.space.gift(self.options.default_subnet, size=self._spreading.size)
+        if gift is not None:
+            self._write(give(own, [gift], peer, self.ring.replicas.epoch_of(peer)))
+        return gift is not None
+
     def hand_over(self, to: PeerName) -> int:
         """Grants all blocks of this peer to `to`, with their used and quarantined addresses.
         Returns the number of addresses."""
@@ -193,6 +210,7 @@ class Pool:
             initial.deadline if needs_step else None,
             self.block_requests.deadline,
             self.advice.deadline,
+            self._spreading.deadline,
         )
         return [due for due in found if due is not None] + self.conflicts.deadlines()
 
@@ -221,6 +239,21 @@ class Pool:
         elif self.space.has_quarantined(subnet):
             text += f": released addresses are quarantined for {self.quarantine}"
         return text
+
+    def available(self) -> int:
+        """Returns how many addresses of the default subnet are at least free on reachable peers.
+
+        Their counts are rounded down by up to half.
+        """
+        view, subnet = self.ring.view, self.options.default_subnet
+        if view is None:
+            return 0
+        total = self.space.usable_count(subnet)
+        for peer, size in view.sizes().items():
+            if peer != self.me and self._peers.is_reachable(peer):
+                free = self.advice.free(peer)
+                total += size if free is None or free == MAX_ADVICE else free
+        return min(total, subnet.size)
 
     def is_owned_elsewhere(self, address: Prefix) -> bool:
         """Returns whether the ring has another owner for this address of the range, or none. False

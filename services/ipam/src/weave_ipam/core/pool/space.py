@@ -216,12 +216,15 @@ class Space:
             del self._cursors[next(iter(self._cursors))]
         self._cursors[subnet] = address + 1
 
-    def gift(self, within: Prefix, kept: frozenset[int] = frozenset()) -> Prefix | None:
+    def gift(
+        self, within: Prefix, kept: frozenset[int] = frozenset(), size: int | None = None
+    ) -> Prefix | None:
         """Returns the block for a peer that requests one inside `within`. None: there is no free
         block. The block has none of the addresses in `kept`.
 
         It is the largest free block, and the last one if several have the same size. If it has more
-        than half of the free addresses, the peer gets only its upper half.
+        than half of the free addresses, the peer gets only its upper half. If that is more
+        than `size`, a power of two, the peer gets a block of this size.
 
         Each granted block has an address that `find` can return. Otherwise peers without free
         addresses could grant a useless block to each other again and again.
@@ -232,17 +235,34 @@ class Space:
             return within if self.is_held(address) and not is_taken else None
         first, end_usable = allocatable(within)
         best: Prefix | None = None
+        free: list[Prefix] = []
         total = 0
         for start, end in self.free_runs(within, kept):
             total += end - start
             for prefix in cover(self.family, start, end):
-                usable = prefix.end > first and prefix.address < end_usable
-                if usable and (best is None or prefix.length <= best.length):
-                    best = prefix
-        if best is not None and not best.is_host and best.size * 2 > total:
+                if prefix.end > first and prefix.address < end_usable:
+                    free.append(prefix)
+                    if best is None or prefix.length <= best.length:
+                        best = prefix
+        if best is None:
+            return None
+        most = best.size // 2 if not best.is_host and best.size * 2 > total else best.size
+        if size is not None and size < most:
+            best, most = self._best_fit(free, size), size
+        while best.size > most:
             lower, upper = best.halves()
-            return upper if upper.address < end_usable else lower
+            best = upper if upper.address < end_usable else lower
         return best
+
+    def _best_fit(self, free: list[Prefix], size: int) -> Prefix:
+        """The last free prefix with room in the smallest block. So this peer keeps few blocks."""
+        starts = [block.address for block in self._blocks]
+        fitting = [
+            (self._blocks[bisect_right(starts, prefix.address) - 1].length, prefix.address, index)
+            for index, prefix in enumerate(free)
+            if prefix.size >= size
+        ]
+        return free[max(fitting)[2]]
 
     def _first_free(self, start: int, end: int) -> int | None:
         for held_start, held_end in self._held_in(start, end):
