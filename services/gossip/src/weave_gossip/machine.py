@@ -40,11 +40,11 @@ class Machine:
         if self.node and other.node:
             is_there = bool(other.node_uid) and nodes.get(other.node) == other.node_uid
             return self.node != other.node and is_there
-        return (
-            bool(self.id and other.id and self.adapters and other.adapters)
-            and self.id != other.id
-            and not set(self.adapters) & set(other.adapters)
-        )
+        return bool(self.id and other.id) and self.id != other.id and self.has_other_adapters(other)
+
+    def has_other_adapters(self, other: Machine) -> bool:
+        """Whether both have network adapters, and none in common."""
+        return bool(self.adapters and other.adapters) and not {*self.adapters} & {*other.adapters}
 
     def to_bytes(self) -> bytes:
         """The form in which the state keeps it."""

@@ -119,7 +119,7 @@ async def load_state(
             "wrote it, or move the state directory away to start without it"
         ) from error
     is_copied = machine is not None and _is_copied(
-        Machine.from_bytes(entries.get(_MACHINE, b"")),
+        machine_of(entries),
         machine,
         nodes or {},
         matches_kernel=None in (kept_name, kernel_name) or kept_name == kernel_name,
@@ -152,6 +152,26 @@ async def load_state(
         is_copied=is_copied,
         former_peers=tuple(format1.former_peers(entries)),
     )
+
+
+def peek(entries: Mapping[str, bytes]) -> Loaded | None:
+    """Only the name and the own documents, after `prepare`. None without a readable name."""
+    try:
+        name = PeerName(entries[_NAME])
+    except (KeyError, ValueError):
+        return None
+    own = (decode_document(value) for key, value in entries.items() if key.startswith(_OWN))
+    return Loaded(name, 0, (), tuple(own), key=b"", is_key_new=False)
+
+
+def machine_of(entries: Mapping[str, bytes]) -> Machine:
+    """The machine that wrote the state."""
+    return Machine.from_bytes(entries.get(_MACHINE, b""))
+
+
+def new_name_entry() -> tuple[str, bytes]:
+    """The entry to commit for a new peer."""
+    return _NAME, _new_name()
 
 
 def incarnation_entry(incarnation: int) -> tuple[str, bytes]:

@@ -82,12 +82,13 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await stack.enter_async_context(store)
         await prepare(store, config.state_dir)
         port = sockets[0].getsockname()[1]
+        is_settled = await _settle_origin(config, store)
         cluster = await _find_cluster(config, port, store, stack)
         config = cluster.configured(config) if cluster else config
         loaded = await load_state(
             store,
             config.name,
-            name_in_kernel(),
+            None if is_settled else name_in_kernel(),
             machine_of_state(config),
             cluster.nodes() if cluster else {},
             now_s=int(time.time()),
@@ -171,7 +172,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("coordination", coordination.follow())
         supervisor.start("seen documents", seen.run())
         if cluster and ranges:
-            supervisor.start("range record", ranges.keep_record())
+            supervisor.start(
+                "range record", ranges.keep_record(partial(cluster.has_majority, views))
+            )
             supervisor.start("range settings", ranges.follow_settings(lambda: len(cluster.nodes())))
             supervisor.start("cluster uid", cluster.identity.follow(network.leave_other_clusters))
             cluster.begin(supervisor, driver, views)
@@ -229,6 +232,16 @@ async def _complete(driver: Driver, views: Views, network: TcpNetwork, *, wait: 
                 await network.first_link.wait()
                 await asyncio.sleep(FIRST_DOCUMENTS_S)
     views.complete()
+
+
+async def _settle_origin(config: Config, store: Store) -> bool:
+    if not config.kube_node:
+        return False
+    from weave_gossip.kubernetes.origin import Origin
+    from weave_kubernetes.api import ApiClient
+
+    with contextlib.closing(ApiClient.in_cluster(os.environ)) as api:
+        return await Origin(api, store, config, machine_of_state(config)).settle()
 
 
 async def _find_cluster(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 
 import pytest
@@ -269,3 +270,36 @@ async def test_kube_proxy_must_cover_both_ranges_of_a_migration(server, tmp_path
     await agent(server, tmp_path, "10.48.0.0/12", migration_from=prefixes(OLD)).start((), ())
 
     assert "to 10.32.0.0/11" in dict(cluster_ranges.read(tmp_path).warnings)["cluster-range"]
+
+
+@pytest.mark.parametrize(
+    ("given", "has_majority", "recorded", "expected"),
+    [
+        ("", False, USUAL, USUAL),
+        ("", True, USUAL, OLD),
+        ("", True, "nonsense", OLD),
+        # The node was off while the range was widened.
+        ("", True, "10.32.0.0/11", "10.32.0.0/11"),
+        ("10.32.0.0/11", False, OLD, "10.32.0.0/11"),
+    ],
+)
+async def test_stored_range_replaces_only_a_record_that_contradicts_most_nodes(
+    server, tmp_path, given, has_majority, recorded, expected
+):
+    running, book = agent(server, tmp_path, given), coordination(server)
+    await book.compare_and_swap("ranges", 0, recorded.encode())
+    await running.start(prefixes(OLD), ())
+    following = asyncio.create_task(running._coordination.follow())
+    await eventually(lambda: running._coordination.entries.items)
+
+    keeping = asyncio.create_task(running.keep_record(lambda: has_majority))
+    await asyncio.sleep(20 * keeper.REPAIR_S)
+    await eventually(lambda: _record(server) == expected)
+
+    await cancel_until_done(keeping, following)
+    warnings = [text for _, text in cluster_ranges.read(tmp_path).warnings]
+    assert ["contradicts" in text for text in warnings] == [True] * (expected == USUAL)
+
+
+def _record(server):
+    return base64.b64decode(server.objects[RECORD]["data"]["ranges"].partition(":")[2]).decode()

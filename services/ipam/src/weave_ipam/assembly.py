@@ -21,7 +21,7 @@ from weave_ipam.codec.store import STATE_FORMAT, for_ranges, prepare, state_of
 from weave_ipam.config import Config, GuessedConsensus
 from weave_ipam.core.allocator import Allocator
 from weave_ipam.core.documents import TOPIC_MESSAGES
-from weave_ipam.core.options import Consensus, InitMode, Observer, Options
+from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Options
 from weave_ipam.core.records import State
 from weave_ipam.core.results import Status
 from weave_ipam.departures import Departures
@@ -36,7 +36,7 @@ from weave_ipam.unmet_peers import UnmetPeers
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import RingView
-from weave_runtime import cluster_ranges, removal
+from weave_runtime import cluster_ranges, former_state, removal
 from weave_runtime.addresses import hide_password
 from weave_runtime.backoff import LONGEST_RETRY_S
 from weave_runtime.boot import current_boot_id
@@ -93,9 +93,15 @@ class Node:
         else:
             entries = await self._load("")
             remembered = state_of(entries, self.store_name).name
-        known = await identity.find_identity(self._gossip, remembered, self._waits)
+        # gossip may find that the state is of another cluster, and then takes a new name.
+        may_be_new = isinstance(config.ipalloc_init, Agreed) and not former_state.has_pods()
+        trusted = None if may_be_new else remembered
+        known = await identity.find_identity(self._gossip, trusted, self._waits)
         name = known.name if known else remembered
         assert name
+        if may_be_new and self._store and remembered and remembered != name:
+            await former_state.set_aside(self._store, config.state_dir, STATE_FORMAT, remembered)
+            entries = {}
         if config.store_url:
             identity.remember_name(config.state_dir, name)
             entries = await self._load(f"ipam:{name}")
@@ -223,7 +229,9 @@ class Node:
         self._owner = owner
         self._has_owner.set()
         self._supervisor.start("owner", owner.run(self._runner))
-        jobs = self._gossip.jobs(inputs, TOPICS, TOPIC_MESSAGES, COORDINATION_PREFIX)
+        jobs = self._gossip.jobs(
+            inputs, TOPICS, TOPIC_MESSAGES, COORDINATION_PREFIX, None if known else name
+        )
         for job, work in jobs.items():
             self._supervisor.start(job, work)
         self._supervisor.start("router", self._auditor.run(self._waits))

@@ -5,6 +5,7 @@ A `Listener` receives complete states of everything that is watched.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Coroutine, Mapping
@@ -16,7 +17,7 @@ import grpc
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_ipam.fence_book import OVERFLOW
 from weave_ipam.publisher import Publisher
-from weave_model.errors import Aborted, NotReady
+from weave_model.errors import Aborted, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_runtime import replication
 from weave_runtime.client import follow
@@ -26,6 +27,7 @@ from weave_runtime.watch_messages import event_decoder
 
 # Gossip is on the same node. It writes to the disk before it answers a Publish.
 CALL_TIMEOUT_S = 5.0
+_CONFIRM_S = 0.5
 
 log = logging.getLogger(__name__)
 
@@ -103,18 +105,24 @@ class GossipClient:
         self._publisher = Publisher(self._gossip)
 
     def jobs(
-        self, listener: Listener, topics: Collection[str], message_topic: str, prefix: str
+        self,
+        listener: Listener,
+        topics: Collection[str],
+        message_topic: str,
+        prefix: str,
+        unconfirmed: PeerName | None = None,
     ) -> dict[str, Coroutine[Any, Any, None]]:
         """The background tasks by name. None of them ends.
 
-        The client watches the keys of Coordination that begin with `prefix`.
+        The client watches the keys of Coordination that begin with `prefix`. `unconfirmed` is a
+        stored name. Nothing is published unless gossip has it, too.
         """
         following = {f"watch of {t}": self._follow_documents(t, listener) for t in topics}
         return {
             "watch of peers": self._follow_peers(listener),
             "watch of Coordination": self._follow_entries(prefix, listener),
             "messages": self._receive(message_topic, listener),
-            "publisher": self._publisher.run(),
+            "publisher": self._publish_as(unconfirmed),
             **following,
         }
 
@@ -186,6 +194,14 @@ class GossipClient:
         except Aborted:
             return None
         return answer.revision
+
+    async def _publish_as(self, unconfirmed: PeerName | None) -> None:
+        while unconfirmed:
+            with contextlib.suppress(DomainError):
+                if (await self.identity()).name == unconfirmed:
+                    break
+            await asyncio.sleep(_CONFIRM_S)
+        await self._publisher.run()
 
     async def _follow_peers(self, listener: Listener) -> None:
         states = follow(

@@ -86,6 +86,11 @@ class Config(Settings, StoreOptions, RangeOptions):
         after="programs",
         help="directory of writable kernel settings; in a container, a mount of the host's",
     )
+    kube_node: str = option(
+        "",
+        after="proc_sys",
+        help="name of this Kubernetes Node; without pods the router then starts after gossip",
+    )
 
     @property
     def store_owner(self) -> str:

@@ -89,6 +89,9 @@ def endpoint(node: Node) -> bytes | None:
     """This node's document for the routers of other nodes. None: something is not known yet."""
     if node.own.name is None or not node.mtu or node.own.overlay is None:
         return None
+    if node.mesh.peers is None:
+        # gossip has not confirmed the name. The stored state may be of another cluster.
+        return None
     if not node.data_path.stands and not node.data_path.inherits:
         # For other nodes the document is the sign that the tunnel answers.
         return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING
 from weave.gossip.v1 import gossip_pb2, secrets_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
-from weave_model.errors import DomainError, Invalid
+from weave_model.errors import Conflict, DomainError, Invalid
 from weave_model.prefix import Family
 from weave_model.ring import RingView
 from weave_router import codec
@@ -65,14 +66,19 @@ async def follow_cluster(node: Node, run_dir: Path) -> None:
     await cluster_ranges.follow(run_dir, learn)
 
 
-async def follow_peers(node: Node, gossip: GossipAsyncStub) -> None:
+async def follow_peers(
+    node: Node, gossip: GossipAsyncStub, may_be_new: Callable[[], bool] = lambda: False
+) -> None:
     """Keeps the node's peers equal to those of gossip forever. The node's own name
-    comes from there, too."""
+    comes from there, too. Raises Conflict for another name if the machine `may_be_new`."""
     decode = event_decoder(_read_peer, lambda message: str(message.name))
     request = gossip_pb2.WatchPeersRequest()
     async with aclosing(follow("peers", gossip.WatchPeers, request, decode)) as states:
         async for state in states:
             known = [entry for entry in state.items.values() if entry is not None]
+            own = next((peer.name for peer, message in known if message.self), node.own.name)
+            if node.own.name not in (None, own) and may_be_new():
+                raise Conflict(f"gossip is the new peer {own}: the router must start again")
             node.mesh.learn_peers(peer for peer, _ in known)
             node.mesh.learn_nicknames({peer.name: message.nickname for peer, message in known})
             for peer, message in known:

@@ -16,7 +16,7 @@ from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
 from weave_model.errors import Conflict
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_router import codec, documents, inputs
+from weave_router import codec, documents, inputs, new_peer
 from weave_router.answers.connection_tracer import ConnectionTracer
 from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
@@ -57,6 +57,7 @@ log = logging.getLogger(__name__)
 
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Runs the service until it is asked to stop. Raises DomainError if it cannot continue."""
+    name = await new_peer.decided_name(config)
     if config.asks_gossip(config.ipalloc_range):
         config = replace(config, ipalloc_range=await cluster_ranges.pod_ranges(config.run_dir))
     async with AsyncExitStack() as stack:
@@ -71,6 +72,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         )
         await stack.enter_async_context(store)
         await prepare(store, config.state_dir)
+        if name:
+            await new_peer.leave_former_state(store, config, name)
         records = Records(store)
         supervisor.start("records", records.run())
         router = Router(config, kernel, records)
@@ -123,7 +126,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("fast path", router.fast_path.run())
         secrets = SecretsStub(gossip_channel)
         supervisor.start("secrets", inputs.follow_secrets(router.node, secrets))
-        supervisor.start("peers", inputs.follow_peers(router.node, gossip))
+        may_be_new = partial(new_peer.may_be_new, config)
+        supervisor.start("peers", inputs.follow_peers(router.node, gossip, may_be_new))
         supervisor.start("ring", inputs.follow_ring(router.node, ipam))
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
         supervisor.start("multicast", router.multicast.run(gossip, ipam))

@@ -60,6 +60,10 @@ class Cluster:
         """The UID of the cluster. Empty while it is not known."""
         return self.identity.uid
 
+    def has_majority(self, views: Views) -> bool:
+        """Whether the mesh of this peer reaches more than half of the Nodes."""
+        return self._membership.has_majority(views.peers.items.values())
+
     def nodes(self) -> dict[str, str]:
         """The UIDs of all Nodes, by name."""
         return self._membership.uids()

@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from weave_gossip.errors import StartError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.pauses import Pauses
 from weave_runtime.store import Store, StoreError
@@ -17,7 +18,7 @@ from weave_runtime.store import Store, StoreError
 log = logging.getLogger(__name__)
 
 KEY = "cluster-uid"
-_NAMESPACE = "/api/v1/namespaces/kube-system"
+NAMESPACE = "/api/v1/namespaces/kube-system"
 _FIRST_RETRY_S = 1.0
 _LONGEST_REFUSED_S = 300.0
 
@@ -57,8 +58,12 @@ class Identity:
         on_answer()
 
     async def _ask(self) -> None:
-        namespace = await self._api.request("GET", _NAMESPACE)
-        stored, self.uid = self.uid, str(namespace["metadata"].get("uid", ""))
+        namespace = await self._api.request("GET", NAMESPACE)
+        stored, found = self.uid, str(namespace["metadata"].get("uid", ""))
+        if stored and found and stored != found:
+            # The next start finds that, too, and sets the state aside.
+            raise StartError("the stored state belongs to another cluster: gossip must start again")
+        self.uid = found
         self._is_confirmed = True
         if self.uid != stored:
             try:

@@ -94,6 +94,10 @@ class Membership:
         serving = [node for name, node in self._nodes.items() if name in self._serving]
         return nodes.unreached(serving, self._own_node, peers)
 
+    def has_majority(self, peers: Iterable[PeerView]) -> bool:
+        """Whether these peers reach more than half of the Nodes."""
+        return len(nodes.unreached(self.all(), self._own_node, peers)) * 2 < len(self._nodes)
+
     def underlay_addresses(self) -> tuple[bytes, ...]:
         """The addresses of this Node that a device here has."""
         return self._index.underlay_addresses(lambda address: has_address((address,)))
@@ -254,6 +258,11 @@ def check_entry(key: str, value: bytes) -> None:
     """Raises an error if this is the entry with the Nodes, and it cannot be read."""
     if key in (_KEPT, _KEPT_EXTERNAL):
         _decode(value)
+
+
+def stored_uids(entries: Mapping[str, bytes]) -> dict[str, str]:
+    """The UIDs of the stored Nodes, by name. `check_entry` must have accepted them."""
+    return {name: node.uid for name, node in _decode(entries.get(_KEPT, b"[]")).items()}
 
 
 def _decode(value: bytes) -> dict[str, NodeFacts]:

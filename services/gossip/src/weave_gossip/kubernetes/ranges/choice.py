@@ -71,6 +71,12 @@ def compare(
     return ClusterRanges(ranges, services, tuple(warnings))
 
 
+def contradicts(recorded: Collection[Prefix], used: Collection[Prefix]) -> bool:
+    """Whether nodes with these two ranges cannot be in one mesh. A wider range is no obstacle."""
+    pairs = [(one, other) for one in recorded for other in used if one.family is other.family]
+    return not pairs or not all(one.overlaps(other) for one, other in pairs)
+
+
 def joined(ranges: Iterable[Prefix]) -> str:
     """The form of IPALLOC_RANGE and of clusterCIDR."""
     return ",".join(map(str, ranges))

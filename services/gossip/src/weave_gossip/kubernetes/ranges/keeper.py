@@ -2,7 +2,8 @@
 
 The first of these counts: the option, the ranges that this node uses, the record in Coordination,
 the option of other agents, the last run, the settings of the cluster. Of several nodes that choose
-at once, the first writer of the record wins.
+at once, the first writer of the record wins. Later only a wider option replaces it, or a node whose
+mesh reaches most Nodes.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from dataclasses import replace
 from weave_gossip.config import Config
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination, Entry
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError, StartError
-from weave_gossip.kubernetes.ranges.choice import compare, first_ranges, joined
+from weave_gossip.kubernetes.ranges.choice import compare, contradicts, first_ranges, joined
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import (
@@ -63,6 +64,9 @@ class RangeKeeper:
         self._ranges: Ranges = ()
         self._may_replace = False
         self._is_surveyed = False
+        self._told = cluster_ranges.ClusterRanges()
+        # A warning about the record. Empty: it fits.
+        self._contradiction = ""
 
     async def start(self, used: Ranges, last: Ranges) -> Ranges:
         """Returns the ranges. Waits for the API server only if neither the options nor `used` have
@@ -75,7 +79,8 @@ class RangeKeeper:
         # ipam may refuse another range, so new nodes must not take it.
         families = {each.family for each in self._ranges}
         lost = {each.family for each in subtract(used, self._ranges)}
-        self._may_replace = bool(used) and not lost & families
+        is_chosen = bool(config.ipalloc_range) or not config.range_from_cluster
+        self._may_replace = is_chosen and bool(used) and not lost & families
         log.info("pods get addresses from %s", joined(self._ranges))
         with suppress(TimeoutError):
             async with asyncio.timeout(FIRST_SURVEY_S):
@@ -94,10 +99,14 @@ class RangeKeeper:
             await asyncio.sleep(SURVEY_S + count_nodes() if self._is_surveyed else pauses.next_s())
             await self._survey()
 
-    async def keep_record(self) -> None:
-        """Updates the record once, and writes it again after a loss, until cancelled."""
+    async def keep_record(self, has_majority: Callable[[], bool] = lambda: False) -> None:
+        """Updates the record once, and repairs a lost or false one, until cancelled.
+
+        `has_majority`: whether the mesh of this node reaches more than half of the Nodes.
+        """
         while not removal.is_marked(self._config.run_dir):
             entries = self._coordination.entries.items
+            await self._check_record(entries.get(KEY), has_majority)
             if UNINSTALL_KEY not in entries and (self._may_replace or KEY not in entries):
                 with suppress(DomainError):
                     await self._record()
@@ -112,6 +121,23 @@ class RangeKeeper:
         self._api.close()
         if removal.is_marked(self._config.run_dir):
             cluster_ranges.path(self._config.run_dir).unlink(missing_ok=True)
+
+    async def _check_record(self, entry: Entry | None, has_majority: Callable[[], bool]) -> None:
+        warning = ""
+        if entry and contradicts(prefixes(entry.value.decode(errors="replace")), self._ranges):
+            ours = joined(self._ranges)
+            warning = (
+                f"The key {KEY!r} of Coordination contradicts this node's range {ours}, so new "
+                "nodes cannot join it. If this node is right, delete the key"
+            )
+            if UNINSTALL_KEY not in self._coordination.entries.items and has_majority():
+                with suppress(DomainError):
+                    await self._coordination.compare_and_swap(KEY, entry.revision, ours.encode())
+                    log.warning("corrected the key %r of Coordination to %s", KEY, ours)
+                    warning = ""
+        if warning != self._contradiction:
+            self._contradiction = warning
+            self._tell(self._told)
 
     async def _record(self) -> None:
         entry, value = await self._coordination.get(KEY), joined(self._ranges).encode()
@@ -191,6 +217,10 @@ class RangeKeeper:
         return prefixes(entry.value.decode(errors="replace")) if entry else ()
 
     def _tell(self, ranges: cluster_ranges.ClusterRanges) -> None:
+        self._told = ranges
+        if self._contradiction:
+            warning: cluster_ranges.Mismatch = "cluster-range", self._contradiction
+            ranges = replace(ranges, warnings=(*ranges.warnings, warning))
         try:
             cluster_ranges.write(self._config.run_dir, ranges)
         except OSError as error:
