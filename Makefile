@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -261,6 +261,12 @@ e2e-migration: setup ## Move real clusters from stand-ins of Weave Net and flann
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.cluster download
 	$(ENCLOSED_PYTEST) --timeout 1500 tests/k8s/migration/move.py $(ARGS)
+
+e2e-kubeadm: setup ## Clusters of real kubeadm, with a reset and a second join of their machines; needs root and KUBE_BIN_DIR
+	scripts/install-debian-packages cluster
+	$(IMAGES_IF_MISSING)
+	$(BIN)/python -m tests.k8s.cluster download
+	$(ENCLOSED_PYTEST) --timeout 900 -x tests/k8s/kubeadm/reuse.py $(ARGS)
 
 conformance-policy: images ## Conformance suites for network policies on the cluster of `make e2e`; ARGS='netpol --proxy iptables'
 	$(BIN)/python -m tests.k8s.conformance $(ARGS)

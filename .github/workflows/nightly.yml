@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, migration, laptop, soak]
+        part: [tests, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, kubeadm, migration, laptop, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:

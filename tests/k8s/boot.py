@@ -80,8 +80,8 @@ def plain_registry(registry: str, folder: Path) -> str:
     return f'[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "{folder}"\n'
 
 
-def script(name: str, address: str, folder: Path, images: Sequence[Path], runtime: str) -> str:
-    """The script of a node's first process. All its mounts belong to the node."""
+def machine(folder: Path, images: Sequence[Path], runtime: str) -> str:
+    """The script of a node's first process, up to the kubelet. Its mounts belong to the node."""
     shown = "\n".join(
         f"mkdir -p {target}; mount --bind {folder / source} {target}"
         for target, source in FOLDERS.items()
@@ -98,6 +98,12 @@ sysctl -qw net.ipv4.ip_forward=1
 PATH={runtime}:$PATH containerd -c {folder}/containerd.toml >{folder}/containerd.log 2>&1 &
 for try in $(seq 100); do [ -S /run/containerd/containerd.sock ] && break; sleep 0.1; done
 {imports}
+"""
+
+
+def kubelet(name: str, address: str, folder: Path) -> str:
+    """The rest of that script."""
+    return f"""
 while :; do
   {find("kubelet")} --config={folder}/kubelet.yaml --kubeconfig={folder.parent}/{KUBECONFIG} \\
     --hostname-override={name} --node-ip={address} >>{folder}/kubelet.log 2>&1 || true

@@ -230,12 +230,12 @@ class Cluster:
         run("ip", "-n", netns, "link", "set", "eth0", "up")
         run("ip", "-n", netns, "route", "add", "default", "via", HOST)
         enter = ["nsenter", f"--net=/run/netns/{netns}"]
-        run(*enter, "nft", "-f", "-", stdin=boot.api_service_rules(self._api_service, HOST))
+        self.lead_to_api_server(enter)
         script = node.folder / "boot.sh"
         run(*enter, "sh", "-ec", ordinary_hosts.FIREWALL)
         archives = sorted(self.images.glob(images))
         runtime = ordinary_hosts.containerd_folder(node)
-        script.write_text(boot.script(node.name, node.address, node.folder, archives, runtime))
+        script.write_text(self.boot_script(node, archives, runtime))
         private = [
             "unshare",
             "--mount",
@@ -246,6 +246,15 @@ class Cluster:
             "private",
         ]
         spawn(node.folder / "boot.log", node.folder / "pid", *enter, *private, "bash", str(script))
+
+    def lead_to_api_server(self, enter: Sequence[str]) -> None:
+        """Makes the Service of the API server work on a machine."""
+        run(*enter, "nft", "-f", "-", stdin=boot.api_service_rules(self._api_service, HOST))
+
+    def boot_script(self, node: KubeNode, archives: Sequence[Path], runtime: str) -> str:
+        """The script of a machine's first process."""
+        machine = boot.machine(node.folder, archives, runtime)
+        return machine + boot.kubelet(node.name, node.address, node.folder)
 
     def remove_machine(self, node: KubeNode) -> None:
         """Removes a machine with its disk. Its Node object stays."""

@@ -1,0 +1,1 @@
+"""Clusters that real kubeadm makes, joins and resets."""
