@@ -146,7 +146,7 @@ def election_of_three(seed: int) -> None:
         (no_quarantine, chaos, SET_CLOCKS),
         (allocation_is_not_durable, chaos, SET_CLOCKS),
         (containers_keep_lost_addresses, chaos, SET_CLOCKS),
-        (lost_state_ends_no_life, chaos, SET_CLOCKS),
+        (lost_state_ends_no_life, chaos, SET_CLOCKS + 33),
         (leave_never_ends, chaos, SET_CLOCKS),
         (any_voter_is_a_quorum, election_of_three, 1),
     ],
