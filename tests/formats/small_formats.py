@@ -9,7 +9,9 @@ from weave_cli.launch import adoption, settings
 from weave_cli.web import problems
 from weave_cli.web.model import Problem
 from weave_cli.why import passing
+from weave_cni_shim.core.conflist import render
 from weave_cni_shim.migration import SwitchedConflist
+from weave_gossip.config import Config
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
@@ -57,6 +59,22 @@ async def small_formats(folder):
         "ranges": {keeper.KEY: joined(RANGES), keeper.FORMER_KEY: joined(OLD_RANGES)},
         "returns": {fence_book.overflow_of(PEER): registered.hex()},
         **await of_kubernetes(folder),
+        **await of_neighbours(folder),
+    }
+
+
+async def of_neighbours(folder):
+    if not importlib.util.find_spec("weave_gossip.kubernetes.origin"):
+        return {}
+    from weave_gossip.kubernetes.origin import Origin
+
+    (folder / "mounted").mkdir()
+    (folder / "mounted/ca.crt").write_text("a certificate")
+    store, config = FakeStore(), Config(kube_node="a", state_dir=folder)
+    await Origin(None, store, config, None, account_dir=folder / "mounted").settle()
+    return {
+        "origin": {key: value.decode() for key, value in (await store.load()).items()},
+        "conflist": render(mtu=0, chain=["portmap"]),
     }
 
 

@@ -1,5 +1,6 @@
 """The part `small` of the samples is read whole, and written alike."""
 
+import json
 from types import SimpleNamespace
 
 import msgspec
@@ -8,6 +9,7 @@ import pytest
 from tests.formats import small_formats as given
 from tests.formats.recorded import SAMPLES, each_sample
 from weave_cli.launch import adoption, settings
+from weave_cni_shim.core import other_entries
 from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
@@ -41,6 +43,14 @@ async def test_newest_sample_is_written(tmp_path):
     *_, newest = (sample["small"] for sample in SAMPLES.values() if "small" in sample)
 
     assert await given.small_formats(tmp_path) == newest
+
+
+@of_each_release
+def test_conflist_tells_our_entries_from_those_of_others(sample):
+    stored = json.loads(sample["small"].get("conflist", '{"plugins": [{"type": "portmap"}]}'))
+    added = [{"type": "bandwidth"}] if "conflist" in sample["small"] else []
+
+    assert other_entries.of_others(stored | {"plugins": stored["plugins"] + added}) == added
 
 
 @of_each_release
