@@ -401,6 +401,7 @@ spec:
           # Starts the router with ambient capabilities, which a pod specification cannot request. It cannot gain more.
           command: [/usr/libexec/weave/start-router]
           env:
+            - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
             - {name: WEAVE_MTU, value: "0"}
