@@ -68,6 +68,16 @@ def test_removal_leaves_only_what_is_not_of_weave_net(host: Netns, tmp_path: Pat
     old.sh("iptables -A INPUT -m set --match-set other src")
 
 
+def test_removal_takes_weave_net_without_fastdp_and_password(host, tmp_path):
+    old = OldHost(host, "weave", tmp_path)
+    before = old.state()
+    old.install("iptables", "--sleeve", password="")
+    assert "vethwe-pcap@vethwe-bridge" in old.state()
+
+    assert old.remove() == ""
+    assert old.state() == before
+
+
 def test_removal_leaves_only_what_is_not_of_flannel(host: Netns, tmp_path: Path) -> None:
     old = OldHost(host, "flannel", tmp_path)
     old.sh("ip route add 10.244.200.0/24 via 192.0.2.99")

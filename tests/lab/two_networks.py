@@ -45,12 +45,12 @@ class TwoNetworks:
         self._services: dict[str, str] = {}
         self._agents = stack.enter_context(ExitStack())
 
-    def start_old(self, iptables: str = "iptables") -> None:
+    def start_old(self, iptables: str = "iptables", others: str = "") -> None:
         """Starts the old agents, or starts them again."""
         self._agents.close()
         peers = ",".join(node.address for node in self.lab.nodes())
         for index, node in enumerate(self.lab.nodes(), 1):
-            options = f"{self.kind} --index {index} --peers {peers} --iptables {iptables}"
+            options = f"{self.kind} --index {index} --peers {peers} --iptables {iptables} {others}"
             self._agents.enter_context(_running(node, stand_in.__file__, *options.split()))
 
     def start_new(self) -> None:

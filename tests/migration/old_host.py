@@ -33,12 +33,13 @@ class OldHost:
     def sh(self, script: str) -> str:
         return self._host.run("sh", "-ec", script)
 
-    def install(self, iptables: str = "iptables") -> None:
+    def install(self, iptables: str = "iptables", *others: str, password: str = "secret") -> None:
         folders = [
             f"--{name}-dir={self._folder}/{name}" for name in ("conf", "bin", "state", "run")
         ]
         options = "--index=1", "--peers=192.0.2.1,192.0.2.2", f"--iptables={iptables}", *folders
-        command = self._host.command(sys.executable, stand_in.__file__, self._kind, *options)
+        program = "env", f"WEAVE_PASSWORD={password}", sys.executable, stand_in.__file__
+        command = self._host.command(*program, self._kind, *options, *others)
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as agent:
             line = agent.stdout.readline()
             agent.kill()

@@ -2,36 +2,51 @@
 
 It builds their devices, routes, rules and files, holds their sockets, prints `ready`, and stays.
 Everything except the sockets outlives it, and a second start changes nothing. It needs only the
-standard library, `ip`, `bridge`, iptables, and the CNI plugins bridge, host-local and portmap.
+standard library, bash, iproute2, iptables, and the CNI plugins bridge, host-local and portmap.
 
-Unlike Weave Net it enforces no policies and does not encrypt. Its `vxlan-6784` is a port of the
-bridge, and `datapath` is an idle device, because many kernels lack Open vSwitch.
+Unlike Weave Net it does not encrypt, and its policy rules allow the whole range without asking the
+API. Its `vxlan-6784` is a port of the bridge, and `datapath` is an idle device, because many
+kernels lack Open vSwitch. With `--sleeve` this process carries the packets, as the router does.
 """
 
 from __future__ import annotations
 
 import argparse
+import base64
+import contextlib
+import ctypes
+import fcntl
+import hashlib
 import ipaddress
 import json
+import os
 import shlex
-import shutil
 import signal
 import socket
 import struct
 import subprocess
 import sys
+from multiprocessing.connection import wait
 from pathlib import Path
 
 RANGES = {"weave": "10.32.0.0/12", "flannel": "10.244.0.0/16"}
 _NETLINK_NETFILTER = 12
 _NESTED, _BIG_ENDIAN = 0x8000, 0x4000
-_KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
-_NEW = "-m conntrack --ctstate NEW"
+_KNOWN = "-m state --state RELATED,ESTABLISHED"
+_NEW = "-m state --state NEW"
+_UNMARKED = "-m mark ! --mark 0x40000/0x40000"
 _ALLOWED_SET = "weave-;rGqyMIl1HN^cfDki~Z$3]6!N"
+_ALLOWED = f'-m comment --comment "DefaultAllow isolation" -m set --match-set {_ALLOWED_SET}'
+_NPC_ON_BRIDGE = '-m comment --comment "NOTE: this must go before KUBE-FORWARD"'
+_WEAVE_NAT = """
+        -A WEAVE -m set --match-set weaver-no-masq-local dst \
+            -m comment --comment "Prevent SNAT to locally running containers" -j RETURN
+        -A WEAVE -s {all} -d 224.0.0.0/4 -j RETURN
+        -A WEAVE ! -s {all} -d {all} -j MASQUERADE
+        -A WEAVE -s {all} ! -d {all} -j MASQUERADE"""
 _WEAVE_RULES = {
     "filter": f"""
         -N WEAVE-CANARY
-        -N WEAVE-IPSEC-IN
         -N WEAVE-NPC
         -N WEAVE-NPC-DEFAULT
         -N WEAVE-NPC-INGRESS
@@ -41,61 +56,76 @@ _WEAVE_RULES = {
         -N WEAVE-NPC-EGRESS-DEFAULT
         -A WEAVE-NPC {_KNOWN} -j ACCEPT
         -A WEAVE-NPC -d 224.0.0.0/4 -j ACCEPT
-        -A WEAVE-NPC -m physdev --physdev-out vxlan-6784 --physdev-is-bridged -j ACCEPT
+        -A WEAVE-NPC -m physdev --physdev-out {{port}} --physdev-is-bridged -j ACCEPT
         -A WEAVE-NPC {_NEW} -j WEAVE-NPC-DEFAULT
         -A WEAVE-NPC {_NEW} -j WEAVE-NPC-INGRESS
-        -A WEAVE-NPC-DEFAULT -m set --match-set {_ALLOWED_SET} dst -j ACCEPT
+        -A WEAVE-NPC-DEFAULT {_ALLOWED} dst -j ACCEPT
         -A WEAVE-NPC-EGRESS {_KNOWN} -j ACCEPT
-        -A WEAVE-NPC-EGRESS -m physdev --physdev-in vxlan-6784 --physdev-is-bridged -j RETURN
+        -A WEAVE-NPC-EGRESS -m physdev --physdev-in {{port}} --physdev-is-bridged -j RETURN
         -A WEAVE-NPC-EGRESS -m addrtype --dst-type LOCAL -j RETURN
         -A WEAVE-NPC-EGRESS -d 224.0.0.0/4 -j RETURN
         -A WEAVE-NPC-EGRESS {_NEW} -j WEAVE-NPC-EGRESS-DEFAULT
-        -A WEAVE-NPC-EGRESS {_NEW} -m mark ! --mark 0x40000/0x40000 -j WEAVE-NPC-EGRESS-CUSTOM
+        -A WEAVE-NPC-EGRESS {_NEW} {_UNMARKED} -j WEAVE-NPC-EGRESS-CUSTOM
+        -A WEAVE-NPC-EGRESS {_NEW} {_UNMARKED} -j NFLOG --nflog-group 86
+        -A WEAVE-NPC-EGRESS {_UNMARKED} -j DROP
         -A WEAVE-NPC-EGRESS-ACCEPT -j MARK --set-xmark 0x40000/0x40000
-        -A WEAVE-NPC-EGRESS-DEFAULT -m set --match-set {_ALLOWED_SET} src -j WEAVE-NPC-EGRESS-ACCEPT
+        -A WEAVE-NPC-EGRESS-DEFAULT {_ALLOWED} src -j WEAVE-NPC-EGRESS-ACCEPT
         -A INPUT -d 127.0.0.1 -p tcp --dport 6784 -m addrtype ! --src-type LOCAL \
             -m conntrack ! --ctstate RELATED,ESTABLISHED \
             -m comment --comment "Block non-local access to Weave Net control port" -j DROP
         -A INPUT -i weave -j WEAVE-NPC-EGRESS
-        -A INPUT -j WEAVE-IPSEC-IN
-        -A OUTPUT ! -p 50 -m policy --dir out --pol none -m mark --mark 0x20000/0x20000 -j DROP
-        -I FORWARD 1 -i weave -j WEAVE-NPC-EGRESS
-        -I FORWARD 2 -o weave -j WEAVE-NPC
+        -I FORWARD 1 -i weave {_NPC_ON_BRIDGE} -j WEAVE-NPC-EGRESS
+        -I FORWARD 2 -o weave {_NPC_ON_BRIDGE} -j WEAVE-NPC
         -I FORWARD 3 -o weave {_NEW} -j NFLOG --nflog-group 86
         -I FORWARD 4 -o weave -j DROP
         -I FORWARD 5 -i weave ! -o weave -j ACCEPT
-        -I FORWARD 6 -o weave {_KNOWN} -j ACCEPT""",
-    "mangle": """
+        -I FORWARD 6 -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT""",
+    "mangle": "-N WEAVE-CANARY",
+    # A real node can have these rules twice.
+    "nat": f"""
         -N WEAVE-CANARY
+        -N WEAVE{_WEAVE_NAT * 2}
+        -A POSTROUTING -j WEAVE""",
+}
+_IPSEC_RULES = {
+    "filter": """
+        -N WEAVE-IPSEC-IN
+        -A INPUT -j WEAVE-IPSEC-IN
+        -A OUTPUT ! -p 50 -m policy --dir out --pol none -m mark --mark 0x20000/0x20000 -j DROP""",
+    "mangle": """
         -N WEAVE-IPSEC-IN
         -N WEAVE-IPSEC-OUT
         -A INPUT -j WEAVE-IPSEC-IN
         -A OUTPUT -j WEAVE-IPSEC-OUT""",
-    "nat": """
-        -N WEAVE-CANARY
-        -N WEAVE
-        -A WEAVE -m set --match-set weaver-no-masq-local dst -j RETURN
-        -A WEAVE -s {all} -d 224.0.0.0/4 -j RETURN
-        -A WEAVE ! -s {all} -d {all} -j MASQUERADE
-        -A WEAVE -s {all} ! -d {all} -j MASQUERADE
-        -A POSTROUTING -j WEAVE""",
 }
+_FORWARD, _MASQ = (f'-m comment --comment "flanneld {each}"' for each in ("forward", "masq"))
 _FLANNEL_RULES = {
-    "filter": """
+    "filter": f"""
         -N FLANNEL-FWD
-        -A FLANNEL-FWD -s {all} -j ACCEPT
-        -A FLANNEL-FWD -d {all} -j ACCEPT
-        -A FORWARD -m comment --comment "flanneld forward" -j FLANNEL-FWD""",
-    "nat": """
+        -A FLANNEL-FWD -s {{all}} {_FORWARD} -j ACCEPT
+        -A FLANNEL-FWD -d {{all}} {_FORWARD} -j ACCEPT
+        -A FORWARD {_FORWARD} -j FLANNEL-FWD""",
+    "nat": f"""
         -N FLANNEL-POSTRTG
-        -A FLANNEL-POSTRTG -m mark --mark 0x4000/0x4000 -j RETURN
-        -A FLANNEL-POSTRTG -s {own} -d {all} -j RETURN
-        -A FLANNEL-POSTRTG -s {all} -d {own} -j RETURN
-        -A FLANNEL-POSTRTG ! -s {all} -d {own} -j RETURN
-        -A FLANNEL-POSTRTG -s {all} ! -d 224.0.0.0/4 -j MASQUERADE --random-fully
-        -A FLANNEL-POSTRTG ! -s {all} -d {all} -j MASQUERADE --random-fully
-        -A POSTROUTING -m comment --comment "flanneld masq" -j FLANNEL-POSTRTG""",
+        -A FLANNEL-POSTRTG -m mark --mark 0x4000/0x4000 {_MASQ} -j RETURN
+        -A FLANNEL-POSTRTG -s {{own}} -d {{all}} {_MASQ} -j RETURN
+        -A FLANNEL-POSTRTG -s {{all}} -d {{own}} {_MASQ} -j RETURN
+        -A FLANNEL-POSTRTG ! -s {{all}} -d {{own}} {_MASQ} -j RETURN
+        -A FLANNEL-POSTRTG -s {{all}} ! -d 224.0.0.0/4 {_MASQ} -j MASQUERADE --random-fully
+        -A FLANNEL-POSTRTG ! -s {{all}} -d {{all}} {_MASQ} -j MASQUERADE --random-fully
+        -A POSTROUTING {_MASQ} -j FLANNEL-POSTRTG""",
 }
+# What each plugin does before the plugin `bridge` does the work.
+_ASK_ROUTER = """
+case $CNI_COMMAND in ADD | DEL)
+    : <>/dev/tcp/127.0.0.1/6784 || {{ echo '{{"code":100,"msg":"no router"}}'; exit 1; }}
+esac"""
+_KEEP_FILE = """
+file={folder}/flannel/$CNI_CONTAINERID
+case $CNI_COMMAND in
+    ADD) mkdir -p {folder}/flannel && : >"$file" ;;
+    DEL) rm "$file" 2>/dev/null || exit 0
+esac"""
 
 
 def main() -> None:
@@ -104,6 +134,8 @@ def main() -> None:
     parser.add_argument("--index", type=int, required=True, help="place in --peers, from 1")
     parser.add_argument("--peers", type=lambda text: text.split(","), required=True)
     parser.add_argument("--iptables", default="iptables")
+    parser.add_argument("--sleeve", action="store_true", help="Weave Net without fastdp")
+    parser.add_argument("--cni-dir", default="/run/stand-in", help="flannel's /var/lib/cni")
     parser.add_argument("--conf-dir", type=Path, default="/etc/cni/net.d")
     parser.add_argument("--bin-dir", type=Path, default="/opt/cni/bin")
     parser.add_argument("--state-dir", type=Path, default="/var/lib")
@@ -118,36 +150,79 @@ def main() -> None:
     for setting in ("ipv4/ip_forward", "bridge/bridge-nf-call-iptables"):
         if (path := Path("/proc/sys/net", setting)).read_text() != "1\n":
             path.write_text("1")
-    node.sockets = _weave_sockets() if node.kind == "weave" else []
+    sockets = _weave_sockets() if node.kind == "weave" else [socket.create_server(("", 8081))]
     (_weave if node.kind == "weave" else _flannel)(node)
+    wire = _capture() if node.sleeve else None
     print("ready", flush=True)
-    signal.pause()
+    _serve(sockets, wire, list(node.others.values()))
+
+
+def _serve(sockets: list[socket.socket], wire: socket.socket | None, peers: list[str]) -> None:
+    """Takes connections. With a `wire`, it passes frames between that and the first socket."""
+    listeners = [each for each in sockets if each.type == socket.SOCK_STREAM]
+    while True:
+        for each in wait([*listeners, *([wire, sockets[0]] if wire else [])]):
+            with contextlib.suppress(OSError):
+                if each in listeners:
+                    each.accept()[0].close()
+                elif each is wire:
+                    frame = wire.recv(65536)
+                    for peer in peers:
+                        sockets[0].sendto(frame, (peer, 6783))
+                else:
+                    wire.send(each.recv(65536))
+
+
+def _capture() -> socket.socket:
+    """A socket for the frames that the bridge sends to other nodes."""
+    wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
+    wire.bind(("vethwe-pcap", 0))
+    # SIOCETHTOOL with ETHTOOL_STXCSUM: the kernel then completes checksums and splits segments.
+    off = ctypes.create_string_buffer(struct.pack("II", 0x17, 0))
+    fcntl.ioctl(wire, 0x8946, struct.pack("16sP16x", b"vethwe-bridge", ctypes.addressof(off)))
+    return wire
 
 
 def _weave(node: argparse.Namespace) -> None:
-    net = f"10.32.{node.index}"
+    # Each node takes half of what is left. The bridge has any address, and a pod the first one.
+    whole = ipaddress.ip_network(RANGES["weave"])
+    start = whole.broadcast_address + 1 - (whole.num_addresses >> (node.index - 1))
+    own, bridge = f"{start}/{whole.prefixlen + node.index}", f"10.32.{node.index}.1"
     _device("weave", f"address {_mac(node.index)} mtu 1376 type bridge")
-    _device("datapath", "mtu 1376 type bridge")
-    _device("vethwe-bridge", "mtu 1376 master weave type veth peer name vethwe-datapath")
-    _device("vxlan-6784", "mtu 1376 master weave type vxlan id 1 dstport 6784")
-    _run(f"ip address replace {net}.1/12 dev weave")
-    for peer in node.others.values():
-        _run(f"bridge fdb append 00:00:00:00:00:00 dev vxlan-6784 dst {peer}")
-    ipset("weaver-no-masq-local", f"{net}.0/24")
+    far_end = "vethwe-pcap" if node.sleeve else "vethwe-datapath"
+    _device("vethwe-bridge", f"mtu 1376 master weave type veth peer name {far_end}")
+    if node.sleeve:
+        _run("ip link set vethwe-pcap up mtu 1376")
+    else:
+        _device("datapath", "mtu 1376 type bridge")
+        _device("vxlan-6784", "mtu 1376 master weave type vxlan id 1 dstport 6784")
+        for peer in node.others.values():
+            _run(f"bridge fdb append 00:00:00:00:00:00 dev vxlan-6784 dst {peer}")
+    _run(f"ip address replace {bridge}/12 dev weave")
+    ipset("weaver-no-masq-local", own)
     ipset(_ALLOWED_SET, RANGES["weave"])
-    _rules(node, _WEAVE_RULES, f"{net}.0/24")
+    _selector_sets(own)
+    # The init container uses iptables-legacy, whichever the agent uses.
+    _run("iptables-legacy -w -S")
+    _rules(node, _WEAVE_RULES, port="vethwe-bridge" if node.sleeve else "vxlan-6784")
+    if os.environ.get("WEAVE_PASSWORD"):
+        _rules(node, _IPSEC_RULES)
     _write(node.state_dir / "weave/weave-netdata.db", "stand-in\n")
-    _plugins(node, "weave-plugin-2.8.1")
+    _plugins(node, "weave-plugin-2.8.1", _ASK_ROUTER)
     for name in ("weave-net", "weave-ipam"):
         if not (link := node.bin_dir / name).is_symlink():
             link.unlink(missing_ok=True)
             link.symlink_to("weave-plugin-2.8.1")
-    block = {"rangeStart": f"{net}.2", "rangeEnd": f"{net}.254", "gateway": f"{net}.1"}
+    block = {
+        "rangeStart": str(max(start, whole[1])),
+        "rangeEnd": str(start + 250),
+        "gateway": bridge,
+    }
     ipam = {
         "type": "host-local",
         "dataDir": "/run/stand-in",
         "ranges": [[{"subnet": RANGES["weave"], **block}]],
-        "routes": [{"dst": "0.0.0.0/0", "gw": f"{net}.1"}],
+        "routes": [{"dst": "0.0.0.0/0", "gw": bridge}],
     }
     plugin = {"name": "weave", "type": "weave-net", "bridge": "weave", "mtu": 1376, "ipam": ipam}
     _conflist(node, "weave", "0.3.0", plugin)
@@ -173,23 +248,25 @@ def _flannel(node: argparse.Namespace) -> None:
         _run(f"bridge fdb replace {_mac(i)} dev flannel.1 dst {peer}")
         _run(f"ip neighbour replace 10.244.{i}.0 lladdr {_mac(i)} dev flannel.1")
         _run(f"ip route replace 10.244.{i}.0/24 via 10.244.{i}.0 dev flannel.1 onlink")
-    _rules(node, _FLANNEL_RULES, f"{net}.0/24")
+    _rules(node, _FLANNEL_RULES, own=f"{net}.0/24")
     lease = f"FLANNEL_NETWORK={RANGES['flannel']}\nFLANNEL_SUBNET={net}.1/24\nFLANNEL_MTU=1450\n"
     _write(node.run_dir / "flannel/subnet.env", lease)
-    _plugins(node, "flannel")
-    ipam = {"type": "host-local", "dataDir": "/run/stand-in", "subnet": f"{net}.0/24"}
+    _plugins(node, "flannel", _KEEP_FILE)
+    ipam = {"type": "host-local", "dataDir": f"{node.cni_dir}/networks", "subnet": f"{net}.0/24"}
     # The plugin creates cni0 for the first pod.
     plugin = {"type": "flannel", "isDefaultGateway": True, "mtu": 1450, "ipam": ipam}
     _conflist(node, "cbr0", "0.3.1", plugin)
 
 
-def _plugins(node: argparse.Namespace, own: str) -> None:
+def _plugins(node: argparse.Namespace, own: str, first: str) -> None:
+    script = f"#!/bin/bash{first.format(folder=node.cni_dir)}\nexec {node.plugins}/bridge\n"
     node.bin_dir.mkdir(parents=True, exist_ok=True)
-    for source, name in (("bridge", own), ("host-local", "host-local"), ("portmap", "portmap")):
+    for name in (own, "host-local", "portmap"):
         if not (node.bin_dir / name).exists():
-            Path(shutil.copy(node.plugins / source, node.bin_dir / ".new")).rename(
-                node.bin_dir / name
-            )
+            new = node.bin_dir / ".new"
+            new.write_bytes(script.encode() if name == own else (node.plugins / name).read_bytes())
+            new.chmod(0o755)
+            new.rename(node.bin_dir / name)
 
 
 def _conflist(node: argparse.Namespace, name: str, version: str, plugin: dict[str, object]) -> None:
@@ -199,11 +276,11 @@ def _conflist(node: argparse.Namespace, name: str, version: str, plugin: dict[st
     _write(node.conf_dir / f"10-{node.kind}.conflist", text)
 
 
-def _rules(node: argparse.Namespace, tables: dict[str, str], own: str) -> None:
+def _rules(node: argparse.Namespace, tables: dict[str, str], **words: str) -> None:
     for table, text in tables.items():
         lines = [line.strip() for line in text.strip().splitlines()]
         if lines[0] not in _run(f"{node.iptables} -w -t {table} -S"):
-            rules = "\n".join(lines).format(all=RANGES[node.kind], own=own)
+            rules = "\n".join(lines).format(all=RANGES[node.kind], **words)
             _run(f"{node.iptables}-restore -w --noflush", f"*{table}\n{rules}\nCOMMIT\n")
 
 
@@ -217,6 +294,21 @@ def ipset(name: str, member: str) -> None:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
         _ask(kernel, 0x602, named + kind)
         _ask(kernel, 0x609, named + element)
+
+
+def _selector_sets(member: str) -> None:
+    """The policy controller has sets for namespaces and selectors, and lists of such sets."""
+    digests = (hashlib.sha1(bytes([number])).digest() for number in range(20))
+    listing, *names = (f"weave-{base64.b85encode(each).decode()}" for each in digests)
+    named = _attribute(1, b"\6") + _attribute(2, listing.encode() + b"\0")
+    kind = _attribute(3, b"list:set\0") + _attribute(4, b"\0") + _attribute(5, b"\0")
+    for name in names:
+        ipset(name, member)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
+        _ask(kernel, 0x602, named + kind)
+        for name in names[:4]:
+            element = _attribute(7 | _NESTED, _attribute(18, name.encode() + b"\0"))
+            _ask(kernel, 0x609, named + element)
 
 
 def _attribute(kind: int, value: bytes) -> bytes:

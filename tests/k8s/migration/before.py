@@ -57,11 +57,15 @@ def old_manifest(cluster, kind, iptables, *, has_password):
     name, peers = NAMES[kind], ",".join(node.address for node in cluster.nodes)
     command = (
         f"/usr/bin/python3 {ROOT}/tests/migration/stand_in.py {kind} --iptables {iptables} "
-        f"--peers {peers} --index ${{NODE#node}}"
+        f"--peers {peers} --index ${{NODE#node}} --cni-dir /var/lib/cni"
     )
     settings = {"Network": RANGES[kind], "Backend": {"Type": "vxlan"}}
     data = {"net-conf.json": json.dumps(settings)} if kind == "flannel" else {}
-    env = [{"name": "WEAVE_PASSWORD", "value": PASSWORD}] if has_password else []
+    # As kubespray has it: the Secret is always there, and may be empty.
+    reference = {"secretKeyRef": {"name": name, "key": "password"}}
+    env = [{"name": "WEAVE_PASSWORD", "valueFrom": reference}]
+    if kind == "flannel":
+        env = [{"name": "FLANNELD_IP_MASQ", "value": "true"}]
     roles = [
         _object(f"{_RBAC}/v1", role + suffix, name, **fields)
         for role in ("Role", "ClusterRole")
@@ -73,6 +77,7 @@ def old_manifest(cluster, kind, iptables, *, has_password):
     return _listed(
         _object("v1", "ServiceAccount", name),
         _object("v1", "ConfigMap", name, data=data),
+        _object("v1", "Secret", name, stringData={"password": PASSWORD if has_password else ""}),
         *roles,
         _daemonset(name, kind, command, env),
     )
