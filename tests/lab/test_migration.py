@@ -129,6 +129,40 @@ def test_networks_reach_each_other_with_encryption() -> None:
 
 
 @pytest.mark.nightly
+def test_networks_reach_each_other_while_weave_net_is_in_sleeve_mode():
+    with two_networks("weave") as both:
+        both.start_old(others="--sleeve")
+        both.add(*OLD)
+        both.start_new()
+        both.add(*NEW)
+        both.wait_right()
+
+        both.stop_old()
+        assert not passes(both.pods["new-web-n2"], both.pods["old-db-n1"])
+        assert passes(both.pods["new-web-n2"], both.pods["new-db-n1"])
+
+        both.start_old(others="--sleeve")
+        both.wait_right()
+
+
+@pytest.mark.nightly
+def test_new_pod_does_not_reach_the_tunnel_ports_of_flannel():
+    with two_networks("flannel") as both:
+        start_both(both)
+        pod, n1 = both.pods["new-web-n2"], both.lab.node("n1")
+        ports = 4789, 8472, 9999
+        rules = "".join(f"udp dport {port} counter; " for port in ports)
+        hook = "type filter hook input priority 500"
+        sh(n1, f"nft 'table ip seen {{ chain tunnels {{ {hook}; {rules}}}; }}'")
+
+        for port in ports:
+            sh(pod, f"bash -c 'echo >/dev/udp/{n1.address}/{port}'")
+
+        wait_until(lambda: "9999 counter packets 1" in sh(n1, "nft list table ip seen"))
+        assert re.findall(r"packets (\d+)", sh(n1, "nft list table ip seen")) == ["0", "0", "1"]
+
+
+@pytest.mark.nightly
 def test_networks_reach_each_other_through_a_relay() -> None:
     with two_networks("weave", nodes=3) as both:
         n1, n2, _ = both.lab.nodes()

@@ -16,8 +16,8 @@ from weave_router.core.rules.expressions import HEADER, hook
 from weave_router.core.rules.wireguard import Encryption
 
 WEAVE_BRIDGE, FLANNEL_BRIDGE = BRIDGES = ("weave", "cni0")
-# Weave Net's sleeve and fastdp, and flannel's VXLAN.
-_TUNNEL_PORTS = ", ".join(str(port) for port in (6783, 6784, 8472) if port not in ALL_PORTS)
+# Weave Net's sleeve and fastdp, and flannel's VXLAN. `weave migration check` refuses other ports.
+_TUNNEL_PORTS = ", ".join(str(port) for port in (4789, 6783, 6784, 8472) if port not in ALL_PORTS)
 _OWN_PORTS = f"{ALL_PORTS[0]}-{ALL_PORTS[-1]}"
 _SPOOFED = "counter name spoofed"
 _OLD_TUNNEL = "new pods must not reach the tunnel of the old network"
