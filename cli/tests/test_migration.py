@@ -1,11 +1,13 @@
 """`weave migration` with prepared objects. tests/k8s/migration runs it against a real cluster."""
 
+import base64
 import json
 
 import pytest
 import yaml
 
 from weave_cli.__main__ import main
+from weave_cli.failure import Unusable
 from weave_cli.kubectl import Kubectl
 from weave_kubernetes.migration import ANNOTATION, LABEL
 
@@ -31,12 +33,22 @@ def weave_net(**values):
     return daemonset("weave-net", router, {"image": "weaveworks/weave-npc:2.8.1"})
 
 
-def flannel(settings):
+def flannel(settings, args=("--ip-masq",), beside=(), **values):
     volumes = [{"configMap": {"name": "cfg"}}]
+    agent = {"image": "flannel/flannel:v0.26", "args": args, "env": env(**values)}
     return {
-        "daemonsets": [daemonset("flannel", {"image": "flannel/flannel:v0.26"}, volumes=volumes)],
+        "daemonsets": [daemonset("flannel", *beside, agent, volumes=volumes)],
         "configmaps": [item("cfg", data={"net-conf.json": json.dumps(settings)})],
     }
+
+
+def vxlan(**backend):
+    return {"Network": "10.244.0.0/16", "Backend": {"Type": "vxlan", **backend}}
+
+
+def secret(**values):
+    data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
+    return [item("s", data=data)]
 
 
 def agents(old="10.32.0.0/12", ready=2):
@@ -45,12 +57,12 @@ def agents(old="10.32.0.0/12", ready=2):
     return daemonset("weave-next", gossip, ready=ready)
 
 
-def node(name, state="", label="", address="172.16.0.1", version="v1.31.2", ready="True"):
+def node(name, state="", label="", address="172.16.0.1", version="v1.31.2", ready="True", **info):
     metadata = {"name": name, "labels": {LABEL: label}, "annotations": {ANNOTATION: state}}
     status = {
         "addresses": [{"type": "InternalIP", "address": address}],
         "conditions": [{"type": "Ready", "status": ready}],
-        "nodeInfo": {"kubeletVersion": version},
+        "nodeInfo": {"kubeletVersion": version, **info},
     }
     return {"metadata": metadata, "status": status}
 
@@ -83,6 +95,8 @@ def migration(monkeypatch, capsys):
 
         def listed(_, kind, _namespace="", name=""):
             found = objects.get(kind.partition(".")[0], [])
+            if isinstance(found, Exception):
+                raise found
             return [each for each in found if name in ("", each["metadata"]["name"])]
 
         monkeypatch.setattr(Kubectl, "objects", listed)
@@ -181,7 +195,7 @@ OUTSIDE = [{"to": [block("0.0.0.0/0", "10.32.0.0/12")]}]
         ({"configmaps": proxy(clusterCIDR="10.32.0.0/12")}, 1, "has clusterCIDR 10.32.0.0/12"),
         ({"configmaps": proxy(detectLocalMode="NodeCIDR")}, 1, "detectLocalMode NodeCIDR"),
         ({"configmaps": proxy(iptables={"masqueradeAll": True})}, 0, "masqueradeAll"),
-        ({"nodes": [node("a", version="v1.9.3")]}, 1, "Upgrade a."),
+        ({"nodes": [node("a", version="v1.9.3")]}, 1, "to 1.29 first, and no further"),
         ({"nodes": [node("a", ready="Unknown")]}, 1, "Repair or delete a."),
         ({"pods": [pod("web", "10.88.0.2")]}, 1, "shop/web. Create them again"),
         ({"pods": [pod("web", "10.32.0.2", no_proxy=".svc,10.32.0.0/12")]}, 0, "PROXY of shop/web"),
@@ -217,6 +231,176 @@ def test_check_names_a_trap_only_where_it_applies(migration, objects, expected, 
     assert status == expected
     assert words in prose(text)
     assert words not in prose(migration("check", **sound)[1])
+
+
+FROM_SECRET = {"secretKeyRef": {"name": "s", "key": "k"}}
+
+
+@pytest.mark.parametrize(
+    ("values", "secrets", "encryption"),
+    [
+        ({"WEAVE_PASSWORD": FROM_SECRET}, secret(k=""), "off"),
+        ({"WEAVE_PASSWORD": FROM_SECRET}, secret(k="sesame"), "on"),
+        ({"WEAVE_PASSWORD": FROM_SECRET}, Unusable("forbidden"), "on"),
+        (
+            {"WEAVE_PASSWORD": {"secretKeyRef": {"name": "s", "key": "k", "optional": True}}},
+            [],
+            "off",
+        ),
+        ({"P": FROM_SECRET, "EXTRA_ARGS": "--password=$(P) --no-dns"}, secret(k=""), "off"),
+        ({"EXTRA_ARGS": FROM_SECRET}, secret(k="--password=sesame"), "on"),
+    ],
+)
+def test_check_looks_whether_the_password_is_empty(migration, values, secrets, encryption):
+    _, text = migration("check", daemonsets=[weave_net(**values)], secrets=secrets)
+
+    assert yaml.safe_load(text)["encryption"] == encryption
+    assert ("not read: WEAVE_PASSWORD" in prose(text)) == isinstance(secrets, Exception)
+    assert "sesame" not in text
+
+
+def test_check_reads_variables_of_other_objects(migration):
+    router = {
+        "image": "kurlsh/weave-kube:2.8.1",
+        "envFrom": [{"secretRef": {"name": "s"}}],
+        "env": env(IPALLOC_RANGE={"configMapKeyRef": {"name": "c", "key": "k"}}),
+    }
+    npc = {"image": "kurlsh/weave-npc", "env": env(WEAVE_MTU="1")}
+
+    _, text = migration(
+        "check",
+        daemonsets=[daemonset("weave-net", npc, router)],
+        secrets=secret(WEAVE_MTU="8912"),
+        configmaps=[item("c", data={"k": "10.32.0.0/20"})],
+    )
+
+    values = yaml.safe_load(text)
+    assert (values["migration"]["from"], values["mtu"]) == ("10.32.0.0/20", 8912)
+    assert "not read" not in prose(text)
+
+
+def on_flannel(address):
+    made = node("a")
+    made["metadata"]["annotations"]["flannel.alpha.coreos.com/public-ip"] = address
+    return [made]
+
+
+@pytest.mark.parametrize(
+    ("objects", "encryption"),
+    [
+        (flannel(vxlan(), ["--iface=wg0"]), "on"),
+        (flannel(vxlan(), FLANNELD_IFACE_REGEX="wg.*"), "on"),
+        (flannel(vxlan()) | {"nodes": on_flannel("192.168.9.1")}, "on"),
+        (flannel(vxlan(), ["--iface=eth1"]) | {"nodes": on_flannel("172.16.0.1")}, "off"),
+        ({"daemonsets": [weave_net(KUBE_PEERS="192.168.9.1 192.168.9.2")]}, "on"),
+        ({"daemonsets": [weave_net(KUBE_PEERS="172.16.0.1:6783")]}, "off"),
+    ],
+)
+def test_check_encrypts_where_the_old_tunnel_may_take_a_vpn(migration, objects, encryption):
+    _, text = migration("check", **objects)
+
+    assert yaml.safe_load(text)["encryption"] == encryption
+    assert ("InternalIP" in text) == (encryption == "on")
+
+
+def test_check_keeps_the_mtu_that_flannel_was_given(migration):
+    assert yaml.safe_load(migration("check", **flannel(vxlan(MTU=1400)))[1])["mtu"] == 1350
+
+
+CALICO = {"image": "rancher/hardened-calico:v3"}
+PROXY_POD = item(
+    "kube-proxy-a",
+    spec={"containers": [{"name": "kube-proxy", "command": ["kube-proxy", "--proxy-mode=ipvs"]}]},
+)
+ISTIO = daemonset("mesh", {"image": "istio/install-cni:1.24"})
+MASQUERADER = daemonset("masq", {"image": "networking/ip-masq-agent:v2"})
+
+
+@pytest.mark.parametrize(
+    ("objects", "level", "words"),
+    [
+        (flannel(vxlan(), ["--kube-subnet-mgr"]), "REVIEW", "nonMasqueradeCidrs"),
+        (flannel(vxlan(), ["--ip-masq=false"]), "REVIEW", "nonMasqueradeCidrs"),
+        ({"daemonsets": [weave_net(), MASQUERADER]}, "REVIEW", "nonMasqueradeCidrs"),
+        (
+            {"daemonsets": [weave_net(), ISTIO]},
+            "REVIEW",
+            "keep the CNI plugins of kube-system/mesh",
+        ),
+        ({"configmaps": proxy(mode="ipvs")}, "REVIEW", "IPVS"),
+        ({"pods": [PROXY_POD]}, "REVIEW", "IPVS"),
+        (flannel({"Network": "10.244.0.0/16"}), "STOP", "backend udp"),
+        (flannel(vxlan(), beside=[CALICO]), "STOP", "Canal is not supported"),
+        (flannel(vxlan(Port=9999)), "STOP", "port 9999"),
+        (flannel(vxlan(Type="host-gw"), ["--iface", "wg0"]), "STOP", "InternalIP"),
+        ({"nodes": [node("a", version="v1.29.4")]}, "REVIEW", "cordon all Nodes"),
+        ({"nodes": [node("a", osImage="Talos (v1.9.0)")]}, "REVIEW", "cannot do multicast"),
+        ({"nodes": [node("a", kernelVersion="5.4.0-90-generic")]}, "STOP", "Linux 5.9"),
+        ({"nodes": [node("a", version="v1.22.17")]}, "STOP", "create a new cluster with weave-net"),
+        (
+            {"networkpolicies": policy(ingress=[{"ports": [{"port": 1, "endPort": 9}]}])},
+            "REVIEW",
+            "endPort",
+        ),
+    ],
+)
+def test_check_reads_the_settings_of_installers(migration, objects, level, words):
+    usual = node("a", kernelVersion="5.15.0")
+
+    status, text = migration("check", **objects)
+
+    assert [line.split()[1] for line in prose(text).splitlines() if words in line] == [f"{level}:"]
+    assert status == (level == "STOP")
+    assert "Remove them first" not in prose(text)
+    for sound in ({}, flannel(vxlan(Port=4789), [], FLANNELD_IP_MASQ="true")):
+        status, text = migration("check", nodes=[usual], **sound)
+        assert (status, words in prose(text)) == (0, False)
+
+
+BOTH = "10.32.0.0/12", "10.48.0.0/12"
+NODES = "172.16.0.2/31, 172.16.0.9/32"
+
+
+@pytest.mark.parametrize(
+    ("peers", "words"),
+    [
+        ([block("10.32.0.0/11")], f"add an ipBlock for each of {NODES}"),
+        (
+            [block("10.32.0.0/11"), block("172.16.0.0/30")],
+            "add an ipBlock for each of 172.16.0.9/32",
+        ),
+        ([block("10.32.0.1/32")], f"add an ipBlock for each of {NODES}"),
+        ([block("0.0.0.0/0", "172.16.0.0/12")], f"add an ipBlock for each of {NODES}"),
+        ([block("0.0.0.0/0", *BOTH)], f"add {NODES} to the except of 0.0.0.0/0"),
+        ([block("172.16.0.8/29")], "add 172.16.0.9/32 to the except of 172.16.0.8/29"),
+        ([block("172.16.0.9/32")], "remove the ipBlock 172.16.0.9/32"),
+        ([block("10.32.0.0/11"), block("172.16.0.2/31"), block("172.16.0.9/32")], ""),
+        ([block("0.0.0.0/0", *BOTH, "172.16.0.2/31", "172.16.0.9/32")], ""),
+        ([block("0.0.0.0/0")], ""),
+        ([block("::/0"), {"podSelector": {}}], ""),
+    ],
+)
+def test_check_gives_the_blocks_that_keep_the_verdict_for_nodes(migration, peers, words):
+    nodes = [node(f"n{each}", address=f"172.16.0.{each}") for each in (2, 3, 9)]
+    rules = policy(ingress=[{}, {"from": peers}])
+
+    _, text = migration("check", nodes=nodes, networkpolicies=rules)
+
+    lines = [line for line in prose(text).splitlines() if "shop/db, ingress rule 2" in line]
+    assert [words in line for line in lines] == [True] * bool(words)
+
+
+def test_check_judges_nodes_in_each_family(migration):
+    six = {"EnableIPv6": True, "IPv6Network": "fd00:10::/56"}
+    objects = flannel(vxlan() | six, beside=[{"image": "networking/kube-network-policies"}])
+    both = node("a")
+    both["status"]["addresses"].append({"type": "InternalIP", "address": "fd99::1"})
+    rules = policy(ingress=[{"from": [block("fd00:10::/48")]}])
+
+    _, text = migration("check", **objects, nodes=[both], networkpolicies=rules)
+
+    assert "add an ipBlock for each of fd99::1/128" in prose(text)
+    assert "172.16.0.1" not in text
 
 
 @pytest.mark.parametrize(

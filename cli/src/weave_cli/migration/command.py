@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import functools
 import textwrap
 
 import yaml
@@ -15,6 +16,7 @@ from weave_cli.migration.status import status
 from weave_cli.migration.traps import Level, find_traps
 from weave_cli.migration.values import chart_values, new_ranges
 from weave_cli.text import printable
+from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import Survey, prefixes
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
@@ -42,20 +44,18 @@ def _check(
 ) -> tuple[str, int]:
     cluster = _read_cluster(kubectl)
     daemonset = old.find(cluster)
-    namespace = daemonset["metadata"]["namespace"]
-    configmaps = [
-        each
-        for name in old.configmap_names(daemonset)
-        for each in kubectl.objects("configmaps", namespace, name)
-    ]
-    network = old.read(daemonset, configmaps, previous)
-    survey = _read_survey(kubectl, cluster)
+    lookup = functools.cache(
+        functools.partial(_lookup, kubectl, daemonset["metadata"]["namespace"])
+    )
+    network = old.read(daemonset, lookup, cluster.nodes, previous)
+    proxy = kubectl.objects("configmaps", "kube-system", "kube-proxy")
+    survey = _read_survey(kubectl, cluster, proxy)
     policies = [
         *kubectl.objects("networkpolicies.networking.k8s.io"),
         *kubectl.objects("clusternetworkpolicies.policy.networking.k8s.io"),
     ]
     ranges = new_ranges(network.ranges, wanted or prefixes(cluster.own("IPALLOC_RANGE")), survey)
-    traps = find_traps(network, ranges, cluster, survey, policies)
+    traps = find_traps(network, ranges, cluster, survey, policies, proxy)
     parts = [
         _comment(f"Chart values for the move from {network.kind} (DaemonSet {network.name})."),
         yaml.safe_dump(chart_values(network, ranges), sort_keys=False),
@@ -68,13 +68,23 @@ def _read_cluster(kubectl: Kubectl) -> Cluster:
     return Cluster(*map(kubectl.objects, ("nodes", "pods", "daemonsets")))
 
 
-def _read_survey(kubectl: Kubectl, cluster: Cluster) -> Survey:
+def _lookup(kubectl: Kubectl, namespace: str, kind: str, name: str) -> list[Object] | None:
+    try:
+        return kubectl.objects(kind, namespace, name)
+    except Unusable:
+        # Many who may read all else may not read Secrets.
+        if kind != "secrets":
+            raise
+        return None
+
+
+def _read_survey(kubectl: Kubectl, cluster: Cluster, proxy: list[Object]) -> Survey:
     survey = Survey()
     for item in kubectl.objects("servicecidrs"):
         survey.service_cidrs += prefixes(item["spec"].get("cidrs"))
     for item in kubectl.objects("services"):
         survey.service_addresses.update(prefixes(item["spec"].get("clusterIPs")))
-    for item in kubectl.objects("configmaps", "kube-system", "kube-proxy"):
+    for item in proxy:
         survey.add_proxy(item)
     for pod in cluster.pods:
         labels = pod["metadata"].get("labels", {})

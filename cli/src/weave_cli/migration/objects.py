@@ -7,8 +7,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from weave_kubernetes.answers import Object
-from weave_kubernetes.migration import old_network, old_pods
+from weave_kubernetes.migration import ANNOTATION, LABEL, old_network, old_pods
 from weave_model.prefix import Prefix
+
+# On a Node while `switch` works on it. Agents may write only the prefix weave-net.io/.
+SWITCHING = "migration.weave-net.io/switching"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +59,27 @@ def variables(item: Object) -> dict[str, str]:
     """The variables with a value of their own. The first container that has one counts."""
     given = [each for container in reversed(containers(item)) for each in container.get("env", ())]
     return {each["name"]: each["value"] for each in given if each.get("value")}
+
+
+def is_ready(item: Object) -> bool:
+    """Of a pod or of a Node."""
+    conditions = item.get("status", {}).get("conditions", ())
+    return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
+
+
+def state(node: Object) -> str:
+    """What the node's agent reports of the migration. Empty without an agent."""
+    return str(node["metadata"].get("annotations", {}).get(ANNOTATION, ""))
+
+
+def is_labelled(node: Object) -> bool:
+    """Whether the node is told to switch."""
+    return bool(node["metadata"].get("labels", {}).get(LABEL) == "true")
+
+
+def is_interrupted(node: Object) -> bool:
+    """Whether a switch of this node has begun and not ended."""
+    return SWITCHING in node["metadata"].get("annotations", {})
 
 
 def full_name(item: Object) -> str:

@@ -8,7 +8,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from weave_cli.failure import Unusable
-from weave_cli.migration.objects import Cluster, containers, full_name, names, pod_spec, variables
+from weave_cli.migration.nodes import addresses
+from weave_cli.migration.objects import Cluster, containers, full_name, names, pod_spec
+from weave_cli.migration.references import Lookup, flags, started
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import old_network
 from weave_kubernetes.survey import prefixes
@@ -16,12 +18,20 @@ from weave_model.prefix import Prefix
 
 WEAVE_NET = "Weave Net"
 _WEAVE_RANGE, _WEAVE_MTU = "10.32.0.0/12", "1376"
-_SETTINGS = ("IPALLOC_RANGE", "WEAVE_MTU", "EXTRA_ARGS", "EXPECT_NPC", "NO_MASQ_LOCAL")
+_SETTINGS = {
+    *("WEAVE_PASSWORD", "IPALLOC_RANGE", "WEAVE_MTU", "EXTRA_ARGS", "EXPECT_NPC"),
+    *("NO_MASQ_LOCAL", "KUBE_PEERS", "envFrom"),
+}
+_CHOOSE_UNDERLAY = {"iface", "iface-regex", "iface-can-reach", "public-ip", "public-ipv6"}
+_VXLAN_HEADERS = 50
 
 
 @dataclass(frozen=True, slots=True)
 class OldNetwork:
-    """`mtu` is 0 if it is not known. `unread`: settings that stand in other objects."""
+    """`mtu` and `port` are 0 if they are not set. `unread`: settings whose value is not known.
+
+    `own_underlay` names the setting by which its packets take other addresses than InternalIPs.
+    """
 
     kind: str
     name: str
@@ -29,7 +39,10 @@ class OldNetwork:
     enforces_policies: bool
     encrypts: bool = False
     backend: str = ""
+    port: int = 0
     mtu: int = 0
+    own_underlay: str = ""
+    masquerades: bool = True
     trusted_subnets: tuple[Prefix, ...] = ()
     masquerades_local: bool = False
     routes_without_tunnel: bool = False
@@ -50,70 +63,110 @@ def find(cluster: Cluster) -> Object:
     return max(found, key=lambda each: each.get("status", {}).get("desiredNumberScheduled", 0))
 
 
-def configmap_names(daemonset: Object) -> list[str]:
-    """The ConfigMaps that its pods mount."""
-    volumes = pod_spec(daemonset).get("volumes", ())
-    return [each["configMap"]["name"] for each in volumes if "configMap" in each]
-
-
-def read(daemonset: Object, configmaps: Sequence[Object], ranges: tuple[Prefix, ...]) -> OldNetwork:
+def read(
+    daemonset: Object, lookup: Lookup, nodes: Sequence[Object], ranges: tuple[Prefix, ...]
+) -> OldNetwork:
     """`ranges`, if any, replace those that were read. Raises Unusable."""
-    is_weave = old_network(daemonset) == WEAVE_NET
-    found = _weave_net(daemonset) if is_weave else _flannel(daemonset, configmaps)
+    reader = _weave_net if old_network(daemonset) == WEAVE_NET else _flannel
+    found = reader(daemonset, lookup, nodes)
     if not ranges and not found.ranges:
         raise Unusable(f"cannot read the pod CIDR of {found.name}: give it with --from")
     return replace(found, ranges=ranges or found.ranges)
 
 
-def _weave_net(daemonset: Object) -> OldNetwork:
-    given = variables(daemonset)
-    parts = containers(daemonset)
-    entries = [each for part in parts for each in part.get("env", ())]
-    referenced = {each["name"] for each in entries if "valueFrom" in each}
-    words = [each.get("value", "") for each in entries if each["name"] == "EXTRA_ARGS"]
-    words += [word for part in parts for key in ("command", "args") for word in part.get(key, ())]
-    flags = dict(re.findall(r"--([a-z-]+)[= ](?!--)(\S+)", " ".join(words)))
-    unread = [name for name in _SETTINGS if name in referenced]
-    if any(part.get("envFrom") for part in parts):
-        unread.append("envFrom")
-    default_range = "" if "IPALLOC_RANGE" in referenced else _WEAVE_RANGE
-    mtu = given.get("WEAVE_MTU") or flags.get("mtu", _WEAVE_MTU)
+def _weave_net(daemonset: Object, lookup: Lookup, nodes: Sequence[Object]) -> OldNetwork:
+    router = started(_agent(daemonset), lookup)
+    given = {name: value for name, value in router.variables.items() if value}
+    # Its start script puts the options from variables between these two.
+    last = flags(router.words)
+    options = flags(given.get("EXTRA_ARGS", "")) | last
+    default_range = "" if "IPALLOC_RANGE" in router.unread else _WEAVE_RANGE
+    mtu = last.get("mtu") or given.get("WEAVE_MTU") or options.get("mtu", _WEAVE_MTU)
+    has_fastdp = "WEAVE_NO_FASTDP" not in given and not _is_true(options.get("no-fastdp"))
+    password = options.get("password") or given.get("WEAVE_PASSWORD")
+    peers = prefixes([each.partition(":")[0] for each in given.get("KUBE_PEERS", "").split()])
+    internal = {each for node in nodes for each in addresses(node, "InternalIP")}
     return OldNetwork(
         WEAVE_NET,
         full_name(daemonset),
-        prefixes(given.get("IPALLOC_RANGE", default_range)),
-        encrypts="WEAVE_PASSWORD" in {*given, *referenced} or "password" in flags,
+        prefixes(last.get("ipalloc-range") or given.get("IPALLOC_RANGE", default_range)),
+        encrypts=bool(password) or "WEAVE_PASSWORD" in router.unread,
         enforces_policies=given.get("EXPECT_NPC") != "0" and _has_image(daemonset, "weave-npc"),
         # Without fastdp its router splits packets, so its MTU says nothing about the underlay.
-        mtu=int(mtu) if mtu.isdecimal() and "WEAVE_NO_FASTDP" not in given else 0,
-        trusted_subnets=prefixes(flags.get("trusted-subnets")),
+        mtu=int(mtu) if mtu.isdecimal() and has_fastdp else 0,
+        own_underlay="KUBE_PEERS" if peers and internal.isdisjoint(peers) else "",
+        trusted_subnets=prefixes(options.get("trusted-subnets")),
         masquerades_local=given.get("NO_MASQ_LOCAL") == "0",
-        unread=tuple(unread),
+        unread=tuple(sorted(router.unread & _SETTINGS)),
     )
 
 
-def _flannel(daemonset: Object, configmaps: Sequence[Object]) -> OldNetwork:
-    texts = [each.get("data", {}).get("net-conf.json") for each in configmaps]
+def _flannel(daemonset: Object, lookup: Lookup, nodes: Sequence[Object]) -> OldNetwork:
+    agent = started(_agent(daemonset), lookup)
+    options = {
+        name.removeprefix("FLANNELD_").lower().replace("_", "-"): value
+        for name, value in agent.variables.items()
+        if name.startswith("FLANNELD_")
+    } | flags(agent.words)
+    file = options.get("net-config-path", "net-conf.json").rpartition("/")[2]
+    volumes = pod_spec(daemonset).get("volumes", ())
+    mounted = [each["configMap"]["name"] for each in volumes if "configMap" in each]
+    maps = [each for name in mounted for each in lookup("configmaps", name) or ()]
+    texts = [each.get("data", {}).get(file) for each in maps]
     try:
         # Go reads the keys in any case.
         settings = json.loads(next(filter(None, texts), "{}").lower())
-        backend = settings.get("backend", {}).get("type")
-        is_direct = bool(settings.get("backend", {}).get("directrouting"))
-    except (ValueError, AttributeError) as error:
-        raise Unusable(f"cannot read net-conf.json of {full_name(daemonset)}: {error}") from error
+        backend = settings.get("backend", {"type": "udp"} if settings else {})
+        kind = str(backend.get("type") or min(_annotations(nodes, "backend-type"), default=""))
+        port, mtu = int(backend.get("port", 0)), int(backend.get("mtu", 0))
+    except (ValueError, TypeError, AttributeError) as error:
+        raise Unusable(f"cannot read {file} of {full_name(daemonset)}: {error}") from error
     ranges = [
         settings.get("enableipv4", True) and settings.get("network"),
         settings.get("enableipv6") and settings.get("ipv6network"),
     ]
+    unread = [name for name in agent.unread if re.match("FLANNELD_|envFrom", name)]
     return OldNetwork(
         "flannel",
         full_name(daemonset),
         prefixes(ranges),
-        backend=str(backend or ""),
+        backend=kind,
+        port=port if kind == "vxlan" else 0,
+        mtu=max(mtu - _VXLAN_HEADERS, 0),
+        own_underlay=_flannel_underlay(options, nodes),
+        masquerades=_is_true(options.get("ip-masq")),
         enforces_policies=_has_image(daemonset, "kube-network-policies"),
-        routes_without_tunnel=is_direct or backend == "host-gw",
-        unread=() if settings else ("net-conf.json",),
+        routes_without_tunnel=bool(backend.get("directrouting")) or kind == "host-gw",
+        unread=tuple(sorted(unread if settings else [*unread, file])),
     )
+
+
+def _flannel_underlay(options: dict[str, str], nodes: Sequence[Object]) -> str:
+    """Each agent publishes the address that it chose. Without that, only the options tell."""
+    chosen = [f"--{name}={options[name]}" for name in sorted(_CHOOSE_UNDERLAY) if options.get(name)]
+    published = prefixes(_annotations(nodes, "public-ip") + _annotations(nodes, "public-ipv6"))
+    if not published:
+        return " ".join(chosen)
+    internal = {each for node in nodes for each in addresses(node, "InternalIP")}
+    families = {each.family for each in internal}
+    others = [each for each in published if each not in internal and each.family in families]
+    return " ".join(chosen or [f"the address {others[0]}"]) if others else ""
+
+
+def _annotations(nodes: Sequence[Object], name: str) -> list[str]:
+    key = f"flannel.alpha.coreos.com/{name}"
+    return [value for node in nodes if (value := node["metadata"].get("annotations", {}).get(key))]
+
+
+def _agent(daemonset: Object) -> Object:
+    def is_agent(container: Object) -> bool:
+        return bool(old_network({"spec": {"template": {"spec": {"containers": [container]}}}}))
+
+    return next(filter(is_agent, containers(daemonset)))
+
+
+def _is_true(value: str | None) -> bool:
+    return value is not None and value.lower() not in ("", "0", "f", "false")
 
 
 def _has_image(daemonset: Object, name: str) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from weave_cli.migration import node_verdicts
 from weave_cli.migration.objects import joined, names
 from weave_cli.migration.old import WEAVE_NET, OldNetwork
 from weave_kubernetes.answers import Object
@@ -13,7 +14,9 @@ from weave_model.prefix import Prefix, overlap, subtract
 _GROUPS = prefixes("224.0.0.0/4")
 
 
-def changes(old: OldNetwork, ranges: Sequence[Prefix], policies: Sequence[Object]) -> Iterator[str]:
+def changes(
+    old: OldNetwork, ranges: Sequence[Prefix], policies: Sequence[Object], nodes: Sequence[Object]
+) -> Iterator[str]:
     """One text for each kind of change. It names all policies of that kind."""
     begin = "They begin to block with the install, for old pods too"
     plain = [each for each in policies if each["kind"] == "NetworkPolicy"]
@@ -28,6 +31,15 @@ def changes(old: OldNetwork, ranges: Sequence[Prefix], policies: Sequence[Object
             f"An ipBlock treats {joined(ranges)} unlike {joined(old.ranges)}. "
             f"Name both ranges in its cidr or except: {names(unequal)}."
         )
+    # Without a tunnel, a node sends from its own address in the old network, too.
+    if old.enforces_policies and old.backend != "host-gw":
+        yield from node_verdicts.changes(old.ranges, plain, nodes)
+    if (
+        old.kind == WEAVE_NET
+        and old.enforces_policies
+        and (wide := list(filter(_has_range, plain)))
+    ):
+        yield f"Weave Net ignores endPort. For new pods, all ports up to it open: {names(wide)}."
     if old.kind == WEAVE_NET and plain:
         yield "Weave Net lets all multicast pass. For new pods, ingress rules apply to it."
         if silent := list(filter(_sends_to_no_group, plain)):
@@ -54,6 +66,10 @@ def _blocks(rule: Object) -> list[Prefix]:
 def _names_a_port(policy: Object) -> bool:
     ports = [each.get("port") for rule in _rules(policy) for each in rule.get("ports", ())]
     return any(isinstance(each, str) for each in ports)
+
+
+def _has_range(policy: Object) -> bool:
+    return any("endPort" in each for rule in _rules(policy) for each in rule.get("ports", ()))
 
 
 def _tells_apart(policy: Object, old: Sequence[Prefix], new: Sequence[Prefix]) -> bool:

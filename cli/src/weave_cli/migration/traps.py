@@ -6,8 +6,8 @@ import enum
 import re
 from collections.abc import Iterator, Sequence
 
-from weave_cli.migration import policies
-from weave_cli.migration.objects import Cluster, containers, joined, names, variables
+from weave_cli.migration import nodes, policies
+from weave_cli.migration.objects import Cluster, containers, full_name, joined, names, variables
 from weave_cli.migration.old import WEAVE_NET, OldNetwork
 from weave_cli.migration.values import PORT, covering, new_mtu
 from weave_kubernetes.answers import Object
@@ -15,8 +15,11 @@ from weave_kubernetes.survey import Survey, prefixes
 from weave_model.footprint import Footprint
 from weave_model.prefix import Prefix, overlap, subtract
 
-_OLDEST_KUBERNETES = (1, 30)
-_OTHER_PLUGINS = re.compile(r"multus|calico|cilium/cilium|istio.*/install-cni|linkerd/cni-plugin")
+# The router keeps new pods away from these. 0 is the kernel's default, 8472.
+_GUARDED_PORTS = (0, 4789, 8472)
+_IPVS = re.compile(r"""(--proxy-mode[= ]|(?<!\w)mode["']?: *)["']?ipvs""")
+_OTHER_PLUGINS = r"multus|calico|cilium/cilium"
+_MESH_PLUGINS = r"istio.*/install-cni|linkerd/cni-plugin"
 _SOME = 10
 
 
@@ -37,13 +40,28 @@ def find_traps(
     cluster: Cluster,
     survey: Survey,
     rules: Sequence[Object],
+    proxy: Sequence[Object],
 ) -> list[Trap]:
-    """The gravest come first. `ranges` are the new ones, and `rules` the network policies."""
+    """The gravest come first. `ranges` are the new ones, `rules` the network policies, and `proxy`
+    the ConfigMap of kube-proxy."""
+    if old.kind != WEAVE_NET and (canal := _with_image(cluster, "calico")):
+        text = (
+            f"Canal is not supported: Calico in {names(canal)} connects the pods. Leave it running"
+        )
+        return [(Level.STOP, f"{text}, create a new cluster, and move the workloads there.")]
+    has_multicast = old.kind == WEAVE_NET
     both = [*old.ranges, *ranges]
     found = [
         *_kube_proxy(both, survey),
         *((Level.STOP, text) for text in _obstacles(old, both, cluster)),
-        *((Level.REVIEW, text) for text in policies.changes(old, ranges, rules)),
+        *((Level.STOP, text) for text in nodes.obstacles(cluster.nodes)),
+        *_underlay(old),
+        *((Level.REVIEW, text) for text in policies.changes(old, ranges, rules, cluster.nodes)),
+        *(
+            (Level.REVIEW, text)
+            for text in nodes.limits(cluster.nodes, has_multicast=has_multicast)
+        ),
+        *((Level.REVIEW, text) for text in _ipvs(proxy, cluster)),
         *((Level.REVIEW, text) for text in _surroundings(old, ranges, cluster)),
         *((Level.NOTE, text) for text in _notes(old)),
     ]
@@ -67,20 +85,49 @@ def _kube_proxy(both: Sequence[Prefix], survey: Survey) -> Iterator[Trap]:
         yield Level.STOP, f"kube-proxy has clusterCIDR {joined(theirs)}, so {harm}. Set {remedy}"
 
 
+def _ipvs(proxy: Sequence[Object], cluster: Cluster) -> Iterator[str]:
+    texts = [text for each in proxy for text in each.get("data", {}).values()]
+    texts += (
+        " ".join([*each.get("command", ()), *each.get("args", ())])
+        for pod in cluster.pods
+        for each in containers(pod)
+        if each.get("name") == "kube-proxy"
+    )
+    if any(map(_IPVS.search, texts)):
+        yield "kube-proxy uses IPVS. No test covers a move with it, so try one on a test cluster."
+
+
+def _underlay(old: OldNetwork) -> Iterator[Trap]:
+    if not old.own_underlay:
+        return
+    text = (
+        f"{old.kind} reaches other nodes by {old.own_underlay}, but weave-net uses their "
+        "InternalIP. If the old way is a VPN or a private network, packets to new pods leave it."
+    )
+    remedy = "To keep the way, give each kubelet its address there with --node-ip."
+    if old.routes_without_tunnel:
+        yield Level.STOP, f"{text} Without a tunnel they cannot be encrypted. {remedy}"
+    else:
+        yield Level.REVIEW, f"{text} So encryption is on above. {remedy}"
+
+
 def _obstacles(old: OldNetwork, both: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
     if old.backend not in ("", "vxlan", "host-gw"):
         # wireguard drops sources outside a node's lease, and ipsec sends them unencrypted.
         yield f"flannel has the backend {old.backend}. Only vxlan and host-gw can carry new pods."
-    if aged := [node for node in cluster.nodes if _version(node) < _OLDEST_KUBERNETES]:
-        yield f"weave-net needs Kubernetes 1.30 or later. Upgrade {names(aged, _SOME)}."
-    if down := [node for node in cluster.nodes if not _is_ready(node)]:
-        yield f"No node switches until all are Ready. Repair or delete {names(down, _SOME)}."
+    if old.port not in _GUARDED_PORTS:
+        yield (
+            f"flannel's VXLAN has the port {old.port}. Through it, a new pod could send from any "
+            "address, because weave-net guards only 8472 and 4789. Give flannel one of these."
+        )
     if strays := cluster.pods_in(subtract(prefixes("0.0.0.0/0,::/0"), both)):
         yield (
             f"Pods have addresses outside of {joined(both)}: {names(strays, _SOME)}. "
             "Create them again, or give the true old range with --from."
         )
-    if others := [each for each in cluster.daemonsets if _installs_plugin(each)]:
+    if others := [
+        each for each in _with_image(cluster, _OTHER_PLUGINS) if full_name(each) != old.name
+    ]:
         yield f"New pods would start without the CNI plugins of {names(others)}. Remove them first."
 
 
@@ -89,6 +136,22 @@ def _surroundings(old: OldNetwork, ranges: Sequence[Prefix], cluster: Cluster) -
         yield (
             f"These settings of {old.name} were not read: {', '.join(old.unread)}. "
             "Compare its range, MTU and encryption with the values above."
+        )
+    remedy = "List the networks that must see the addresses of pods in nonMasqueradeCidrs."
+    if agents := _with_image(cluster, "ip-masq-agent"):
+        yield (
+            f"The exceptions of {names(agents)} do not hold for new pods. {remedy} "
+            f"Add {joined(ranges)} to its own list."
+        )
+    elif not old.masquerades:
+        yield (
+            f"flannel runs without --ip-masq, but new pods are masqueraded. {remedy} "
+            f"These networks need a route to {joined(ranges)}."
+        )
+    if meshes := _with_image(cluster, _MESH_PLUGINS):
+        yield (
+            f"New pods keep the CNI plugins of {names(meshes)}. No test moves a service mesh, "
+            "so look at its pods on the first node before you switch more."
         )
     if proxied := [pod for pod in cluster.pods if _exempts_only(pod, old.ranges, ranges)]:
         yield f"Add {joined(ranges)} to NO_PROXY of {names(proxied, _SOME)}."
@@ -118,18 +181,12 @@ def _notes(old: OldNetwork) -> Iterator[str]:
     yield "networkPolicy.podSource must stay api until the migration is finished."
 
 
-def _version(node: Object) -> tuple[int, ...]:
-    text = node.get("status", {}).get("nodeInfo", {}).get("kubeletVersion", "")
-    return tuple(map(int, re.findall(r"\d+", text)[:2])) or _OLDEST_KUBERNETES
-
-
-def _is_ready(node: Object) -> bool:
-    conditions = node.get("status", {}).get("conditions", ())
-    return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
-
-
-def _installs_plugin(daemonset: Object) -> bool:
-    return any(_OTHER_PLUGINS.search(each["image"]) for each in containers(daemonset))
+def _with_image(cluster: Cluster, pattern: str) -> list[Object]:
+    return [
+        daemonset
+        for daemonset in cluster.daemonsets
+        if any(re.search(pattern, each["image"]) for each in containers(daemonset))
+    ]
 
 
 def _exempts_only(pod: Object, old: Sequence[Prefix], new: Sequence[Prefix]) -> bool:

@@ -25,7 +25,7 @@ def chart_values(old: OldNetwork, ranges: Sequence[Prefix]) -> dict[str, object]
     }
     if old.kind == WEAVE_NET:
         values |= {"name": NAME, "port": PORT}
-    values |= {"mtu": new_mtu(old), "encryption": "on" if old.encrypts else "off"}
+    values |= {"mtu": new_mtu(old), "encryption": "on" if _encrypts(old) else "off"}
     if old.encrypts and old.trusted_subnets:
         values["trustedSubnets"] = list(map(str, old.trusted_subnets))
     if old.masquerades_local:
@@ -37,7 +37,7 @@ def chart_values(old: OldNetwork, ranges: Sequence[Prefix]) -> dict[str, object]
 
 def new_mtu(old: OldNetwork) -> int:
     """0 is automatic. WireGuard needs more room than the ESP of Weave Net."""
-    return 0 if old.encrypts else old.mtu
+    return 0 if _encrypts(old) else old.mtu
 
 
 def new_ranges(
@@ -70,6 +70,11 @@ def covering(ranges: Sequence[Prefix], survey: Survey) -> list[Prefix]:
         found.append(cidr)
     is_safe = all(map(_is_private, found)) and not overlap(found, survey.node_addresses)
     return found if is_safe else []
+
+
+def _encrypts(old: OldNetwork) -> bool:
+    """Another underlay may be a VPN, and the new tunnel does not take it."""
+    return old.encrypts or (bool(old.own_underlay) and not old.routes_without_tunnel)
 
 
 def _free(old: Prefix, taken: Sequence[Prefix]) -> Prefix:
