@@ -1,4 +1,8 @@
-# Rendered from charts/weave-net by scripts/render-chart. Install or update with:
+# Rendered from charts/weave-net by scripts/render-chart.
+# Kubernetes 1.29 has no ValidatingAdmissionPolicy. Without it, root on one node can taint,
+# label and cordon all Nodes (docs/security.md). Only there, first take it out of this file:
+#   sed -i.bak '/^# Source: .*admission.yaml/,/^---/d' weave-net.yaml
+# Install or update with:
 #   kubectl apply -f weave-net.yaml
 # To uninstall, see weave-net-uninstall.yaml.
 ---

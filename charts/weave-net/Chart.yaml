@@ -4,5 +4,5 @@ description: A pod network and overlay for Kubernetes in the spirit of Weave Net
 type: application
 version: 0.2.0-dev
 appVersion: 0.2.0-dev
-kubeVersion: ">=1.30.0-0"
+kubeVersion: ">=1.29.0-0"
 keywords: [cni, network, overlay, weave]

@@ -37,13 +37,13 @@ def render(values: Object | None = None, *options: str, chart: Path = CHART) -> 
     return [item for item in yaml.safe_load_all(done.stdout) if item]
 
 
-def notes(values: Object | None = None) -> str:
+def notes(values: Object | None = None, *options: str) -> str:
     """The notes after an installation. Helm prints them only with a cluster. So a copy of the chart
     gets one more object that contains them."""
     with tempfile.TemporaryDirectory() as folder:
         chart = Path(shutil.copytree(CHART, folder, dirs_exist_ok=True))
         (chart / "templates" / "notes.yaml").write_text(_NOTES)
-        found = one(render(values, chart=chart), "ConfigMap", "notes")
+        found = one(render(values, *options, chart=chart), "ConfigMap", "notes")
     return str(found["data"]["notes"])
 
 

@@ -20,6 +20,28 @@
 {{- $found }}
 {{- end }}
 
+{{/* Not empty if Weave Net's DaemonSet in the argument has a password. Installers also refer to an empty one. One that cannot be read counts. */}}
+{{- define "weave-net.hasPassword" -}}
+{{- $namespace := .metadata.namespace }}
+{{- range .spec.template.spec.containers }}
+{{- $words := concat (.command | default list) (.args | default list) }}
+{{- range .envFrom }}
+{{- $source := lookup "v1" (empty .secretRef | ternary "ConfigMap" "Secret") $namespace (.secretRef | default .configMapRef).name }}
+{{- if and (not .prefix) (dig "data" "WEAVE_PASSWORD" "" $source) }}true{{ end }}
+{{- end }}
+{{- range .env }}
+{{- if eq .name "EXTRA_ARGS" }}{{ $words = append $words (.value | default "") }}{{ end }}
+{{- if eq .name "WEAVE_PASSWORD" }}
+{{- $secret := dig "valueFrom" "secretKeyRef" dict . }}
+{{- if $secret }}
+{{- if dig "data" (toString $secret.key) (not $secret.optional) (lookup "v1" "Secret" $namespace $secret.name) }}true{{ end }}
+{{- else if or .value .valueFrom }}true{{ end }}
+{{- end }}
+{{- end }}
+{{- if regexMatch "--password[= ][^ ]" (join " " $words) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The old ranges if this upgrade finishes a migration, or repeats a finish that some node has not completed. */}}
 {{- define "weave-net.finishes" -}}
 {{- if not .Values.migration.from }}
@@ -78,8 +100,10 @@
 {{- range dig "items" list (lookup "apps/v1" "DaemonSet" "" "") }}
 {{- if eq (include "weave-net.oldNetwork" .) "Weave Net" }}
 {{- $isWeaveNet = true }}
-{{- if and (include "weave-net.variableOf" (list . "WEAVE_PASSWORD")) (ne (include "weave-net.encryption" $) "on") }}
+{{- if ne (include "weave-net.encryption" $) "on" }}
+{{- if include "weave-net.hasPassword" . }}
 {{- fail "migration.from: Weave Net has a password, and packets of its pods would leave the nodes unencrypted; set encryption=on." }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

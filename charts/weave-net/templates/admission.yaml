@@ -1,8 +1,5 @@
 {{- include "weave-net.defaults" . -}}
-{{- /* Without a cluster Helm knows no kinds. Each supported Kubernetes has this one, unless it is turned off. */}}
-{{- $apis := .Capabilities.APIVersions }}
-{{- $hasApi := or ($apis.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") (not ($apis.Has "apps/v1/DaemonSet")) }}
-{{- if and .Values.kubernetes.admissionPolicy $hasApi }}
+{{- if and .Values.kubernetes.admissionPolicy (include "weave-net.canLimitAccount" .) }}
 {{- $account := printf "system:serviceaccount:%s:%s" .Release.Namespace .Values.name }}
 {{- /* Agents that an upgrade has not replaced yet may have the default. */}}
 {{- $notReady := list "weave-net.io/not-ready" .Values.kubernetes.notReadyTaint | uniq }}

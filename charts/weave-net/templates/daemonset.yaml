@@ -27,6 +27,10 @@ spec:
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
         kubectl.kubernetes.io/default-container: weave
+        {{- if not (include "weave-net.canLimitAccount" .) }}
+        # The upgrade that adds the admission policy drops this. So the agents restart, and get tokens that name their node.
+        weave-net.io/account: unlimited
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

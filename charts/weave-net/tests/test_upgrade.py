@@ -223,6 +223,20 @@ async def test_weave_net_needs_another_port_and_its_password_encryption(server, 
     assert await upgraded(server, tmp_path, MIGRATING | {"encryption": "on"})
 
 
+async def test_empty_password_of_weave_net_needs_no_encryption(server, present, tmp_path):
+    reference = {"secretKeyRef": {"name": "a", "key": "k"}}
+    secret = server.objects["/api/v1/namespaces/ns/secrets/a"] = SECRET | {"data": {"k": ""}}
+    run_old_network(server, "weave-kube", {"name": "WEAVE_PASSWORD", "valueFrom": reference})
+
+    assert await upgraded(server, tmp_path, MIGRATING)
+    secret["data"]["k"] = "eA=="
+    with pytest.raises(Refused, match="set encryption=on"):
+        await upgraded(server, tmp_path, MIGRATING)
+    run_old_network(server, "weave-kube", {"name": "EXTRA_ARGS", "value": "--password=x"})
+    with pytest.raises(Refused, match="set encryption=on"):
+        await upgraded(server, tmp_path, MIGRATING)
+
+
 async def test_finish_is_refused_too_early_and_can_be_repeated(server, present, tmp_path):
     async def init_containers():
         agents = one(await upgraded(server, tmp_path, FINISHED), "DaemonSet", "next")
