@@ -57,7 +57,7 @@ jobs:
       - run: kubectl weave --version
       # The package has no fakes, so the tests get an editable install. conftest.py needs Linux.
       - run: |
-          python -m venv "$RUNNER_TEMP/tests"
-          source "$RUNNER_TEMP"/tests/*/activate
+          python -m venv build/venv
+          source build/venv/*/activate
           python -m pip install --editable . pytest pytest-asyncio pytest-timeout
           python -m pytest --noconftest cli/tests/test_kubectl.py

@@ -10,6 +10,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import threading
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,7 +19,8 @@ import pytest
 
 from weave_kubernetes.testing.service_account import write_account
 
-pytestmark = pytest.mark.slow
+# The first test may have to build kubectl.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 
 V1 = "client.authentication.k8s.io/v1"
 KINDS = {"v1": ("Pod", "Node"), "apps/v1": ("DaemonSet",)}
@@ -103,17 +105,15 @@ def laptop(tmp_path, path):
             "users": [{"name": name, "user": user} for name, user in made.users.items()],
         }
         (tmp_path / "config").write_text(json.dumps(config))
-        (tmp_path / "tmp").mkdir(exist_ok=True)
         env = {"PATH": path, "KUBECONFIG": str(tmp_path / "config"), "KUBERC": "off"}
         env |= {"KUBECACHEDIR": str(tmp_path / "cache")}
-        # The path of a socket must be short, and that of macOS is long.
-        env |= {"TMPDIR": str(tmp_path / "tmp")} if sys.platform == "linux" else {}
+        env["TMPDIR"] = made.temporary
 
         terminal = [sys.executable, "-c", ON_TERMINAL] if has_terminal else []
         done = subprocess.run(
             [*terminal, sys.executable, "-m", "weave_cli.cluster", *words],
             env=os.environ | env,
-            stdin=subprocess.DEVNULL,
+            input="",
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -121,10 +121,14 @@ def laptop(tmp_path, path):
             check=False,
         )
         assert "Traceback" not in done.stdout
-        assert list((tmp_path / "tmp").iterdir()) == []
+        assert list(Path(made.temporary).iterdir()) == []
         return done.stdout
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:
+    with (
+        http.server.ThreadingHTTPServer(("127.0.0.1", 0), Api) as server,
+        # The path of a socket must be short.
+        tempfile.TemporaryDirectory() as temporary,
+    ):
         tls = write_account(tmp_path, "127.0.0.1", "")
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.05,)).start()
@@ -132,6 +136,7 @@ def laptop(tmp_path, path):
             server=f"https://127.0.0.1:{server.server_address[1]}",
             users={"usual": {"token": "usual"}},
             lists=[],
+            temporary=temporary,
             log_in_with=log_in_with,
             run=run,
             tokens=lambda: [each["Authorization"].removeprefix("Bearer ") for each in made.lists],
@@ -166,6 +171,18 @@ def test_login_shows_a_device_code_and_is_told_the_cluster(laptop, tmp_path):
     assert (told["interactive"], told["cluster"]["server"]) == (False, laptop.server)
     assert laptop.tokens() == ["token-device"] * 2
     assert laptop.lists[0]["Impersonate-User"] == "eve"
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="it has named pipes instead of sockets")
+def test_first_call_has_the_terminal_if_the_login_cannot_be_shared(laptop, tmp_path):
+    laptop.log_in_with("device")
+    laptop.temporary = str(tmp_path / ("long" * 30))
+    Path(laptop.temporary).mkdir()
+
+    text = laptop.run("status")
+
+    assert "Your code:" in text
+    assert laptop.tokens() == ["token-device"] * 2
 
 
 def test_login_runs_again_when_its_credential_has_expired(laptop):

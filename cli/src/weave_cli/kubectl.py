@@ -188,8 +188,11 @@ class _Launcher:
             name, user = user_of(config, self._value("context"), self._value("user"))
             if not user.get("exec"):
                 return
-            if SharedLogin.fits(user):
-                self._login = SharedLogin(name, user, kubeconfigs(self._value("kubeconfig")))
+            # The folder for temporary files may have too long a name for a socket.
+            with contextlib.suppress(OSError):
+                files = kubeconfigs(self._value("kubeconfig"))
+                self._login = SharedLogin(name, user, files) if SharedLogin.fits(user) else None
+            if self._login:
                 self._output("get", "--raw=/version", "--request-timeout=10s")
                 if self._login.failure:
                     raise Unusable(self._login.failure)

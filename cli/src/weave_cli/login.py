@@ -51,7 +51,10 @@ class SharedLogin:
     """Answers kubectl processes that have `variables`, until this process ends."""
 
     def __init__(self, name: str, user: Mapping[str, Any], files: Sequence[Path]) -> None:
-        """`name` and `user` are an entry of the kubeconfig, which consists of `files`."""
+        """`name` and `user` are an entry of the kubeconfig, which consists of `files`.
+
+        Raises OSError.
+        """
         self.was_asked = False
         # Why the last run of the plugin gave no credential.
         self.failure = ""
@@ -130,8 +133,13 @@ class SharedLogin:
     def _program(self) -> str:
         """A relative path begins at the folder of its kubeconfig."""
         command = self._plugin.get("command", "")
-        places = [f.absolute().parent / command for f in self._files] if os.sep in command else []
-        found = next(filter(None, map(shutil.which, map(str, places or [command]))), None)
+        folders = [each.absolute().parent for each in self._files]
+        if os.sep not in command:
+            # On Windows, `which` alone would also run a program of the current folder.
+            folders = [Path(each) for each in os.get_exec_path() if Path(each).is_absolute()]
+        endings = [*os.environ.get("PATHEXT", "").split(os.pathsep), ""]
+        places = (f"{folder / command}{ending}" for folder in folders for ending in endings)
+        found = next(filter(None, map(shutil.which, places)), None)
         if not found:
             hint = " ".join(self._plugin.get("installHint", "").split())
             raise ValueError(f"failed: the program was not found. {hint}".rstrip())
