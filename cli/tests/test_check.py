@@ -1,16 +1,21 @@
 """`kubectl weave check` with a cluster in memory. tests/k8s/suite/laptop*.py send the packets."""
 
+import contextlib
 import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
 
 from cli.tests.test_cluster import REPORT, cluster, item
 from tests.k8s.plugin import results
-from weave_cli.cluster import check
+from weave.router.v1.router_pb2 import ListGroupsResponse
+from weave_cli.cluster import check, probe
 from weave_cli.cluster.status import Summary
 from weave_cli.failure import Unusable
 from weave_cli.kubectl import Done, Kubectl
+from weave_kubernetes.testing.service_account import write_account
 
 __all__ = ["cluster"]
 
@@ -173,3 +178,26 @@ def test_kernel_without_multicast_is_no_fault(world, agents, result):
 
     assert found["multicast"] == result
     assert "it needs `dup` of nftables" in text
+
+
+def test_router_is_asked_in_words_that_the_command_knows(pods, weave):
+    pods.answers["router", "ListGroups"] = ListGroupsResponse(off="no dup")
+
+    assert (
+        json.loads(weave("status", "multicast", "--output=json").out)["multicast"]["off"]
+        == "no dup"
+    )
+
+
+def test_api_server_must_answer_in_tls(tmp_path):
+    tls = write_account(tmp_path, "127.0.0.1", "")
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
+        asked = *server.getsockname(), ""
+        answered = pool.submit(probe._handshake, *asked)
+        with contextlib.suppress(OSError):
+            tls.wrap_socket(server.accept()[0], server_side=True).close()
+        cut = pool.submit(probe._handshake, *asked)
+        server.accept()[0].close()
+
+        assert answered.result() == ""
+        assert isinstance(cut.exception(), OSError)
