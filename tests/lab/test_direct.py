@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 
 import pytest
@@ -35,6 +36,19 @@ def kinds(lab: Lab) -> list[str]:
     return [path["Kind"] for node in lab.nodes() for path in paths(node).values()]
 
 
+@contextlib.contextmanager
+def walls(lab: Lab, chain: str, name: str = "a") -> Iterator[None]:
+    """A chain on each node. Its text begins with the hook."""
+    for node in lab.nodes():
+        table = f"table inet {name} {{ chain c {{ type filter hook {chain}; }}; }}"
+        assert node.exec(["nft", table]).returncode == 0
+    try:
+        yield
+    finally:
+        for node in lab.nodes():
+            node.exec(["nft", "delete", "table", "inet", name])
+
+
 def test_packets_use_the_tunnel_when_the_underlay_drops_addresses_of_pods(
     lab: Lab, pods: list[Pod]
 ) -> None:
@@ -55,6 +69,33 @@ def test_packets_use_the_tunnel_when_the_underlay_drops_addresses_of_pods(
     n2.exec(["nft", "delete", "table", "inet", "cloud"])
     until(lambda: kinds(lab) == ["direct", "direct"], CHOSEN_S)
     assert reaches(near, far)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("refused", ["tcp, udp", "tcp", "udp"])
+def test_packets_use_the_tunnel_when_the_underlay_passes_only_some_protocols_of_pods(
+    lab: Lab, pods: list[Pod], refused: str
+) -> None:
+    """A security group may allow ICMP from anywhere, and all else only from the nodes."""
+    until(lambda: kinds(lab) == ["direct", "direct"], CHOSEN_S)
+    match = f"ip saddr 10.32.0.0/12 meta l4proto {{ {refused} }}"
+
+    with walls(lab, f"prerouting priority -400; iifname eth0 {match} drop"):
+        until(lambda: kinds(lab) == ["vxlan", "vxlan"], CHOSEN_S)
+        assert reaches(*pods)
+
+    until(lambda: kinds(lab) == ["direct", "direct"], CHOSEN_S)
+
+
+@pytest.mark.nightly
+def test_path_becomes_direct_between_hosts_that_close_their_unused_ports(lab: Lab) -> None:
+    """Packets of pods do not pass the input chain."""
+    closed = "ct state established,related accept; meta l4proto { tcp, udp } th dport != 6781-6787"
+    with walls(lab, f"input priority 0; iifname lo accept; {closed} drop"):
+        with walls(lab, "prerouting priority -400; iifname eth0 ip saddr 10.32.0.0/12 drop", "b"):
+            until(lambda: kinds(lab) == ["vxlan", "vxlan"], CHOSEN_S)
+
+        until(lambda: kinds(lab) == ["direct", "direct"], CHOSEN_S)
 
 
 def test_packets_use_the_tunnel_when_one_node_does_not_allow_direct(

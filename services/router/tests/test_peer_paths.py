@@ -104,6 +104,33 @@ def test_path_is_direct_if_a_peer_on_the_link_allows_it():
     assert not rig.targets(ProbeKind.POD)
 
 
+@pytest.mark.parametrize("kind", [ProbeKind.DIRECT_UDP, ProbeKind.DIRECT_TCP])
+def test_path_is_direct_only_while_each_protocol_passes(kind):
+    rig = Rig()
+    rig.silent.add((kind, B))
+    rig.tell(endpoints=NEAR)
+    rig.until(lambda: rig[B].route == DIRECT or rig.now > 20)
+    assert rig[B].route == Path()
+
+    rig.silent.clear()
+    rig.until(lambda: rig[B].route == DIRECT)
+
+    rig.silent.add((kind, B))
+    rig.until(lambda: rig[B].route == Path(), 10)
+
+
+def test_path_that_answers_only_pings_is_used_if_there_is_no_other():
+    rig = Rig()
+    rig.cut(B)
+    rig.silent.add((ProbeKind.DIRECT_TCP, B))
+    rig.tell(endpoints=NEAR)
+    rig.until(lambda: rig[B].route == DIRECT)
+
+    rig.tell(reaches={C: Reach()})
+
+    rig.until(lambda: rig[B].route == Path(PathKind.RELAY, via=C))
+
+
 def test_direct_path_is_established_and_measured_while_the_tunnel_is_blocked():
     rig = Rig()
     rig.cut(B)

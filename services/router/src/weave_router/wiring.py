@@ -32,6 +32,7 @@ from weave_router.driver import Echo
 from weave_router.errors import KernelRefused
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
+from weave_router.kernel.probes.direct_echo import DatagramEcho, SynEcho
 from weave_router.kernel.probes.echo import EchoSocket
 from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
@@ -177,6 +178,8 @@ def _find_paths(
             echoes[ProbeKind.TUNNEL] = EchoSocket(Family.IPV6, config.proc_sys)
         if config.direct:
             echoes[ProbeKind.DIRECT] = EchoSocket(Family.IPV4, config.proc_sys)
+            echoes[ProbeKind.DIRECT_UDP] = DatagramEcho()
+            echoes[ProbeKind.DIRECT_TCP] = SynEcho()
     except OSError as error:
         text = f"cannot probe the paths to the peers: {error}"
         node.problems.tell("probes", [Problem("not-probed", text)])

@@ -138,5 +138,5 @@ class Liveness:
         return max(self._shortest_s, pause * (1 + self._rng.uniform(-_JITTER, _JITTER)))
 
     def _timeout(self) -> float:
-        timeout_s = min(MAX_TIMEOUT_S, max(TIMEOUT_S, _RTT_FACTOR * self.rtt_s))
-        return max(self._shortest_s, timeout_s)
+        # Answers to slow probes may be read late, so their RTT says little.
+        return self._shortest_s or min(MAX_TIMEOUT_S, max(TIMEOUT_S, _RTT_FACTOR * self.rtt_s))

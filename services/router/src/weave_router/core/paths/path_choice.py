@@ -63,6 +63,8 @@ class Direct:
 
     link: str
     verdict: Verdict
+    # Of the pings alone.
+    ping: Verdict | None = None
 
 
 NOTHING_DIRECT: Mapping[PeerName, Direct] = MappingProxyType({})
@@ -87,15 +89,17 @@ def choose(
     for peer, verdict in verdicts.items():
         was = before.get(peer, Path())
         way = direct.get(peer)
-        if way is not None and _is_direct(way.verdict, was):
-            mtu = _route_mtu(way.verdict, was, PathKind.DIRECT)
-            tunnel_mtu = _route_mtu(verdict, was, PathKind.VXLAN)
-            paths[peer] = Path(PathKind.DIRECT, None, way.link, mtu, tunnel_mtu)
-        else:
-            if was.kind is PathKind.DIRECT:
-                was = Path()
+        if way is None or not _is_direct(way.verdict, was):
+            tunnel = Path() if was.kind is PathKind.DIRECT else was
             is_known = peer in present or was.kind is PathKind.RELAY
-            paths[peer] = _tunnel(relays, peer, was, may_relay=is_known)
+            paths[peer] = _tunnel(relays, peer, tunnel, may_relay=is_known)
+            # A host's firewall may drop only the probes, so pings are better than no path at all.
+            is_lost = verdict.state is State.DOWN and paths[peer].kind is not PathKind.RELAY
+            if not (is_lost and way and way.ping and _is_good(way.ping)):
+                continue
+        mtu = _route_mtu(way.verdict, was, PathKind.DIRECT)
+        tunnel_mtu = _route_mtu(verdict, was, PathKind.VXLAN)
+        paths[peer] = Path(PathKind.DIRECT, None, way.link, mtu, tunnel_mtu)
     return paths
 
 

@@ -186,6 +186,7 @@ class PeerPaths:
     def start_probes(self, kinds: Iterable[ProbeKind]) -> None:
         """The driver has sockets for these kinds."""
         slow = {ProbeKind.POD: probes.POD_INTERVAL_S}
+        slow |= dict.fromkeys(probes.OF_PROTOCOLS, probes.PROTOCOL_INTERVAL_S)
         self._probers = {kind: Prober(self._rng, slow.get(kind, 0)) for kind in kinds}
         self.is_stale = True
 
@@ -504,8 +505,11 @@ class PeerPaths:
         self.verdicts = {p: probes.joined(v, pod.get(p), before.get(p)) for p, v in first.items()}
         if any(v.state is not before.get(p, _UNKNOWN).state for p, v in self.verdicts.items()):
             self._request = None
-        links = targets[ProbeKind.DIRECT]
-        direct = {p: Direct(links[p].link, v) for p, v in probe(ProbeKind.DIRECT).items()}
+        links, protocols = targets[ProbeKind.DIRECT], list(map(probe, probes.OF_PROTOCOLS))
+        direct = {
+            p: Direct(links[p].link, probes.of_direct(v, (o[p] for o in protocols if o)), v)
+            for p, v in probe(ProbeKind.DIRECT).items()
+        }
         self._routes = path_choice.choose(
             options.name, self.verdicts, self._relays(), present, self._routes, direct
         )

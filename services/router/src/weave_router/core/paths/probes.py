@@ -20,6 +20,8 @@ from weave_router.core.planner.routes import blocks_by_owner
 # The answer to a pod's probe is an ICMP error. A kernel sends each host one in two seconds. After a
 # probe that came too early it waits longer.
 POD_INTERVAL_S = 2.5
+# Likewise for the error about a closed port, with less patience: the tunnel is the alternative.
+PROTOCOL_INTERVAL_S = 1.25
 # More than a peer's own address and the two of the router's pods.
 _TRIED = 4
 
@@ -31,11 +33,15 @@ class ProbeKind(enum.Enum):
     # For tunnels with an end that has no IPv6.
     IPV4_TUNNEL = "IPv4 tunnel"
     DIRECT = "direct"
+    # A firewall may pass the pings of pods, and nothing else.
+    DIRECT_UDP = "direct UDP"
+    DIRECT_TCP = "direct TCP"
     # A firewall may refuse ICMP between the VTEPs, and let packets of pods pass.
     POD = "pod"
 
 
 OF_TUNNELS = ProbeKind.TUNNEL, ProbeKind.IPV4_TUNNEL
+OF_PROTOCOLS = ProbeKind.DIRECT_UDP, ProbeKind.DIRECT_TCP
 Targets = dict[ProbeKind, dict[PeerName, Target]]
 
 
@@ -65,7 +71,7 @@ def targets(facts: Facts, options: Options, ends: Ends) -> Targets:
             ceiling = min(options.mtu, facts.endpoints[peer.name].mtu or options.mtu)
             target = Target(link, overlay, MIN_IPV4_MTU, ceiling, source, width=options.mtu)
             found[ProbeKind.DIRECT][peer.name] = target
-    return found
+    return found | dict.fromkeys(OF_PROTOCOLS, found[ProbeKind.DIRECT])
 
 
 def pod_targets(
@@ -93,6 +99,14 @@ def joined(tunnel: Verdict, pod: Verdict | None, before: Verdict | None) -> Verd
         return replace(pod, is_by_pod=True)
     # The previous verdict stays until the first probe of the pod is lost.
     return tunnel if before is None or pod.is_in_doubt else before
+
+
+def of_direct(ping: Verdict, protocols: Iterable[Verdict]) -> Verdict:
+    """The verdict on a direct path. It is up only if each protocol passes."""
+    states = {ping.state, *(each.state for each in protocols)}
+    return replace(
+        ping, state=next(s for s in (State.DOWN, State.UNKNOWN, State.UP) if s in states)
+    )
 
 
 def _first_ipv4(addresses: Iterable[Prefix]) -> Prefix | None:

@@ -13,6 +13,7 @@ from weave_model.prefix import Family
 from weave_router.core import naming
 from weave_router.core.rules import (
     closed_ports,
+    direct_probes,
     fast_path,
     limits,
     multicast,
@@ -69,6 +70,7 @@ def _guard_in(options: RulesetOptions) -> list[str]:
     encryption = options.encryption
     return [
         *old_network.guard_in(options.old),
+        *when(options.settings.direct, *direct_probes.inward()),
         *when(options.multicast and not options.exposed, multicast.inward()),
         *wireguard.datagrams(encryption, "saddr @peers"),
         *when(encryption.devices, f"iifname {encryption.names} udp dport {TUNNEL_PORT} accept"),

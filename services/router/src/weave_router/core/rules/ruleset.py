@@ -19,6 +19,7 @@ from collections.abc import Iterable, Mapping
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import state as kernel_state
 from weave_router.core.rules import (
+    direct_probes,
     fast_path,
     guards,
     limits,
@@ -105,6 +106,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
 def text(options: RulesetOptions) -> str:
     """The table's body in the syntax of nft: sets, counters, then chains with their rules."""
     declared = {**SETS, **limits.SETS, **(multicast.SETS if options.multicast else {})}
+    declared |= direct_probes.SETS if options.settings.direct else {}
     lines = [
         *(f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()),
         *(f"counter {name} {{ }}" for name in limits.COUNTERS),

@@ -5,6 +5,7 @@ libnftables must not read them: it crashes on some objects that a newer nft has 
 
 from __future__ import annotations
 
+import errno
 from dataclasses import dataclass
 
 from weave_netlink import wire
@@ -102,6 +103,29 @@ def counters(kernel: NetlinkSocket, family: str, table: str) -> dict[str, int]:
     """The packets of each named counter. Raises OSError."""
     found = map(attributes, kernel.dump(request(Kind.GET_OBJECT, family, table, big(3, COUNTER))))
     return {wire.read_text(each[2]): number(wire.parse_attributes(each[4])[2]) for each in found}
+
+
+def elements(
+    kernel: NetlinkSocket, family: str, table: str, name: str
+) -> dict[bytes, tuple[int, int]]:
+    """The keys of a set, each with the packets and bytes of its counter, or with zeros.
+
+    Empty if the set is gone. Raises OSError.
+    """
+    try:
+        messages = kernel.dump(request(Kind.GET_ELEMENTS, family, table, wire.text(2, name)))
+    except OSError as error:
+        if error.errno != errno.ENOENT:
+            raise
+        return {}
+    found = {}
+    for message in messages:
+        for _, element in wire.split_attributes(attributes(message).get(3, b"")):
+            parts = wire.parse_attributes(element)
+            counter = wire.parse_attributes(wire.parse_attributes(parts.get(7, b"")).get(2, b""))
+            key = wire.parse_attributes(parts[1])[1]
+            found[key] = number(counter.get(2, b"")), number(counter.get(1, b""))
+    return found
 
 
 def owned_tables(kernel: NetlinkSocket) -> set[tuple[str, str]]:

@@ -88,8 +88,7 @@ class PodEcho:
         mouth = self._sockets.get(target.address.family)
         if mouth is None or beyond is None:
             raise OSError("no pod to send from")
-        # The answer must come from the peer itself, not from a relay.
-        message = token.to_bytes(_TOKEN_BYTES, "big") + target.address.to_bytes()
+        message = payload(target, token)
         header_bytes = _PROTOCOLS[beyond.family].header_bytes + _UDP_HEADER_BYTES
         message += bytes(max(0, size - header_bytes - len(message)))
         mouth.sendto(message, (format_address(beyond.family, beyond.address), _PORT))
@@ -97,7 +96,7 @@ class PodEcho:
     def received(self) -> Iterator[int]:
         """The tokens of all probes that reached their peers."""
         for family, mouth in self._sockets.items():
-            yield from _answered(mouth, _PROTOCOLS[family])
+            yield from answered(mouth, family)
 
 
 def _opener(protocol: _Protocol) -> Callable[[], socket.socket]:
@@ -112,7 +111,14 @@ def _opener(protocol: _Protocol) -> Callable[[], socket.socket]:
     return made
 
 
-def _answered(mouth: socket.socket, protocol: _Protocol) -> Iterator[int]:
+def payload(target: Target, token: int) -> bytes:
+    """A probe for `answered`. The answer must come from the peer itself, not from a relay."""
+    return token.to_bytes(_TOKEN_BYTES, "big") + target.address.to_bytes()
+
+
+def answered(mouth: socket.socket, family: Family) -> Iterator[int]:
+    """The tokens in the errors that wait in a socket."""
+    protocol = _PROTOCOLS[family]
     flags = socket.MSG_ERRQUEUE | socket.MSG_DONTWAIT
     while True:
         try:
