@@ -8,10 +8,11 @@ import pytest
 
 from tests.debian_kernel.underlay import firewall
 from tests.lab import encrypted_lab
-from tests.lab.multicast import DUAL_STACK, assert_groups_work, shell
+from tests.lab.multicast import DUAL_STACK, assert_groups_work, joined, shell
 from tests.lab.test_paths import paths
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
+from weave_lab.groups import GroupSocket
 
 pytestmark = pytest.mark.lab
 
@@ -79,3 +80,21 @@ def test_members_get_each_datagram_once(
         with encrypted_lab.router_of(n1) as router:
             status = router.GetStatus(router_pb2.GetStatusRequest())
         assert bool(status.fast_path.reason) != ("WEAVE_FAST_PATH" in variables)
+
+
+@pytest.mark.nightly
+def test_members_with_a_smaller_mtu_get_large_datagrams() -> None:
+    with Lab.create(LabSpec(name="t-castmtu", nodes=2, environment=DUAL_STACK)) as lab:
+        n1, n2 = lab.nodes()
+        shell(n1, "ip link set eth0 mtu 9000")
+        lab.start()
+        large, small = n1.add_pod("a"), n2.add_pod("b")
+        assert "mtu 89" in shell(large, "ip link show eth0")
+
+        for group in ("239.1.8.1", "ff15::81"):
+            with GroupSocket(large, group) as sender, joined(group, [small]) as members:
+                sender.reach(members)
+                for size in (1472, 4000, 12000):
+                    sender.say(bytes(size))
+                    assert members[0].collect([bytes(size)], 5) == [bytes(size)], (group, size)
+        assert_groups_work(small, [large])

@@ -60,17 +60,19 @@ def read(record: Record, before: groups.Member | None, *, has_ipv4: bool) -> gro
         link = links.decode(netlink.get(links.get(record.link)))
     with entry.open_sandbox(record.attachment.netns_path, record.identity) as sandbox:
         # With several interfaces, the route would change the one that the pod sends from.
-        if not has_ipv4 and not record.is_separate:
+        if record.attachment.has_family(Family.IPV6) and not record.is_separate:
             namespace.visit(sandbox, lambda: _leave_room(link.peer_index))
         joined = namespace.visit(sandbox, lambda: list(_joined(str(link.peer_index).encode())))
     return groups.member(record.link, link.index, record.attachment.addresses, joined, before)
 
 
 def _leave_room(index: int) -> None:
-    """The kernel does not fragment VXLAN over IPv6, so the pod must send smaller fragments."""
+    """Only the sender may fragment IPv6, and it learns no MTU for a group. So it must use the
+    smallest one (RFC 3542 section 11.1). That also leaves room for VXLAN over IPv6."""
     route = routes.with_locked_mtu(index, RANGES[Family.IPV6], MIN_IPV6_MTU, routes.LOCAL_TABLE)
     with NetlinkSocket() as netlink:
-        netlink.execute_all([route])
+        # A pod that has turned IPv6 off refuses the route, and still has its IPv4 groups.
+        netlink.execute([route])
 
 
 def _joined(index: bytes) -> Iterator[Prefix]:

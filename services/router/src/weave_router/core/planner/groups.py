@@ -32,6 +32,15 @@ HOPS = {Family.IPV4: Prefix.parse("0.128.0.0/9"), Family.IPV6: Prefix.parse("fe8
 _COPIED = drop("", "each member of the group has its copy")
 _NO_MEMBERS = drop("", "the group has no members")
 
+# `dup` forbids fragments. But a member may have a smaller MTU, which no sender learns.
+_FRAGMENTABLE = (
+    "chain copied {",
+    hook("filter", "output", -450),
+    f"oifgroup {naming.POD_GROUP} {TO_GROUP[Family.IPV4]} ip frag-off 0x4000 ip frag-off set 0",
+    "}",
+)
+_DEFAULTS = Settings()
+
 _T = TypeVar("_T")
 
 
@@ -176,7 +185,8 @@ def commands(
             "this address of the node is only for multicast",
         )
     ]
-    lines += ["}", *(_guards(wanted) if family is wanted.own[0].family else ()), "}"]
+    lines += ["}", *(_FRAGMENTABLE if family is Family.IPV4 else ())]
+    lines += [*(_guards(wanted) if family is wanted.own[0].family else ()), "}"]
     gone = {c: address_text(bytes.fromhex(c[2:])) for c in {*chains} - {*named} if c[:2] == "g_"}
     leads = {chain: _bare(group) for chain, group in named.items()} | gone
     if listed := ", ".join(f"{address} : goto {chain}" for chain, address in leads.items()):
