@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from tests.kernel.cluster import Node, Pod
 from weave_model.prefix import Family
 
-# Per second, and at once. They are low because a busy machine cannot reach the real limit.
-FEW_FRAGMENTS = (10, 40)
+# Per second. It is low because a busy machine cannot reach the real limit.
+FEW_FRAGMENTS = 15
 
 
 @dataclass(frozen=True)
@@ -25,7 +25,7 @@ class Reassembly:
 
     def shrink(self, node: Node) -> None:
         """Leaves memory for little more than the waiting fragments of one sender."""
-        size = FEW_FRAGMENTS[1] * 7000
+        size = FEW_FRAGMENTS * 20_000
         for bound in ("low", "high"):
             node.netns.set_sysctl(self.memory.format(bound), str(size))
         node.netns.set_sysctl(self.time, "2")

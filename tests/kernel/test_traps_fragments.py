@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 
 import pytest
 
-from tests.kernel import packets
+from tests.kernel import packets, streams
 from tests.kernel.cluster import Cluster, Node, Pod
 from tests.kernel.forgeries import PORT, dnat
 from tests.kernel.hostile_packets import FEW_FRAGMENTS, REASSEMBLY, Reassembly, packets_counted
 from tests.waiting import wait_until
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import limits
+from weave_router.core.rules import fragments
+from weave_router.core.settings import Settings
+from weave_router.limit_report import LimitReport
+from weave_router.limit_watch import LimitWatch
+from weave_router.node.node import Node as RouterNode
 
 pytestmark = pytest.mark.kernel
 
 
 MANY_FRAGMENTS = 200
+STRICT = Settings(incomplete_fragment_limit=FEW_FRAGMENTS)
 
 
 # Fragments of an earlier test may still wait for this time.
@@ -26,12 +32,14 @@ RECOVERY_S = 10
 
 
 @pytest.fixture
-def strict(whole: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Nodes with a low limit of fragments per sender."""
-    monkeypatch.setattr(limits, "FRAGMENTS", FEW_FRAGMENTS)
-    whole.reconcile()
+def strict(whole: Cluster) -> Iterator[None]:
+    """Nodes with a low limit of fragments per sender, which know no sender yet."""
+    for node in whole.nodes[:2]:
+        node.netns.run("nft", "; ".join(f"flush set inet weave {name}" for name in fragments.SETS))
+        node.options(settings=STRICT)
     yield
-    monkeypatch.undo()
+    for node in whole.nodes[:2]:
+        node.options(settings=Settings())
 
 
 def send_first_fragments(pod: Pod, source: str, destination: str) -> None:
@@ -67,17 +75,19 @@ def test_incomplete_fragments_do_not_block_large_packets(
     assert pass_in_a_flood()
 
     for node in (a, b):
-        node.forget_rule("fragments", "goto too_many_fragments")
+        node.forget_rule("few_fragments", "limit rate")
     assert not pass_in_a_flood()
 
 
 @pytest.mark.usefixtures("strict")
 @pytest.mark.parametrize("reassembly", REASSEMBLY, ids=str)
-def test_fragments_to_the_outside_are_limited(
-    whole: Cluster, a: Node, reassembly: Reassembly
+async def test_fragments_to_the_outside_are_limited_also_if_some_datagrams_complete(
+    a: Node, reassembly: Reassembly
 ) -> None:
     outside = "10.99.0.200" if reassembly.family is Family.IPV4 else "fd99::200"
-    pod = a.pods[0]
+    pod, node = a.pods[0], RouterNode(STRICT)
+    node.attachments.adopt(pod.record)
+    watch = LimitWatch(node, a.kernel, LimitReport(node))
 
     def dropped() -> int:
         before = packets_counted(a, "fragments")
@@ -87,7 +97,41 @@ def test_fragments_to_the_outside_are_limited(
     # The other end learns from the first answer that the pod's MTU is smaller.
     pod.ping(outside, options=["-s", "3000"])
     assert pod.ping(outside, options=["-s", "3000"])
-    assert dropped() > 0
+    with contextlib.closing(watch):
+        await watch.check()
+        assert dropped() == 0
+        await watch.check()
+        assert dropped() > 0
+        await watch.check()
+
+    (problem,) = node.problems
+    assert problem.text.startswith(str(pod.record.key))
+    assert "WEAVE_INCOMPLETE_FRAGMENT_LIMIT" in problem.text
+
+
+@pytest.mark.parametrize("outside", ["10.99.0.200", "fd99::200"])
+async def test_stream_beyond_a_new_limit_loses_only_a_part_and_is_named(
+    whole: Cluster, a: Node, outside: str
+) -> None:
+    family, node = packets.family_of(outside), RouterNode(Settings())
+    watch = LimitWatch(node, a.kernel, LimitReport(node))
+    for each in REASSEMBLY:
+        a.netns.set_sysctl(each.memory.format("high"), str(64 << 20))
+    with (
+        contextlib.closing(watch),
+        packets.udp_socket(a.pods[1].netns, family=family) as near,
+        packets.udp_socket(whole.outsider, PORT, family) as far,
+    ):
+        wait_until(lambda: streams.lost(near, (outside, PORT), far, 0.01) == 0)
+        a.options(settings=Settings(fragment_limit=1000))
+        try:
+            lost = streams.lost(near, (outside, PORT), far, 0.5, rate=1700)
+            await watch.check()
+        finally:
+            a.options(settings=Settings())
+
+    assert 0 < lost < 700
+    assert any("raise WEAVE_FRAGMENT_LIMIT" in problem.text for problem in node.problems)
 
 
 @pytest.mark.parametrize("family", ["ip", "ip6"])

@@ -7,18 +7,24 @@ The whole machine shares the tables of the kernel, so the tests count entries an
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import contextlib
+import socket
+from collections.abc import Callable, Iterator
 
 import pytest
 
 from tests.kernel import packets
-from tests.kernel.cluster import Cluster, Node
+from tests.kernel.cluster import Cluster, Node, Pod
 from tests.kernel.forgeries import PORT
 from tests.kernel.hostile_packets import REASSEMBLY, Reassembly, packets_counted
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import shares
+from weave_router.core.rules.shares import Holder, Pods, Stage
+from weave_router.core.settings import Settings
 from weave_router.crowding import Crowding
+from weave_router.kernel import sysctl
+from weave_router.limit_report import LimitReport
+from weave_router.node.node import Node as RouterNode
 
 pytestmark = pytest.mark.kernel
 
@@ -194,29 +200,63 @@ def test_spoofed_counter_counts_only_false_sources(a: Node, b: Node) -> None:
 # Connections: the router counts them when the table is nearly full
 
 
-async def test_pod_that_fills_connection_tracking_loses_the_excess(
-    c: Node, b: Node, monkeypatch: pytest.MonkeyPatch
+@contextlib.contextmanager
+def connected(client: Pod, server: Pod, address: str, live: int, closed: int) -> Iterator[None]:
+    """Holds some TCP connections after it has closed others."""
+    family = packets.family_of(address)
+    with contextlib.ExitStack() as stack:
+        listener = server.netns.call(lambda: socket.create_server(("", 0), family=family))
+        stack.enter_context(listener)
+
+        def connect() -> None:
+            for number in range(live + closed):
+                near = socket.create_connection((address, listener.getsockname()[1]), 5)
+                for end in (near, listener.accept()[0]):
+                    stack.enter_context(end) if number < live else end.close()
+
+        client.netns.call(connect)
+        yield
+
+
+@pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
+async def test_pod_that_fills_connection_tracking_loses_live_connections_last(
+    c: Node, b: Node, monkeypatch: pytest.MonkeyPatch, family: int
 ) -> None:
     # This node is in no other test, because the pod stays held back for a few seconds.
-    (hostile, victim), far = c.pods, b.pods[0]
-    capacity, flows = 1000, 900
-    address = hostile.record.attachment.addresses[0]
-    used = c.netns.call(c.kernel.tracking.load)[0]
-    monkeypatch.setattr(c.kernel.tracking, "load", lambda: (used + flows, capacity))
-    with packets.udp_socket(hostile.netns) as sender:
-        for port in range(20_000, 20_000 + flows):
-            sender.sendto(b"one more", (far.ip, port))
-    assert c.kernel.tracking.begun()[address] >= flows
-    ends = address, far.record.attachment.addresses[0]
-    assert {each.to_bytes() for each in ends} <= c.kernel.tracking.mentioned()
+    (hostile, victim), server = c.pods, b.pods[0]
+    far = (server.ip, server.ip6)[family]
+    holder = Holder(hostile.record.attachment.addresses[family].to_bytes(), has_opened=True)
+    pods = Pods(frozenset(), c.inputs.options.universes)
+    node = RouterNode(Settings(ipalloc_range=pods.universes))
+    c.netns.run("conntrack", "-F")
 
-    crowding = Crowding(c.kernel)
-    await crowding.check()
-    crowding.close()
+    async def stages_after_check(capacity: int) -> list[int]:
+        used, _ = c.netns.call(sysctl.tracking_load)
+        monkeypatch.setattr(c.kernel.tracking, "load", lambda: (used, capacity))
+        crowding = Crowding(node, c.kernel, LimitReport(node))
+        await crowding.check()
+        crowding.close()
+        census = c.kernel.tracking.census(pods)
+        _, closed, *others, live = (census[holder, stage] for stage in Stage)
+        return [closed, sum(others), live]
 
-    assert c.kernel.tracking.begun()[address] <= shares.KEPT * capacity
-    assert not hostile.ping(far.ip)
-    assert victim.ping(far.ip)
+    with (
+        connected(hostile, server, far, live=100, closed=200),
+        packets.udp_socket(hostile.netns, family=packets.family_of(far)) as sender,
+    ):
+        for port in range(20_000, 20_100):
+            sender.sendto(b"one more", (far, port))
+        assert hostile.ping(far)
+        assert c.kernel.tracking.census(pods)[holder, Stage.RECENT] > 0
+
+        assert await stages_after_check(1000) == [200, 101, 100]
+        assert await stages_after_check(420) == [93, 101, 100]
+        assert await stages_after_check(200) == [0, 40, 100]
+        assert hostile.ping(far)
+        assert await stages_after_check(100) == [0, 0, 90]
+
+    assert not hostile.ping(far)
+    assert victim.ping(far)
 
 
 @pytest.mark.parametrize("family", [Family.IPV4, Family.IPV6], ids=str)

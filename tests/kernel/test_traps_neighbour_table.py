@@ -33,7 +33,8 @@ TUNNEL = naming.VXLAN[Family.IPV4]
 def neighbours(space: Netns, device: str) -> int:
     """The number of entries for a device in the neighbour tables."""
     listed = space.run("ip", "neigh", "show", "dev", device, "nud", "all")
-    return len(listed.splitlines())
+    # The kernel can always remove those of multicast addresses.
+    return sum(not line.startswith("ff02:") for line in listed.splitlines())
 
 
 def test_arp_requests_of_a_pod_do_not_fill_the_neighbour_table(a: Node) -> None:
@@ -77,6 +78,13 @@ def test_arp_requests_from_a_tunnel_do_not_fill_the_neighbour_table(a: Node, b: 
 # Neighbours: a pod sends to many addresses of the host's own network
 
 
+@pytest.fixture(autouse=True)
+def _no_room(a: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The room that any pod may use is taken."""
+    monkeypatch.setattr(limits, "FREE_NEXT_HOPS", (1, 1))
+    a.reconcile()
+
+
 @pytest.mark.parametrize("network", ["10.99.0", "fd99:"])
 def test_pod_that_scans_the_uplink_network_does_not_fill_the_neighbour_table(
     a: Node, network: str
@@ -94,8 +102,11 @@ def test_pod_that_scans_the_uplink_network_does_not_fill_the_neighbour_table(
 
     # A slow machine earns more next hops while it sends.
     assert new_entries(10) < 1.5 * burst
+    assert [key.strip(b"\0") for key in a.kernel.noted(limits.LIMITED)] == [
+        a.pods[0].record.link.encode()
+    ]
 
-    a.forget_rule("neighbours", "drop")
+    a.forget_rule("few_neighbours", "drop")
     assert new_entries(10 + 2 * burst) >= burst * 0.9
 
 
@@ -139,7 +150,7 @@ def test_slow_connections_do_not_allow_a_burst_of_next_hops(a: Node, network: st
         forget_next_hops(a)
         assert new_entries() < len(hosts) * 0.5
 
-        a.forget_rule("neighbours", "drop")
+        a.forget_rule("few_neighbours", "drop")
         assert new_entries() >= len(hosts) * 0.9
 
 
@@ -219,6 +230,6 @@ def test_pods_that_scan_together_do_not_fill_the_neighbour_table(
         packets.send_datagram(a.pods[1].netns, f"{network}200", PORT, b"one")
         assert packets.received(far) is not None
 
-    a.forget_rule("neighbours", "@modest")
+    a.forget_rule("few_neighbours", "@modest")
     forget_next_hops(a, "explorers")
     assert unanswered(110) >= 70

@@ -8,6 +8,7 @@ from tests.kernel.rig import Rig, inputs
 from weave_model.prefix import Prefix
 from weave_router.core.planner import sets
 from weave_router.core.rules.connections import Connection
+from weave_router.core.rules.shares import Holder, Pods, Stage
 
 
 def connection(source: str, destination: str, *, reply: tuple[str, str]) -> Connection:
@@ -156,19 +157,25 @@ def test_remove_unmasqueraded_connections_keeps_masqueraded_connections(rig: Rig
     assert not gone & rig.tracked()
 
 
-def test_remove_excess_counts_only_connections_that_the_address_opened(rig: Rig) -> None:
+def test_remove_excess_removes_only_entries_of_the_holder_and_stage(rig: Rig) -> None:
     rig.reconcile(inputs())
-    greedy, modest = (Prefix.parse(text) for text in ("10.32.0.3", "fd00:32::3"))
+    greedy, modest = (Prefix.parse(text).to_bytes() for text in ("10.32.0.3", "fd00:32::3"))
+    pods = Pods(frozenset({greedy}), (Prefix.parse("10.32.0.0/12"), Prefix.parse("fd00:32::/32")))
     for number in range(1, 9):
         for source, far in (("10.32.0.3", f"192.0.2.{number}"), ("fd00:32::3", f"fd01::{number}")):
             rig.track(connection(source, far, reply=(far, source)))
-    # The address is the destination of this connection.
-    rig.track(connection("192.0.2.99", "10.32.0.3", reply=("10.32.0.3", "192.0.2.99")))
-    begun = rig.do(rig.kernel.tracking.begun)
-    assert (begun[greedy], begun[modest]) == (8, 8)
+    # A client reaches the pod through a Service.
+    rig.track(connection("192.0.2.99", "10.96.0.1", reply=("10.32.0.3", "192.0.2.99")))
+    holders = Holder(greedy, True), Holder(modest, True), Holder(greedy, False)
+    shares = [(holder, Stage.UNANSWERED) for holder in holders]
 
-    assert rig.do(lambda: rig.kernel.tracking.remove_excess({greedy: 5}, 100)) == 5
-    assert rig.do(lambda: rig.kernel.tracking.remove_excess({modest: 5}, 2)) == 2
+    def counts() -> list[int]:
+        census = rig.do(lambda: rig.kernel.tracking.census(pods))
+        return [census[share] for share in shares]
 
-    begun = rig.do(rig.kernel.tracking.begun)
-    assert (begun[greedy], begun[modest]) == (3, 6)
+    assert counts() == [8, 8, 1]
+    excess = {shares[0]: 5, shares[1]: 2, (holders[2], Stage.LIVE): 1}
+
+    assert rig.do(lambda: rig.kernel.tracking.remove_excess(pods, excess)) == {Stage.UNANSWERED: 7}
+
+    assert counts() == [3, 6, 1]

@@ -29,8 +29,8 @@ from tests.lab.test_paths import paths
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod, traffic
 from weave_lab.groups import BROADCAST, PORT, GroupSocket
-from weave_router.core.planner.groups import MAX_GROUPS_OF_POD
 from weave_router.core.rules import multicast as rules
+from weave_router.core.settings import Settings
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -225,13 +225,12 @@ def test_limits_hold_back_only_one_pod(made: Cluster, source: Pod, pods: list[Po
         wait_until(lambda: dropped(n1, "joins") > 0)
 
         assert_groups_work(source, pods)
-        refused = f"weave_router_refused_memberships {250 - MAX_GROUPS_OF_POD}"
+        refused = f"weave_router_refused_memberships {250 - Settings.group_limit}"
         wait_until(lambda: refused in shell(n1, "curl -s 127.0.0.1:6784/metrics"))
-        assert sum(group.startswith("239.9.") for group in listed(n1)) == MAX_GROUPS_OF_POD
-    logged = r"its limit of \d+ (\w+).*default/greedy"
-    wait_until(
-        lambda: {*re.findall(logged, n1.log("router"))} == {"groups", "reports", "broadcast"}
-    )
+        assert sum(group.startswith("239.9.") for group in listed(n1)) == Settings.group_limit
+    named = r"pod default/(\w+) .* WEAVE_(\w+)_LIMIT"
+    hit = {("greedy", limit) for limit in ("GROUP", "JOIN", "BROADCAST")}
+    wait_until(lambda: {*re.findall(named, shell(n1, "weave status"))} == hit)
     n1.delete_pod("greedy")
 
 

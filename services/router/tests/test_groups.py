@@ -16,6 +16,7 @@ from weave_router.config import Config
 from weave_router.core.planner import groups
 from weave_router.core.settings import Settings
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
+from weave_router.limit_report import LimitReport
 from weave_router.multicast import codec
 from weave_router.multicast.keeper import Multicast
 from weave_router.node.node import Node
@@ -43,8 +44,8 @@ def test_peers_with_the_most_groups_lose_first() -> None:
 
     plan = groups.plan(PEERS[0], OWN, [], told, RING)
 
-    assert sum(map(len, plan.remote.values())) == groups.MAX_REMOTE
-    assert plan.refused == 6 * len(MANY) + 1 - groups.MAX_REMOTE
+    assert sum(map(len, plan.remote.values())) == Settings.remote_membership_limit
+    assert plan.refused == 6 * len(MANY) + 1 - Settings.remote_membership_limit
     assert [end.peer for end in plan.remote[MANY[-1]]] == [PEERS[7]]
 
 
@@ -62,8 +63,8 @@ def test_pod_at_its_limit_keeps_its_groups() -> None:
 
     found = groups.member("a", 1, OWN, [*MANY, P("ff15::1")], before)
 
-    assert found.groups == (*BROADCASTS, *MANY[: groups.MAX_GROUPS_OF_POD - 1], MANY[-1])
-    assert found.refused == len(MANY) - groups.MAX_GROUPS_OF_POD
+    assert found.groups == (*BROADCASTS, *MANY[: Settings.group_limit - 1], MANY[-1])
+    assert found.refused == len(MANY) - Settings.group_limit
 
 
 @pytest.mark.parametrize(
@@ -91,10 +92,26 @@ async def test_multicast_is_off_when_the_kernel_lacks_dup(monkeypatch: pytest.Mo
 
     monkeypatch.setattr(Nftables, "run", refuse)
     node = Node(Settings(ipalloc_range=(RING.universe,)))
-    multicast = Multicast(node, Config())
+    multicast = Multicast(node, Config(), LimitReport(node))
 
     multicast.start()
     multicast.close()
 
     assert not node.has_multicast
     assert "no such expression" in multicast.status().off
+
+
+def test_plan_follows_the_limit_of_memberships_and_names_the_pods_that_lose() -> None:
+    pods = [groups.member("few", 1, OWN, MANY[:1], None), groups.member("many", 2, OWN, MANY, None)]
+
+    plan = groups.plan(PEERS[0], OWN, pods, {}, RING, Settings(membership_limit=10))
+
+    assert (plan.refused, plan.short) == (Settings.group_limit - 9, {"many"})
+
+
+def test_plan_has_no_more_groups_than_peers_accept() -> None:
+    pods = [groups.member(f"p{n}", n, OWN, MANY[n::3], None, 1000) for n in range(3)]
+
+    plan = groups.plan(PEERS[0], OWN, pods, {}, RING, Settings(membership_limit=9999))
+
+    assert len(plan.local) == groups.MAX_LOCAL

@@ -23,7 +23,7 @@ from weave_runtime.testing.waiting import eventually
 def scraped(world: World, router: Router) -> dict[str, float]:
     """All values by name and labels."""
     registry = CollectorRegistry()
-    registry.register(RouterCollector(router, Crowding(world.kernel)))
+    registry.register(RouterCollector(router, Crowding(router.node, world.kernel, router.limits)))
     lines = generate_latest(registry).decode().splitlines()
     pairs = [line.rsplit(" ", 1) for line in lines if not line.startswith("#")]
     return {name: float(value) for name, value in pairs}

@@ -1,6 +1,8 @@
-"""The pods with the most connections lose some when the table is nearly full."""
+"""What the router does when the table of tracked connections is nearly full."""
 
 from __future__ import annotations
+
+from collections import Counter
 
 import pytest
 from hypothesis import given
@@ -10,63 +12,106 @@ from services.router.tests.router_world import World
 from weave_model.prefix import Prefix
 from weave_router.core.rules import shares
 from weave_router.core.rules.connections import Connection
+from weave_router.core.rules.shares import NO_POD, Holder, Stage
+from weave_router.core.settings import Settings
 from weave_router.crowding import Crowding
+from weave_router.limit_report import LimitReport
+from weave_router.node.facts import OwnPeer
+from weave_router.node.node import Node
 
-# A fixture.
-
-A, B, C = (Prefix.parse(f"10.32.0.{number}") for number in (2, 3, 4))
-OUTSIDE = Prefix.parse("192.0.2.1")
-CAPACITY = 64_000
-NUMBERS = st.integers(min_value=0, max_value=CAPACITY)
+A, B = (Holder(bytes((10, 32, 0, number)), has_opened=True) for number in (2, 3))
+SERVER = Holder(bytes((10, 32, 0, 4)), has_opened=False)
+FORGOTTEN, CLOSED, EXCHANGED, UNANSWERED, RECENT, LIVE = Stage
+OUTSIDE, POD, OVERLAY = map(Prefix.parse, ("192.0.2.1", "10.32.0.2", "10.32.0.1"))
+CAPACITY, LIMIT = 6400, 0.9
 
 
 @pytest.mark.parametrize(
-    ("begun", "excess"),
+    ("census", "removed", "held"),
     [
-        ({A: 40_000, B: 1_000}, {}),
-        ({A: 50_000, B: 1_000}, {A: 11_000}),
-        ({A: 30_000, B: 20_000, C: 1_000}, {A: 10_500, B: 500}),
+        ({(A, CLOSED): 5600, (A, LIVE): 100}, {}, []),
+        ({(A, CLOSED): 5200, (A, FORGOTTEN): 1000}, {(A, FORGOTTEN): 1000, (A, CLOSED): 720}, []),
+        ({(A, CLOSED): 4000, (B, CLOSED): 2000}, {(A, CLOSED): 1520}, []),
+        (
+            {(A, CLOSED): 100, (A, EXCHANGED): 900, (A, UNANSWERED): 900, (A, RECENT): 4400},
+            {(A, CLOSED): 100, (A, EXCHANGED): 900, (A, UNANSWERED): 820},
+            [],
+        ),
+        ({(SERVER, EXCHANGED): 6000, (A, LIVE): 300}, {(SERVER, EXCHANGED): 1820}, []),
+        ({(A, LIVE): 5500, (B, LIVE): 200}, {}, []),
+        ({(A, LIVE): 5700, (B, LIVE): 200}, {}, [A]),
+        ({(A, LIVE): 6000, (B, LIVE): 200}, {(A, LIVE): 440}, [A]),
+        ({(SERVER, LIVE): 5400, (A, LIVE): 900}, {}, []),
+        ({(NO_POD, CLOSED): 5400, (A, LIVE): 900}, {}, []),
+        ({(NO_POD, LIVE): 3300, (A, LIVE): 2600}, {}, [A]),
+    ],
+    ids=[
+        *("room", "closed", "largest first", "in the order of stages", "clients of a server"),
+        *("live below the limit", "live at the limit", "live beyond the limit"),
+        *("clients are the cause", "the host is the cause", "a pod is a second cause"),
     ],
 )
-def test_excess_reduces_the_largest_to_one_level(
-    begun: dict[Prefix, int], excess: dict[Prefix, int]
-) -> None:
-    assert shares.excess(begun, sum(begun.values()), CAPACITY) == excess
+def test_relief_takes_the_mildest_step_that_is_enough(census, removed, held):
+    relief = shares.relief(census, CAPACITY, LIMIT)
+
+    assert dict(relief.removed) == removed
+    assert relief.held_back == {each.address for each in held}
 
 
-def test_excess_ignores_connections_of_others() -> None:
-    assert shares.excess({A: 1_000, B: 900}, 60_000, CAPACITY) == {}
+def test_relief_holds_back_a_pod_whose_entries_come_faster_than_they_go():
+    census = {(A, UNANSWERED): 6000, (B, LIVE): 300}
+
+    assert shares.relief(census, CAPACITY, LIMIT, is_overrun=True).held_back == {A.address}
 
 
-@given(st.lists(NUMBERS, min_size=3, max_size=3), NUMBERS)
-def test_excess_ends_enough_or_reaches_the_floor(counts: list[int], others: int) -> None:
-    begun = dict(zip((A, B, C), counts, strict=True))
-    used = sum(counts) + others
-    excess = shares.excess(begun, used, CAPACITY)
+@given(
+    st.dictionaries(
+        st.tuples(st.sampled_from([A, B, SERVER, NO_POD]), st.sampled_from(Stage)),
+        st.integers(1, CAPACITY // 2),
+    )
+)
+def test_relief_harms_a_pod_only_when_no_closed_entry_of_a_pod_is_left(census):
+    relief = shares.relief(census, CAPACITY, LIMIT)
 
-    left = {address: count - excess.get(address, 0) for address, count in begun.items()}
-    is_relieved = used - sum(excess.values()) <= shares.KEPT * CAPACITY
-    is_at_floor = all(count <= shares.FLOOR * CAPACITY for count in left.values())
-    assert used < shares.FULL * CAPACITY or is_relieved or is_at_floor
+    left = Counter(census) - Counter(relief.removed)
+    cut = [holder for holder, stage in relief.removed if stage is LIVE]
+    assert all(count <= census[key] for key, count in relief.removed.items())
+    assert all(holder.has_opened for holder in cut)
+    if cut or relief.held_back:
+        assert not any(left[holder, CLOSED] for holder in (A, B, SERVER))
 
 
-async def test_crowding_holds_back_a_pod_that_fills_the_table(
-    world: World, caplog: pytest.LogCaptureFixture
-) -> None:
-    def many(address: Prefix, count: int) -> set[Connection]:
-        return {
-            Connection(address, Prefix.host(OUTSIDE.family, OUTSIDE.address + n), OUTSIDE, address)
-            for n in range(count)
-        }
-
-    world.kernel.tracking.capacity = 128
-    world.kernel.tracking.connections = many(A, 100) | many(B, 10)
-    crowding = Crowding(world.kernel)
-
+async def checked(world, source, stage, **options):
+    """The problems of a node after one check of a table that is full of these connections."""
+    far = (Prefix.host(OUTSIDE.family, OUTSIDE.address + number) for number in range(100))
+    tracking = world.kernel.tracking
+    tracking.stages = {Connection(source, each, each, source): stage for each in far}
+    tracking.connections, tracking.capacity = set(tracking.stages), 100
+    node = Node(Settings(**options), OwnPeer(None, (), (OVERLAY,)))
+    crowding = Crowding(node, world.kernel, LimitReport(node))
     await crowding.check()
     crowding.close()
+    return [problem.text for problem in node.problems]
 
-    assert world.kernel.tracking.held_back == {A}
-    assert len(world.kernel.tracking.connections) == 80
-    assert many(B, 10) <= world.kernel.tracking.connections
-    assert str(A) in caplog.records[-1].__dict__["addresses"]
+
+async def test_crowding_holds_back_and_names_a_pod_that_fills_the_table(world: World) -> None:
+    (problem,) = await checked(world, POD, LIVE)
+
+    assert list(world.kernel.noted("held_back4")) == [POD.to_bytes()]
+    assert len(world.kernel.tracking.connections) == 90
+    assert problem.startswith("10.32.0.2 has too many connections")
+    assert "WEAVE_CONNTRACK_LIMIT" in problem
+
+
+@pytest.mark.parametrize("source", [OVERLAY, Prefix.parse("198.51.100.1")], ids=str)
+async def test_crowding_leaves_nodes_and_other_hosts_alone(world: World, source: Prefix) -> None:
+    (problem,) = await checked(world, source, LIVE)
+
+    assert not world.kernel.noted("held_back4")
+    assert len(world.kernel.tracking.connections) == 100
+    assert "nf_conntrack_max" in problem
+
+
+async def test_crowding_does_nothing_when_turned_off(world: World) -> None:
+    assert await checked(world, POD, CLOSED, conntrack_limit=0) == []
+    assert len(world.kernel.tracking.connections) == 100

@@ -23,16 +23,16 @@ def wanted(memory: str, seconds: str) -> tuple[str, str]:
 
 
 def test_wanted_raises_memory_and_shortens_timeout_for_fragments() -> None:
-    assert wanted("4194304", "30") == ("67108864", "3")
+    assert wanted("4194304", "30") == ("134217728", "3")
 
 
 def test_wanted_keeps_more_memory_and_a_shorter_timeout() -> None:
-    assert wanted("99999999", "1") == ("99999999", "1")
+    assert wanted("999999999", "1") == ("999999999", "1")
 
 
 def test_given_back_restores_only_our_own_values() -> None:
-    assert set(switches.given_back(found("67108864", "3"))) == {
+    assert set(switches.given_back(found("134217728", "3"))) == {
         Sysctl(MEMORY, "4194304"),
         Sysctl(TIME, "30"),
     }
-    assert switches.given_back(found("99999999", "1")) == []
+    assert switches.given_back(found("999999999", "1")) == []

@@ -7,11 +7,12 @@ searches a whole datagram, some 100 entries, for addresses. It decodes only data
 from __future__ import annotations
 
 import re
+import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from weave_netlink import wire
-from weave_netlink.conntrack import ENDS, ORIGINAL, SOURCE_PORT, SOURCES
+from weave_netlink.conntrack import SOURCE_PORT, SOURCES
 
 # linux/netlink.h: NLA_F_NESTED.
 _NESTED = 1 << 15
@@ -42,18 +43,14 @@ _SAME_SOURCE = tuple(
 )
 
 
-def _first_source(length: int, source: int) -> re.Pattern[bytes]:
-    """Matches the source of a connection, not that of its replies."""
-    ends = wire.ATTRIBUTE.size + 2 * (wire.ATTRIBUTE.size + length)
-    ip = wire.ATTRIBUTE.pack(ends, ENDS | _NESTED)
-    address = wire.ATTRIBUTE.pack(wire.ATTRIBUTE.size + length, source)
-    kind = struct.pack("=H", ORIGINAL | _NESTED)
-    return re.compile(re.escape(kind + ip + address) + b"(.{%d})" % length, re.DOTALL)
-
-
-_FIRST_SOURCE = tuple(
-    _first_source(length, ends[0]) for length, ends in zip((4, 16), _IP_ENDS, strict=True)
-)
+# The length and the type at the start of a message, and the length of an attribute.
+_START, _LENGTH = struct.Struct("=IH"), struct.Struct("=H")
+_ENTRY = 1 << 8
+# The tuples of both directions are the first attributes. Each begins with three headers and the
+# source.
+_TUPLES, _SOURCE = wire.HEADER.size + 4, 3 * wire.ATTRIBUTE.size
+_STATUS, _TIMEOUT = wire.ATTRIBUTE.pack(8, 3), wire.ATTRIBUTE.pack(8, 7)
+_TCP_STATE = struct.pack("=H", 1 | _NESTED) + wire.ATTRIBUTE.pack(5, 1)
 
 
 def mentioned(datagram: bytes) -> set[bytes]:
@@ -67,9 +64,29 @@ def port_pattern(ports: Iterable[int]) -> re.Pattern[bytes]:
     return re.compile(b"|".join(re.escape(wire.u16_big_endian(SOURCE_PORT, p)) for p in ports))
 
 
-def beginners(datagram: bytes) -> list[bytes]:
-    """For each connection in a datagram, the address that opened it."""
-    return [found for pattern in _FIRST_SOURCE for found in pattern.findall(datagram)]
+def summaries(datagram: bytes) -> Iterator[tuple[bytes, bytes, int, int, int, slice]]:
+    """For each connection: the addresses that opened it and that answer, the lowest byte of its
+    status, its TCP state or 0, its remaining seconds, and the place of its payload for
+    `conntrack.decode`."""
+    offset, size = 0, len(datagram)
+    while offset < size:
+        length, kind = _START.unpack_from(datagram, offset)
+        if kind == _ENTRY:
+            octets = 4 if datagram[offset + wire.HEADER.size] == socket.AF_INET else 16
+            there, end = offset + _TUPLES, offset + length
+            back = there + _LENGTH.unpack_from(datagram, there)[0]
+            rest = back + _LENGTH.unpack_from(datagram, back)[0]
+            state = datagram.find(_TCP_STATE, rest, end)
+            timeout = datagram.index(_TIMEOUT, rest, end) + 4
+            yield (
+                datagram[there + _SOURCE : there + _SOURCE + octets],
+                datagram[back + _SOURCE : back + _SOURCE + octets],
+                datagram[datagram.index(_STATUS, rest, end) + 7],
+                datagram[state + len(_TCP_STATE)] if state > 0 else 0,
+                int.from_bytes(datagram[timeout : timeout + 4]),
+                slice(offset + wire.HEADER.size, end),
+            )
+        offset += (length + 3) & ~3
 
 
 def untranslated(datagram: bytes) -> set[tuple[bytes, bytes]]:

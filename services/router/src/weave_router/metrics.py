@@ -93,7 +93,7 @@ class RouterCollector(Collector):
         for name, text, value in (
             (
                 "weave_router_ended_connections",
-                "Connections that were ended because a pod had too many.",
+                "Live connections that were ended because a pod had too many.",
                 self._crowding.ended,
             ),
             (

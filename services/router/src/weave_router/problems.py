@@ -22,6 +22,7 @@ Kind = Literal[
     "cluster-range",
     "forward-blocked",
     "kernel-refused",
+    "limit",
     "mesh-blocked",
     "migration",
     "multicast",

@@ -20,6 +20,7 @@ from weave_router.fast_path import FastPathKeeper
 from weave_router.host import Host, refuse_changed_port
 from weave_router.kernel.api import Kernel
 from weave_router.kernel_events import KernelEvents
+from weave_router.limit_report import LimitReport
 from weave_router.migration.progress import Migration
 from weave_router.multicast.keeper import Multicast
 from weave_router.node.node import Node
@@ -56,7 +57,8 @@ class Router:
         self.attacher.write_rules = self.reconciler.write_rules
         self.attacher.when_changed(self._on_attached, self.sandboxes.release)
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
-        self.multicast = Multicast(node, config)
+        self.limits = LimitReport(node)
+        self.multicast = Multicast(node, config, self.limits)
         self.drops = Drops(kernel, threads.reconcile)
         self.migration = Migration(config, node, threads.reconcile)
         self._adoption = Adoption(node, kernel, threads.reconcile, records)

@@ -36,6 +36,7 @@ from weave_router.kernel.probes.direct_echo import DatagramEcho, SynEcho
 from weave_router.kernel.probes.echo import EchoSocket
 from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
+from weave_router.limit_watch import LimitWatch
 from weave_router.problems import Problem
 from weave_router.questions import answer_questions
 from weave_router.records import STATE_FORMAT, Records, prepare
@@ -81,8 +82,10 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         stack.push_async_callback(router.close)
         await router.start()
         router.multicast.start()
-        crowding = Crowding(kernel)
+        crowding = Crowding(router.node, kernel, router.limits)
         stack.callback(crowding.close)
+        limit_watch = LimitWatch(router.node, kernel, router.limits)
+        stack.callback(limit_watch.close)
         server = Server(
             config.socket_path,
             group=config.socket_group,
@@ -119,7 +122,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await router.watch_kernel()
         supervisor.start("cluster", inputs.follow_cluster(router.node, config.run_dir))
         supervisor.start("sweeper", router.attacher.sweeper.run())
-        supervisor.start("crowding", crowding.run(router.node.problems))
+        supervisor.start("crowding", crowding.run())
+        supervisor.start("limits", limit_watch.run())
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
         supervisor.start("reconcile", router.reconciler.run())

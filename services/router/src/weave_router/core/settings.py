@@ -7,6 +7,7 @@ Node, planner and rules get them whole, so an option that is declared here needs
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -20,6 +21,8 @@ from weave_router.core.trust import MAX_SUBNETS
 # The size that every IPv4 link can carry (RFC 791), and the largest MTU of a device.
 MIN_MTU = 576
 MAX_MTU = 65535
+# Far above what a node carries, and within the 32 bits that nftables has for a burst.
+_MAX_LIMIT = 10_000_000
 
 
 class FastPath(enum.Enum):
@@ -43,6 +46,24 @@ def parse_mtu(text: str) -> int:
     if mtu and not MIN_MTU <= mtu <= MAX_MTU:
         raise ValueError(f"expected 0 or {MIN_MTU} to {MAX_MTU}")
     return mtu
+
+
+def _parse_limit(least: int, most: int) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        if (number := parse_count(text)) and not least <= number <= most:
+            raise ValueError(f"expected 0 or {least} to {most}")
+        return number
+
+    return parse
+
+
+def _parse_most(most: int) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        if not 1 <= (number := parse_count(text)) <= most:
+            raise ValueError(f"expected 1 to {most}")
+        return number
+
+    return parse
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -154,6 +175,71 @@ class Settings:
         parse=parse_interval,
         help="before Linux 6.6: the age at which a pod gets a fast path; other CNI plugins can "
         "configure its port until then",
+    )
+    conntrack_limit: int = option(
+        90,
+        env="WEAVE_CONNTRACK_LIMIT",
+        parse=_parse_limit(50, 98),
+        harmless=True,
+        help="percent of the conntrack table at which the router makes room, at the cost of the "
+        "pods with the most entries; 0: never",
+    )
+    fragment_limit: int = option(
+        40_000,
+        env="WEAVE_FRAGMENT_LIMIT",
+        parse=_parse_limit(1, _MAX_LIMIT),
+        harmless=True,
+        help="IP fragments per second of a sender whose datagrams complete; 0: no limit",
+    )
+    incomplete_fragment_limit: int = option(
+        1000,
+        env="WEAVE_INCOMPLETE_FRAGMENT_LIMIT",
+        parse=_parse_limit(1, _MAX_LIMIT),
+        harmless=True,
+        help="IP fragments per second of any other sender; 0: as for datagrams that complete",
+    )
+    neighbour_limit: int = option(
+        250,
+        env="WEAVE_NEIGHBOUR_LIMIT",
+        parse=_parse_limit(25, _MAX_LIMIT),
+        harmless=True,
+        help="hosts in the node's own networks that its pods may open connections to at a time; "
+        "0: no limit",
+    )
+    join_limit: int = option(
+        10,
+        env="WEAVE_JOIN_LIMIT",
+        parse=_parse_limit(1, _MAX_LIMIT),
+        harmless=True,
+        help="IGMP and MLD reports per second of a pod; 0: no limit",
+    )
+    broadcast_limit: int = option(
+        100,
+        env="WEAVE_BROADCAST_LIMIT",
+        parse=_parse_limit(1, _MAX_LIMIT),
+        harmless=True,
+        help="broadcast packets per second of a pod; 0: no limit",
+    )
+    group_limit: int = option(
+        64,
+        env="WEAVE_GROUP_LIMIT",
+        parse=_parse_most(1000),
+        harmless=True,
+        help="multicast groups of a pod",
+    )
+    membership_limit: int = option(
+        2046,
+        env="WEAVE_MEMBERSHIP_LIMIT",
+        parse=_parse_most(65_536),
+        harmless=True,
+        help="memberships in multicast groups of all pods of a node",
+    )
+    remote_membership_limit: int = option(
+        8192,
+        env="WEAVE_REMOTE_MEMBERSHIP_LIMIT",
+        parse=_parse_most(65_536),
+        harmless=True,
+        help="pairs of a multicast group and another node that a node sends copies for",
     )
     drift: Drift = option(
         Drift.REPAIR, help="reaction to changed kernel objects: repair or observe"

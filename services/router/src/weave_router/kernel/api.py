@@ -20,6 +20,7 @@ from weave_router.core.planner.flow_cache import Found as FlowCacheFound
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
+from weave_router.core.rules.limits import HELD_BACK
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import Uplink, Way
 from weave_router.kernel.event_source import EventSource
@@ -101,8 +102,14 @@ class Kernel(Protocol):
         (`core.rules.limits`). Raises KernelRefused."""
         ...
 
-    def hold_back(self, addresses: Collection[Prefix]) -> None:
-        """Keeps these addresses from new connections for a few seconds. Raises KernelRefused."""
+    def noted(self, name: str) -> Mapping[bytes, tuple[int, int]]:
+        """The keys of a set that packets fill, with their packets and bytes, or zeros if it counts
+        none. Empty if there is no such set. Raises KernelRefused."""
+        ...
+
+    def hold_back(self, addresses: Collection[Prefix], stem: str = HELD_BACK) -> None:
+        """Puts these addresses into the sets of a limit for some seconds. By default they can open
+        no connections. Raises KernelRefused."""
         ...
 
     def inspect(

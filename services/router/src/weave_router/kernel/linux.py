@@ -18,7 +18,7 @@ from weave_router.core.planner.flow_cache import Found as FlowCacheFound
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
-from weave_router.core.rules import packet_trace
+from weave_router.core.rules import limits, packet_trace, ruleset
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import Uplink, Way
 from weave_router.errors import KernelRefused
@@ -138,10 +138,17 @@ class LinuxKernel:
         except NftablesError as error:
             raise KernelRefused(f"cannot read counters: {error}") from error
 
-    def hold_back(self, addresses: Collection[Prefix]) -> None:
+    def noted(self, name: str) -> Mapping[bytes, tuple[int, int]]:
         """See `api.Kernel`."""
         try:
-            self._firewall.table.hold_back(addresses)
+            return self._firewall.nft.elements(ruleset.TABLE, name)
+        except NftablesError as error:
+            raise KernelRefused(f"cannot read the set {name}: {error}") from error
+
+    def hold_back(self, addresses: Collection[Prefix], stem: str = limits.HELD_BACK) -> None:
+        """See `api.Kernel`."""
+        try:
+            self._firewall.table.hold_back(addresses, stem)
         except NftablesError as error:
             raise KernelRefused(f"cannot hold back {len(addresses)} pods: {error}") from error
 

@@ -3,11 +3,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections import Counter
+from collections.abc import Collection
 from typing import Protocol
 
 from weave_model.prefix import Prefix
 from weave_router.core.rules.connections import Masquerade
+from weave_router.core.rules.shares import Census, Pods, Stage
 
 
 class Tracking(Protocol):
@@ -30,11 +32,10 @@ class Tracking(Protocol):
         """
         ...
 
-    def remove_excess(self, excess: Mapping[Prefix, int], most: int) -> int:
-        """Removes the given number of connections that each address has opened, but at most `most`
-        in total. Returns their number.
+    def remove_excess(self, pods: Pods, excess: Census) -> Counter[Stage]:
+        """Removes at most so many entries of each holder and stage. Returns their numbers.
 
-        Raises KernelRefused, after it has tried all.
+        Raises KernelRefused.
         """
         ...
 
@@ -50,8 +51,8 @@ class Tracking(Protocol):
         """The addresses at the ends of all connections, and maybe others. Raises KernelRefused."""
         ...
 
-    def begun(self) -> Mapping[Prefix, int]:
-        """How many connections each address has opened. Raises KernelRefused."""
+    def census(self, pods: Pods) -> Census:
+        """How many entries each holder has in each stage. Raises KernelRefused."""
         ...
 
     def load(self) -> tuple[int, int]:

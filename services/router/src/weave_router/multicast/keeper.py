@@ -22,11 +22,12 @@ from weave_model.groups import BROADCASTS
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.config import Config
-from weave_router.core.attach.attachments import Phase, Record
+from weave_router.core.attach.attachments import Phase
 from weave_router.core.planner import groups
 from weave_router.core.rules import multicast as rules
 from weave_router.documents import follow_documents
 from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.limit_report import LimitReport
 from weave_router.multicast import codec, copier, members
 from weave_router.node.node import Node
 from weave_router.problems import Problem
@@ -46,12 +47,22 @@ _RETRY_S = 2.0
 _CALL_TIMEOUT_S = 5.0
 # A sandbox is also unreadable between its end and its DEL.
 _FAILURES_TO_WARN = 10
-_WARN_AGAIN_S = 60.0
 _LIMITS = {
-    "groups": f"{groups.MAX_GROUPS_OF_POD} groups",
-    rules.JOINS: f"{rules.LIMITS[rules.JOINS][0]} reports of joins per second",
-    rules.BROADCASTS: f"{rules.LIMITS[rules.BROADCASTS][0]} broadcast packets per second",
+    rules.JOINS: "joins or leaves multicast groups too often, so its joins take longer: raise "
+    "WEAVE_JOIN_LIMIT",
+    rules.BROADCASTS: "sends too many broadcasts, so some are dropped: raise WEAVE_BROADCAST_LIMIT",
 }
+_TOO_MANY_GROUPS = (
+    "has joined too many multicast groups, and gets nothing from some: raise WEAVE_GROUP_LIMIT"
+)
+_TOO_MANY_MEMBERS = (
+    "gets nothing from some multicast groups, because the pods of this node have joined too many: "
+    "use fewer groups, or raise WEAVE_MEMBERSHIP_LIMIT"
+)
+_NODE_IS_FULL = (
+    "multicast has more members than a node serves: use fewer groups, or raise "
+    "WEAVE_MEMBERSHIP_LIMIT or WEAVE_REMOTE_MEMBERSHIP_LIMIT"
+)
 
 log = logging.getLogger(__name__)
 
@@ -59,8 +70,9 @@ log = logging.getLogger(__name__)
 class Multicast:
     """Does nothing before `start`. Belongs to one event loop."""
 
-    def __init__(self, node: Node, config: Config) -> None:
+    def __init__(self, node: Node, config: Config, report: LimitReport) -> None:
         self._node = node
+        self._report = report
         self._config = config
         # Its own thread, so that no attach and no route waits for it.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="multicast")
@@ -77,7 +89,6 @@ class Multicast:
         self._failures: dict[str, int] = {}
         self._documents: dict[PeerName, groups.Document] | None = None
         self._applied: groups.Plan | None = None
-        self._warned: dict[tuple[str, str], float] = {}
 
     @cached_property
     def _nft(self) -> Nftables:
@@ -184,7 +195,8 @@ class Multicast:
             except (*copier.REFUSALS, DomainError) as error:
                 faults, due = [f"multicast cannot be updated: {error}"], 0.0
             if self._applied and self._applied.refused:
-                faults.append("multicast has more members than a node serves: use fewer groups")
+                faults.append(_NODE_IS_FULL)
+            self._name_refused_pods()
             node.problems.tell("multicast", [Problem("multicast", text) for text in faults])
             await asyncio.sleep(max(_PAUSE_S, _PAUSE_FACTOR * (time.process_time() - began)))
             with contextlib.suppress(TimeoutError):
@@ -226,7 +238,7 @@ class Multicast:
         if ring is None or node.idle:
             return False
         pods = (each for _, each in sorted(self._members.items()))
-        plan = groups.plan(name, self.addresses, pods, self._documents, ring)
+        plan = groups.plan(name, self.addresses, pods, self._documents, ring, node.settings)
         if plan != self._applied or (is_due and node.settings.repairs_drift):
             before = None if is_due else self._applied
             work = partial(copier.arrange, self._nft, plan, self._config.proc_sys, before)
@@ -253,10 +265,10 @@ class Multicast:
         if self._is_used:
             self._unread |= records.keys() - self._members.keys()
         failures, self._failures = self._failures, {}
-        has_ipv4 = Family.IPV4 in self._node.families
+        most = self._config.group_limit
         for link in [link for link in self._unread if records[link].phase is Phase.ACTIVE]:
             self._unread.discard(link)
-            work = partial(members.read, records[link], self._members.get(link), has_ipv4=has_ipv4)
+            work = partial(members.read, records[link], self._members.get(link), most)
             try:
                 found = self._members[link] = await run_in(self._thread, work)
             except (OSError, DomainError) as error:
@@ -267,8 +279,6 @@ class Multicast:
                     log.warning("could not read the multicast groups of a pod", extra=fields)
                 continue
             self._is_used |= any(group not in BROADCASTS for group in found.groups)
-            if found.refused:
-                self._warn(records[link], "groups")
 
     def _doubt_all(self) -> None:
         self._unread.update(record.link for record in self._node.attachments)
@@ -287,10 +297,10 @@ class Multicast:
         except OSError:
             found = {(record.link, rules.REPORT) for record in self._node.attachments}
         for link, kind in found:
-            if (record := self._node.attachments.of_link(link)) is None:
+            if self._node.attachments.of_link(link) is None:
                 continue
             if kind in _LIMITS:
-                self._warn(record, kind)
+                self._report.of_link(link, _LIMITS[kind])
             if kind == rules.REPORT:
                 self._doubt(link)
             elif kind == rules.JOINS:
@@ -300,10 +310,9 @@ class Multicast:
                 self._is_used = True
                 self.refresh()
 
-    def _warn(self, record: Record, limit: str) -> None:
-        now, workload = time.monotonic(), record.attachment.workload
-        self._warned = {key: at for key, at in self._warned.items() if now - at < _WARN_AGAIN_S}
-        if (record.link, limit) not in self._warned:
-            self._warned[record.link, limit] = now
-            pod = f"{workload.namespace}/{workload.name}" if workload.name else str(record.key)
-            log.warning("a pod exceeded its limit of %s", _LIMITS[limit], extra={"pod": pod})
+    def _name_refused_pods(self) -> None:
+        for link, member in self._members.items():
+            if member.refused:
+                self._report.of_link(link, _TOO_MANY_GROUPS)
+        for link in sorted(self._applied.short if self._applied else ()):
+            self._report.of_link(link, _TOO_MANY_MEMBERS)

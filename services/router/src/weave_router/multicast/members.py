@@ -51,8 +51,8 @@ class Reports(NetlinkSocket):
                 yield link, wire.read_text(found[_PREFIX])
 
 
-def read(record: Record, before: groups.Member | None, *, has_ipv4: bool) -> groups.Member:
-    """A pod with its groups. `has_ipv4`: of the overlay. Not for the main thread.
+def read(record: Record, before: groups.Member | None, most: int) -> groups.Member:
+    """A pod with at most `most` groups. Not for the main thread.
 
     Raises OSError or DomainError.
     """
@@ -63,7 +63,7 @@ def read(record: Record, before: groups.Member | None, *, has_ipv4: bool) -> gro
         if record.attachment.has_family(Family.IPV6) and not record.is_separate:
             namespace.visit(sandbox, lambda: _leave_room(link.peer_index))
         joined = namespace.visit(sandbox, lambda: list(_joined(str(link.peer_index).encode())))
-    return groups.member(record.link, link.index, record.attachment.addresses, joined, before)
+    return groups.member(record.link, link.index, record.attachment.addresses, joined, before, most)
 
 
 def _leave_room(index: int) -> None:

@@ -18,6 +18,8 @@ class FakeFirewall:
     sets: dict[str, frozenset[Element]] = field(default_factory=dict)
     # Dropped packets by reason.
     drops: dict[str, int] = field(default_factory=dict)
+    # The sets that packets fill.
+    noted: dict[str, dict[bytes, tuple[int, int]]] = field(default_factory=dict)
     # Chains of other programs. The blockers drop packets of pods.
     forward_chains: frozenset[Blocker] = frozenset()
     blockers: frozenset[Blocker] = frozenset()

@@ -17,6 +17,7 @@ from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.switches import TRACKING
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
+from weave_router.core.rules.limits import HELD_BACK
 from weave_router.core.state import (
     Accept,
     Address,
@@ -151,9 +152,14 @@ class FakeKernel:
         """See `api.Kernel`."""
         return dict(self.firewall.drops)
 
-    def hold_back(self, addresses: Collection[Prefix]) -> None:
+    def noted(self, name: str) -> Mapping[bytes, tuple[int, int]]:
         """See `api.Kernel`."""
-        self.tracking.held_back |= set(addresses)
+        return dict(self.firewall.noted.get(name, {}))
+
+    def hold_back(self, addresses: Collection[Prefix], stem: str = HELD_BACK) -> None:
+        """See `api.Kernel`."""
+        for address in addresses:
+            self.firewall.noted.setdefault(f"{stem}{address.family}", {})[address.to_bytes()] = 0, 0
 
     def inspect(
         self, netns_path: str, link: str, known: SandboxIdentity | None = None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
@@ -15,6 +15,7 @@ from weave_router.core.rules.connections import (
     is_between_pods,
     is_forbidden,
 )
+from weave_router.core.rules.shares import Census, Holder, Pods, Stage
 from weave_router.errors import KernelRefused
 
 
@@ -24,8 +25,8 @@ class FakeTracking:
 
     connections: set[Connection] = field(default_factory=set)
     capacity: int = 262_144
-    # Addresses that may not open connections now.
-    held_back: set[Prefix] = field(default_factory=set)
+    # Other connections are unanswered.
+    stages: dict[Connection, Stage] = field(default_factory=dict)
     # The reason why connections cannot be removed. Empty: they can.
     failure: str = ""
     # All addresses of the host.
@@ -45,14 +46,16 @@ class FakeTracking:
         own = self.own_addresses()
         return self._remove(lambda each: masquerade.lacks(each, own))
 
-    def remove_excess(self, excess: Mapping[Prefix, int], most: int) -> int:
+    def remove_excess(self, pods: Pods, excess: Census) -> Counter[Stage]:
         """See `Tracking`."""
+        left, removed = Counter(excess), Counter[Stage]()
         with self._lock:
-            gone: list[Connection] = []
-            for address, count in excess.items():
-                gone += [each for each in self.connections if each.source == address][:count]
-            self.connections -= set(gone[:most])
-            return len(gone[:most])
+            for each in list(self.connections):
+                if left[key := self._share(pods, each)] > 0:
+                    left[key] -= 1
+                    removed[key[1]] += 1
+                    self.connections.remove(each)
+        return removed
 
     def mentioned(self) -> set[bytes]:
         """See `Tracking`."""
@@ -63,10 +66,10 @@ class FakeTracking:
                 for end in (c.source, c.destination, c.reply_source, c.reply_destination)
             }
 
-    def begun(self) -> Mapping[Prefix, int]:
+    def census(self, pods: Pods) -> Census:
         """See `Tracking`."""
         with self._lock:
-            return Counter(each.source for each in self.connections)
+            return Counter(self._share(pods, each) for each in self.connections)
 
     def loosen(self, universes: Collection[Prefix]) -> int:
         """See `Tracking`."""
@@ -75,6 +78,11 @@ class FakeTracking:
     def load(self) -> tuple[int, int]:
         """See `Tracking`."""
         return len(self.connections), self.capacity
+
+    def _share(self, pods: Pods, connection: Connection) -> tuple[Holder, Stage]:
+        source, answerer = connection.source.to_bytes(), connection.reply_source.to_bytes()
+        holder = pods.holder(source, answerer, is_from_pod=pods.is_pod(source))
+        return holder, self.stages.get(connection, Stage.UNANSWERED)
 
     def _remove(self, is_outdated: Callable[[Connection], bool]) -> int:
         with self._lock:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice, zip_longest
+from itertools import zip_longest
 from typing import TypeVar
 
 from weave_model.groups import BROADCASTS, is_carried
@@ -20,10 +20,10 @@ from weave_router.core import naming
 from weave_router.core.rules.chain import drop
 from weave_router.core.rules.expressions import HEADER, hook
 from weave_router.core.rules.multicast import DEVICE, IS_MARKED, MARK, PORT, TO_GROUP
+from weave_router.core.settings import Settings
 
-MAX_GROUPS_OF_POD = 64
-# Pairs of a group and a pod of this node, and pairs of a group and another node. Each is a rule.
-MAX_LOCAL, MAX_REMOTE = 2048, 8192
+# The groups in the document of a node. Peers refuse one with more.
+MAX_LOCAL = 2048
 # `dup` exists only in tables of one family.
 TABLES = {family: f"{HEADER[family]} {DEVICE}" for family in Family}
 # The next hops that stand for peers. No host has such an address, so their routes hide nothing.
@@ -86,6 +86,8 @@ class Plan:
     local: Mapping[Prefix, Sequence[Member]]
     remote: Mapping[Prefix, Sequence[End]]
     refused: int
+    # The links of the pods among them.
+    short: frozenset[str]
 
     @property
     def groups(self) -> list[Prefix]:
@@ -103,11 +105,12 @@ def member(
     addresses: tuple[Prefix, ...],
     joined: Iterable[Prefix],
     before: Member | None,
+    most: int = Settings.group_limit,
 ) -> Member:
     """A pod with the groups that it gets. At its limit it keeps those that it had before."""
     families, had = {a.family for a in addresses}, set(before.groups if before else ())
     wanted = {g for g in joined if g.family in families and is_carried(g)} - set(BROADCASTS)
-    kept = sorted(wanted, key=lambda group: (group not in had, group))[:MAX_GROUPS_OF_POD]
+    kept = sorted(wanted, key=lambda group: (group not in had, group))[:most]
     broadcasts = BROADCASTS if Family.IPV4 in families else ()
     return Member(link, index, addresses, (*broadcasts, *sorted(kept)), len(wanted) - len(kept))
 
@@ -118,6 +121,7 @@ def plan(
     members: Iterable[Member],
     documents: Mapping[PeerName, Document],
     ring: RingView,
+    settings: Settings = _DEFAULTS,
 ) -> Plan:
     """A peer counts only if `ring`, that of the VTEP's family, gives it the address it names."""
     ends: dict[int, End] = {}
@@ -133,22 +137,30 @@ def plan(
     # Broadcasts count once, or those of a full node would leave no room for any group.
     pods = list(members)
     joined = [(pod, [g for g in pod.groups if g not in BROADCASTS]) for pod in pods]
-    local, cut = _shared(joined, MAX_LOCAL - len(BROADCASTS))
+    local, cut = _shared(joined, settings.membership_limit, MAX_LOCAL - len(BROADCASTS))
     local = {g: who for g in BROADCASTS if (who := [p for p in pods if g in p.groups])} | local
-    remote, more = _shared([(e, documents[e.peer].groups) for e in ends.values()], MAX_REMOTE)
-    return Plan(name, own, tuple(ends.values()), local, remote, cut + more)
+    most = settings.remote_membership_limit
+    remote, more = _shared([(e, documents[e.peer].groups) for e in ends.values()], most, most)
+    short = frozenset(pod.link for pod in cut)
+    return Plan(name, own, tuple(ends.values()), local, remote, len(cut) + len(more), short)
 
 
 def _shared(
-    wishes: Sequence[tuple[_T, Sequence[Prefix]]], most: int
-) -> tuple[dict[Prefix, list[_T]], int]:
-    """Grants groups in turns, so those with the most lose first. Also counts the refused ones."""
+    wishes: Sequence[tuple[_T, Sequence[Prefix]]], most: int, most_groups: int
+) -> tuple[dict[Prefix, list[_T]], list[_T]]:
+    """Grants groups in turns, so those with the most lose first. Each grant is a rule. Also returns
+    who was refused, once for each group."""
     turns = zip_longest(*(groups for _, groups in wishes))
     pairs = ((g, who) for turn in turns for g, (who, _) in zip(turn, wishes, strict=True) if g)
     granted: dict[Prefix, list[_T]] = {}
-    for group, who in islice(pairs, most):
-        granted.setdefault(group, []).append(who)
-    return granted, max(0, sum(len(groups) for _, groups in wishes) - most)
+    refused = []
+    for group, who in pairs:
+        if most and (len(granted) < most_groups or group in granted):
+            granted.setdefault(group, []).append(who)
+            most -= 1
+        else:
+            refused.append(who)
+    return granted, refused
 
 
 def commands(

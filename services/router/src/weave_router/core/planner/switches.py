@@ -17,9 +17,10 @@ _LOOSE = "2"
 _OFF = "0"
 # The kernel uses the larger value of this and the device's own (ip-sysctl.rst).
 _FILTER_OF_ALL = f"{_CONF}all/rp_filter"
-# Memory for all fragments that pods may have waiting (`limits`): up to 4.5 kB each if they came
-# through a tunnel. Linux allows 4 MiB and keeps fragments for 30 s, so 60 per second keep it full.
-_FRAGMENT_BYTES, _FRAGMENT_SECONDS = 64 << 20, 3
+# Memory for what a sender with the high limit of `fragments` can leave incomplete before the router
+# notices it, at 2.5 kB each. Linux allows 4 MiB and keeps fragments for 30 s, so 60 per second keep
+# it full.
+_FRAGMENT_BYTES, _FRAGMENT_SECONDS = 128 << 20, 3
 _REASSEMBLY_MEMORY = (
     "net/ipv4/ipfrag_high_thresh",
     "net/netfilter/nf_conntrack_frag6_high_thresh",

@@ -23,6 +23,11 @@ WHOLE = {
 }
 
 
+def over(rate: int, burst: int) -> str:
+    """Matches the packets beyond this many per second."""
+    return f"limit rate over {rate}/second burst {burst} packets"
+
+
 def hook(kind: str, where: str, priority: int) -> str:
     """The declaration of a chain at a hook."""
     return f"type {kind} hook {where} priority {priority}; policy accept;"

@@ -1,16 +1,14 @@
 """Rules in `inet weave` that limit how much one pod can use of tables shared by the whole node.
 
-- **Reassembly.** The kernel reassembles fragments before it tracks a packet. Incomplete packets of
-  one sender could fill all memory for this, and then no large datagram of the node would pass. So
-  each sender has a limit. Beyond it, fragments between pods are not tracked and pass as they are.
-  That is enough unless a rule translates them or checks their ports. Other fragments are dropped.
+- **Reassembly.** See `fragments`.
 - **Neighbours.** A pod that sends to many addresses of the host's own networks creates an entry for
-  each. So a pod may try only a few new next hops per second, and all pods together some more. A pod
-  with few next hops does not depend on the others. The rules check each packet, not only the first
-  of a connection: a pod could open connections slowly and then use them all at once.
+  each. While there is room, any pod may use it. Beyond that, a pod may try only a few new next hops
+  per second, and all pods together some more. A pod with few next hops does not depend on the
+  others. The rules check each packet, not only the first of a connection: a pod could open
+  connections slowly and then use them all at once.
 - **Tracked connections.** Pods that had too many may open no new ones for some time, see `shares`.
 
-Elements of these sets expire. The router never reads them.
+Elements of these sets expire.
 """
 
 from __future__ import annotations
@@ -19,34 +17,33 @@ from collections.abc import Iterable, Mapping
 
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
-from weave_router.core.rules import multicast, old_network
+from weave_router.core.rules import fragments, multicast, old_network
 from weave_router.core.rules.chain import Chain, drop, when
-from weave_router.core.rules.expressions import HEADER, ICMPV6
+from weave_router.core.rules.expressions import HEADER, ICMPV6, over
 from weave_router.core.rules.options import RulesetOptions
-from weave_router.core.rules.wireguard import Encryption
+from weave_router.core.settings import Settings
 
-# Per second, and as a burst: 1.4 MB of large datagrams. `switches` provides memory for all of them.
-FRAGMENTS = (1000, 2000)
-ALL_FRAGMENTS = (3000, 3000)
+# Per second, and as a burst, with the default of `neighbour_limit`: while there is room.
 # The kernel keeps 1,024 entries by default. When they are too many, it removes those that are older
 # than 5 s.
+FREE_NEXT_HOPS = (40, 250)
+# Beyond that: of each pod, of each pod without the others, and of all pods beyond that.
 NEXT_HOPS = (10, 50)
-# Of each pod without the others, and of all pods beyond that.
 OWN_NEXT_HOPS = (1, 4)
-SHARED_NEXT_HOPS = (40, 150)
-# How long a next hop stays known. Use does not prolong this. So in 5 s one pod uses at most 150
-# entries, and all pods together 550 and 14 for each pod.
+SHARED_NEXT_HOPS = (20, 75)
+# How long a next hop stays known. Use does not prolong this. So in 5 s one pod uses at most 800
+# entries, and all pods together 925 and 14 for each pod.
 NEXT_HOP_S = 5
+# The set of links whose pods have lost packets to these limits.
+LIMITED = "next_hops_limited"
 
 # How long a pod that had too many connections can open no new one.
 HELD_BACK_S = 10
+HELD_BACK = "held_back"
 
 _TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
 SETS: Mapping[str, str] = {
-    **{
-        f"fragmenters{f}": f"type {_TYPE[f]}; size 4096; flags dynamic, timeout; timeout 10s"
-        for f in Family
-    },
+    **fragments.SETS,
     **{
         f"next_hops{f}": f"type {_TYPE[f]}; size 4096; flags dynamic, timeout; "
         f"timeout {NEXT_HOP_S}s"
@@ -59,7 +56,10 @@ SETS: Mapping[str, str] = {
     **dict.fromkeys(
         ("explorers", "modest"), "type ifname; size 4096; flags dynamic, timeout; timeout 1m"
     ),
+    LIMITED: "type ifname; size 4096; flags dynamic, timeout; timeout 5s",
 }
+# Sets whose elements keep the rate that they began with.
+METERS = (*fragments.METERS, "explorers", "modest", *multicast.METERS)
 # Counters of dropped packets, by reason.
 COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broadcasts")
 
@@ -67,21 +67,19 @@ COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broad
 def chains(options: RulesetOptions) -> list[Chain]:
     """One chain for each limit, and those behind it."""
     return [
-        Chain("too_many_fragments", _too_many_fragments()),
-        Chain("fragments", _fragments(options)),
+        *fragments.chains(options),
         Chain("strays", _strays()),
-        Chain("neighbours", _neighbours(options.encryption)),
+        Chain("neighbours", _neighbours(options)),
+        Chain("few_neighbours", _few_neighbours(options.settings)),
         Chain("leaving", _leaving(options)),
     ]
 
 
-def hold_back(addresses: Iterable[Prefix]) -> str:
-    """Commands that stop these addresses from opening connections for some time."""
+def hold_back(addresses: Iterable[Prefix], stem: str = HELD_BACK) -> str:
+    """Commands that put these addresses into the sets of this stem, for the time of the sets."""
     commands = []
     for address in addresses:
-        element = (
-            f"held_back{address.family} {{ {format_address(address.family, address.address)} }}"
-        )
+        element = f"{stem}{address.family} {{ {format_address(address.family, address.address)} }}"
         # Only a new element has the full timeout. The first `add` lets the deletion succeed.
         commands += [f"{verb} element inet weave {element}" for verb in ("add", "delete", "add")]
     return "\n".join(commands) + "\n" if commands else ""
@@ -102,37 +100,13 @@ def where_pods_leave() -> list[str]:
     return [f"{outside} iifgroup {naming.POD_GROUP} goto leaving"]
 
 
-def _fragments(options: RulesetOptions) -> list[str]:
-    return [
-        *when(options.multicast, multicast.fragments()),
-        # A whole IPv6 packet with other headers.
-        "meta nfproto ipv6 exthdr frag missing accept",
-        *(
-            f"update @fragmenters{f} {{ {HEADER[f]} saddr {_over(FRAGMENTS)} }} "
-            "goto too_many_fragments"
-            for f in Family
-        ),
-        f"{_over(ALL_FRAGMENTS)} goto too_many_fragments",
-    ]
-
-
-def _too_many_fragments() -> list[str]:
-    purpose = "too many fragments arrive"
-    return [
-        # The node would reassemble them anyway.
-        drop("fib daddr type local counter name fragments", purpose),
-        *(f"{HEADER[f]} daddr @universe{f} notrack accept" for f in Family),
-        drop("counter name fragments", purpose),
-    ]
-
-
 def _leaving(options: RulesetOptions) -> list[str]:
     return [
         *old_network.leaving(options.old),
         # The next hop has answered.
         "ct status seen-reply accept",
         "ct state invalid,untracked jump strays",
-        "goto neighbours",
+        *when(options.settings.neighbour_limit, "goto neighbours"),
     ]
 
 
@@ -149,26 +123,34 @@ def _strays() -> list[str]:
     ]
 
 
-def _neighbours(encryption: Encryption) -> list[str]:
+def _neighbours(options: RulesetOptions) -> list[str]:
+    encryption, settings = options.encryption, options.settings
     hops = {f: f"rt {HEADER[f]} nexthop" for f in Family}
-    shared, count = _over(SHARED_NEXT_HOPS), "counter name neighbours"
     return [
         # Their routes have no gateway, so each remote pod would count as a next hop.
         *when(encryption.is_process, *(f'oifname "{name}" accept' for name in encryption.devices)),
         *(f"{hops[f]} @next_hops{f} accept" for f in Family),
         *(f"{hops[f]} @peers{f} accept" for f in Family),
-        drop(
-            f"update @explorers {{ iifname {_over(NEXT_HOPS)} }} {count}",
-            "the pod tries too many new next hops",
-        ),
-        drop(
-            f"update @modest {{ iifname {_over(OWN_NEXT_HOPS)} }} {shared} {count}",
-            "the pods of the node together try too many new next hops",
-        ),
+        f"{_beyond(FREE_NEXT_HOPS, settings)} jump few_neighbours",
         *(f"update @next_hops{f} {{ {hops[f]} }}" for f in Family),
     ]
 
 
-def _over(limit: tuple[int, int]) -> str:
-    rate, burst = limit
-    return f"limit rate over {rate}/second burst {burst} packets"
+def _few_neighbours(settings: Settings) -> list[str]:
+    count = f"update @{LIMITED} {{ iifname }} counter name neighbours"
+    own, shared = over(*OWN_NEXT_HOPS), _beyond(SHARED_NEXT_HOPS, settings)
+    return [
+        drop(
+            f"update @explorers {{ iifname {_beyond(NEXT_HOPS, settings)} }} {count}",
+            "the pod tries too many new next hops",
+        ),
+        drop(
+            f"update @modest {{ iifname {own} }} {shared} {count}",
+            "the pods of the node together try too many new next hops",
+        ),
+    ]
+
+
+def _beyond(default: tuple[int, int], settings: Settings) -> str:
+    scaled = (each * settings.neighbour_limit // Settings.neighbour_limit for each in default)
+    return over(*(max(1, each) for each in scaled))

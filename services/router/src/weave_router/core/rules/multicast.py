@@ -6,13 +6,14 @@ such as after a rollback to a release whose policies do not know copies.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules.chain import Chain, drop
-from weave_router.core.rules.expressions import HEADER
+from weave_router.core.rules.chain import Chain, drop, when
+from weave_router.core.rules.expressions import HEADER, over
+from weave_router.core.settings import Settings
 
 DEVICE = "weave-groups"
 PORT = FOOTPRINT.udp_ports.stop
@@ -29,11 +30,12 @@ _TO_ALL = "ip daddr { 224.0.0.1, 255.255.255.255 }"
 
 # Prefixes in the log: a pod has joined or left, has sent a broadcast, or is past a limit.
 REPORT, BROADCAST, JOINS, BROADCASTS = "report", "broadcast", "joins", "broadcasts"
-# For each pod: per second, and as a burst. Linux sends two reports for a join or a leave.
-LIMITS = {JOINS: (10, 200), BROADCASTS: (100, 500)}
+METERS = JOINS, BROADCASTS
+# The burst of each is its rate for so many seconds. Linux sends two reports for a join or a leave.
+_BURST_S = {JOINS: 20, BROADCASTS: 5}
 SETS = {
     f"{limit}{end}": "type ifname; size 4096; flags dynamic, timeout; timeout 1m"
-    for limit in LIMITS
+    for limit in METERS
     for end in ("", "_logged")
 }
 
@@ -66,16 +68,16 @@ def outward() -> list[str]:
     ]
 
 
-def chains(foreign_scopes: Iterable[str]) -> list[Chain]:
+def chains(settings: Settings, foreign_scopes: Iterable[str]) -> list[Chain]:
     """The chains that those rules lead to. `foreign_scopes`: see `subnets`."""
+    ends = drop(_log(REPORT), "membership reports end at the router")
+    noted = f"limit rate 1/second {_log(BROADCAST)}"
     return [
         Chain("from_groups", _from_groups(foreign_scopes)),
         Chain("to_group", _to_group()),
-        Chain(
-            "reports", [_limited(JOINS), drop(_log(REPORT), "membership reports end at the router")]
-        ),
-        Chain("to_all", [_limited(BROADCASTS), f"limit rate 1/second {_log(BROADCAST)}"]),
-        *(Chain(f"too_many_{limit}", _too_many(limit)) for limit in LIMITS),
+        Chain("reports", [*_limited(JOINS, settings.join_limit), ends]),
+        Chain("to_all", [*_limited(BROADCASTS, settings.broadcast_limit), noted]),
+        *(Chain(f"too_many_{limit}", _too_many(limit)) for limit in METERS),
     ]
 
 
@@ -107,10 +109,9 @@ def _too_many(limit: str) -> list[str]:
     ]
 
 
-def _limited(limit: str) -> str:
-    rate, burst = LIMITS[limit]
-    over = f"limit rate over {rate}/second burst {burst} packets"
-    return f"update @{limit} {{ iifname {over} }} goto too_many_{limit}"
+def _limited(limit: str, rate: int) -> Sequence[str]:
+    beyond = over(rate, rate * _BURST_S[limit])
+    return when(rate, f"update @{limit} {{ iifname {beyond} }} goto too_many_{limit}")
 
 
 def _log(prefix: str) -> str:

@@ -120,7 +120,8 @@ def _from_elsewhere(options: RulesetOptions) -> list[str]:
     """Packets with a pod's address as source that come from neither a pod nor a tunnel."""
     return [
         *old_network.from_elsewhere(options.old),
-        *(f"{HEADER[f]} saddr @direct{f} accept" for f in Family),
+        *(f"{WHOLE[f]} {HEADER[f]} saddr @direct{f} accept" for f in Family),
+        *(f"{HEADER[f]} saddr @direct{f} goto fragments" for f in Family),
         # The host's own packets, and networks of the host inside the range.
         "fib saddr . iif oif exists accept",
         drop(

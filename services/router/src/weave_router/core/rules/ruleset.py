@@ -86,9 +86,9 @@ class _Body(str):
 
 def chains(options: RulesetOptions) -> list[Chain]:
     """All chains of the table. Their order here means nothing to a packet."""
-    encryption = options.encryption
+    encryption, scopes = options.encryption, subnets.foreign_scopes(options.subnets)
     return [
-        *(multicast.chains(subnets.foreign_scopes(options.subnets)) if options.multicast else ()),
+        *(multicast.chains(options.settings, scopes) if options.multicast else ()),
         *unmasqueraded.chains(options.settings.non_masquerade_cidrs),
         *wireguard.chains(encryption),
         *limits.chains(options),
@@ -127,6 +127,8 @@ def replacement(body: str, existing_chains: Iterable[str]) -> str:
     # All chains are emptied first: a chain cannot be deleted while a rule still jumps to it.
     commands += [f"delete chain {TABLE} {c}" for c in existing_chains if c not in kept]
     commands.append(f"table {TABLE} {{\n{body}}}")
+    # Otherwise a changed limit would not apply to a pod that keeps sending.
+    commands += [f"flush set {TABLE} {name}" for name in limits.METERS if f"set {name} " in body]
     return "\n".join(commands) + "\n"
 
 

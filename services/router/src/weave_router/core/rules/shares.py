@@ -1,36 +1,160 @@
-"""Decides which pods lose connections when the table of tracked connections fills up.
+"""Decides what happens when the table of tracked connections fills up.
 
-All pods and the node share one table. A pod may use all space that is free. When the table is
-nearly full, the pods with the most connections are reduced to a common level. No pod loses
-connections within its floor.
+All pods and the node share one table, and a pod may use all space up to the limit. There, each
+step is taken only if those before it are not enough, and begins with the pods that have the most:
+
+1. Entries of closed connections go, the older ones first.
+2. Entries go that the kernel itself would give up: single exchanges, then unanswered packets.
+3. Pods may open no connections.
+4. Halfway from the limit to a full table, they lose live connections.
+
+Only a pod that has opened the connections is held back or loses live ones. Entries without a pod
+stay.
 """
 
 from __future__ import annotations
 
+import enum
+from collections import Counter
 from collections.abc import Mapping
+from dataclasses import dataclass
 from itertools import pairwise
 from math import ceil
+from typing import NamedTuple
 
 from weave_model.prefix import Prefix
 
-# Parts of the table: when to act, how much stays, and how much each address can always keep.
-FULL = 3 / 4
-KEPT = 5 / 8
-FLOOR = 1 / 64
+# Parts of the table. Steps 1 and 2 free this much below the limit, so that rounds are rare. Step 3
+# takes the pods that would have to give up half of that.
+MARGIN = 0.2
+# What each address can always keep, and the most that it can keep because others have more.
+FLOOR, HIGHEST_FLOOR = 1 / 64, 1 / 4
 
 
-def excess(begun: Mapping[Prefix, int], used: int, capacity: int) -> dict[Prefix, int]:
-    """How many connections to end, by the address that opened them. Empty while there is space."""
-    if used < FULL * capacity:
-        return {}
-    level = max(_level(begun, ceil(used - KEPT * capacity)), ceil(FLOOR * capacity))
-    return {address: count - level for address, count in begun.items() if count > level}
+class Stage(enum.IntEnum):
+    """How far a connection has come. Entries go in this order."""
+
+    # Both ends have forgotten the connection.
+    FORGOTTEN = 0
+    # The far end may still be in TIME_WAIT. A new connection with the same ports then begins late.
+    CLOSED = 1
+    # Such as a DNS query with its answer, or half a TCP handshake.
+    EXCHANGED = 2
+    UNANSWERED = 3
+    # One of those two, whose answer may be on its way.
+    RECENT = 4
+    LIVE = 5
 
 
-def _level(begun: Mapping[Prefix, int], wanted: int) -> int:
-    """How many connections each address may keep so that `wanted` are ended."""
-    counts = sorted(begun.values(), reverse=True)
-    for number, (count, following) in enumerate(pairwise([*counts, 0]), 1):
+_CLOSED = [Stage.FORGOTTEN, Stage.CLOSED]
+_UNASSURED = [Stage.EXCHANGED, Stage.UNANSWERED, Stage.RECENT]
+
+
+class Holder(NamedTuple):
+    """The pod that entries count for. The address is empty if they have none."""
+
+    address: bytes
+    has_opened: bool
+
+
+NO_POD = Holder(b"", has_opened=False)
+Census = Mapping[tuple[Holder, Stage], int]
+
+
+@dataclass(frozen=True, slots=True)
+class Pods:
+    """Tells pods from other hosts. `nodes` may be inside the universes."""
+
+    local: frozenset[bytes]
+    universes: tuple[Prefix, ...] = ()
+    nodes: frozenset[bytes] = frozenset()
+
+    def is_pod(self, address: bytes) -> bool:
+        """Whether a pod of any node may have this address."""
+        host = Prefix.from_bytes(address, len(address) * 8)
+        return address not in self.nodes and any(each.contains(host) for each in self.universes)
+
+    def holder(self, source: bytes, answerer: bytes, *, is_from_pod: bool) -> Holder:
+        """The holder of a connection. `is_from_pod`: `is_pod` of its source."""
+        if is_from_pod:
+            return Holder(source, has_opened=True)
+        return Holder(answerer, has_opened=False) if answerer in self.local else NO_POD
+
+
+@dataclass(frozen=True, slots=True)
+class Relief:
+    """The entries to remove, the pods to hold back, and who has the most entries."""
+
+    removed: Census
+    held_back: frozenset[bytes]
+    largest: Holder
+
+
+def is_crowded(used: int, capacity: int, limit: float) -> bool:
+    """Whether the first step is due. `limit` is a part of the table; 0: there is none."""
+    return used >= limit * capacity > 0
+
+
+def is_critical(used: int, capacity: int, limit: float) -> bool:
+    """Whether the last step is due."""
+    return is_crowded(used, capacity, (1 + limit) / 2)
+
+
+def relief(census: Census, capacity: int, limit: float, *, is_overrun: bool = False) -> Relief:
+    """`is_overrun`: entries come faster than they are removed, so all count as if they stayed."""
+    entries, removed = Counter(census), Counter[tuple[Holder, Stage]]()
+    for stages, floor in ((_CLOSED, 0.0), (_UNASSURED, FLOOR)):
+        used = entries.total() - removed.total()
+        if is_crowded(used, capacity, limit):
+            counts = _totals({key: n for key, n in entries.items() if key[1] in stages})
+            counts.pop(NO_POD, None)
+            wanted = used - (limit - MARGIN) * capacity
+            for holder, count in _excess(counts, wanted, floor * capacity).items():
+                removed += _take(entries, holder, count, stages)
+    left, all_ = _totals(entries - removed), _totals(entries)
+    if is_critical(left.total(), capacity, limit):
+        for holder, count in _causes(left, capacity, limit).items():
+            removed += _take(entries - removed, holder, count, list(Stage))
+    judged = all_ if is_overrun else left
+    is_short = is_crowded(judged.total(), capacity, limit)
+    held = _causes(judged, capacity, limit - MARGIN / 2) if is_short else {}
+    largest = max(all_, key=all_.__getitem__, default=NO_POD)
+    return Relief(removed, frozenset(holder.address for holder in held), largest)
+
+
+def _totals(census: Census) -> Counter[Holder]:
+    totals = Counter[Holder]()
+    for (holder, _), count in census.items():
+        totals[holder] += count
+    return totals
+
+
+def _take(
+    census: Census, holder: Holder, count: int, stages: list[Stage]
+) -> Counter[tuple[Holder, Stage]]:
+    taken = Counter[tuple[Holder, Stage]]()
+    for stage in stages:
+        taken[holder, stage] = min(count - taken.total(), census.get((holder, stage), 0))
+    return taken
+
+
+def _causes(totals: Counter[Holder], capacity: int, kept: float) -> dict[Holder, int]:
+    """The excess of pods. If clients outside or the node fill the table, modest pods have none."""
+    opened = {holder: count for holder, count in totals.items() if holder.has_opened}
+    others = totals.total() - sum(opened.values())
+    floor = min(max(others, FLOOR * capacity), HIGHEST_FLOOR * capacity)
+    return _excess(opened, totals.total() - kept * capacity, floor)
+
+
+def _excess(counts: Mapping[Holder, int], wanted: float, floor: float) -> dict[Holder, int]:
+    """Reduces the largest to a common level, so that `wanted` entries go."""
+    level = max(_level(counts, round(wanted)), ceil(floor))
+    return {holder: count - level for holder, count in counts.items() if count > level}
+
+
+def _level(counts: Mapping[Holder, int], wanted: int) -> int:
+    ordered = sorted(counts.values(), reverse=True)
+    for number, (count, following) in enumerate(pairwise([*ordered, 0]), 1):
         step = number * (count - following)
         if step >= wanted:
             return count - ceil(wanted / number)

@@ -82,6 +82,12 @@ class Nftables:
         with self._turn():
             return objects.counters(self._socket, *table.split())
 
+    def elements(self, table: str, name: str) -> dict[bytes, tuple[int, int]]:
+        """See `objects.elements`."""
+        family, table_name = table.split()
+        with self._turn():
+            return objects.elements(self._socket, family, table_name, name)
+
     def remove(self, table: str) -> None:
         """Removes the table. Idempotent."""
         removal = objects.table_removal(*table.split())

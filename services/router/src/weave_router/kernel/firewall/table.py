@@ -68,9 +68,9 @@ class WeaveTable:
         """The values of the counters. Raises NftablesError."""
         return self._nft.counters(ruleset.TABLE)
 
-    def hold_back(self, addresses: Iterable[Prefix]) -> None:
-        """Stops these addresses from opening connections for some time. Raises NftablesError."""
-        commands = limits.hold_back(addresses)
+    def hold_back(self, addresses: Iterable[Prefix], stem: str) -> None:
+        """Puts these addresses into the sets of a limit. Raises NftablesError."""
+        commands = limits.hold_back(addresses, stem)
         if commands:
             self._nft.run(ruleset.TABLE, commands)
 

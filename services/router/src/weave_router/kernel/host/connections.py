@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import threading
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack, conntrack_search
@@ -18,10 +20,18 @@ from weave_router.core.rules.connections import (
     is_between_pods,
     is_forbidden,
 )
+from weave_router.core.rules.shares import Census, Holder, Pods, Stage
 from weave_router.errors import KernelRefused
 from weave_router.kernel import sysctl
 
 _MESH_PORTS = conntrack_search.port_pattern(CLOSED_PORTS)
+# linux/netfilter/nf_conntrack_common.h, and TIME_WAIT and CLOSE of nf_conntrack_tcp.h.
+_SEEN_REPLY, _ASSURED = 2, 4
+_CLOSED = (7, 8)
+_TIMEOUTS = "udp_timeout", "tcp_timeout_syn_sent", "tcp_timeout_syn_recv"
+_RECENT_S = 2
+# An entry stays for 120 s in TIME_WAIT, and a socket of Linux for 60 s.
+_FORGOTTEN_S = 60
 
 
 class TrackedConnections:
@@ -31,10 +41,12 @@ class TrackedConnections:
         """`own_addresses` returns all addresses of the host."""
         self._own_addresses = own_addresses
         self._socket = NetlinkSocket(NETLINK_NETFILTER)
+        self._remover = NetlinkSocket(NETLINK_NETFILTER)
         self._lock = threading.Lock()
 
     def close(self) -> None:
-        """Closes the socket."""
+        """Closes the sockets."""
+        self._remover.close()
         self._socket.close()
 
     def remove(self, addresses: Collection[Prefix]) -> int:
@@ -71,48 +83,38 @@ class TrackedConnections:
             conntrack.loosen,
         )
 
-    def begun(self) -> Mapping[Prefix, int]:
-        """See `Tracking`."""
-        found = self._count(conntrack_search.beginners)
-        return {Prefix.from_bytes(raw, len(raw) * 8): number for raw, number in found.items()}
-
     def mentioned(self) -> set[bytes]:
         """See `Tracking`."""
-        return set(self._count(conntrack_search.mentioned))
-
-    def _count(self, search: Callable[[bytes], Collection[bytes]]) -> Counter[bytes]:
-        found: Counter[bytes] = Counter()
-
-        def count(datagram: bytes) -> bool:
-            found.update(search(datagram))
-            return False
-
-        with self._lock:
-            try:
-                for _ in self._socket.skim(conntrack.dump(), count):
-                    pass
-            except OSError as error:
-                raise _no_access(error) from error
+        found: set[bytes] = set()
+        with self._turn():
+            for datagram in self._datagrams():
+                found |= conntrack_search.mentioned(datagram)
         return found
 
-    def remove_excess(self, excess: Mapping[Prefix, int], most: int) -> int:
+    def census(self, pods: Pods) -> Census:
         """See `Tracking`."""
-        left = {address.to_bytes(): count for address, count in excess.items()}
-        room = most
+        found, shares = Counter[tuple[Holder, Stage]](), _shares(pods)
+        with self._turn():
+            for datagram in self._datagrams():
+                found.update(share for share, _ in shares(datagram))
+        return found
 
-        def matters(datagram: bytes) -> bool:
-            return room > 0 and any(left.get(raw) for raw in conntrack_search.beginners(datagram))
-
-        def is_meant(connection: Connection) -> bool:
-            nonlocal room
-            raw = connection.source.to_bytes()
-            if room <= 0 or not left.get(raw):
-                return False
-            left[raw] -= 1
-            room -= 1
-            return True
-
-        return self._remove(matters, is_meant)
+    def remove_excess(self, pods: Pods, excess: Census) -> Counter[Stage]:
+        """See `Tracking`. Entries go while the table is read, before they reach another stage."""
+        left, removed, shares = dict(excess), Counter[Stage](), _shares(pods)
+        failure = None
+        with self._turn():
+            for datagram in self._datagrams():
+                requests = []
+                for share, place in shares(datagram):
+                    if left.get(share) and (entry := conntrack.decode(datagram[place])):
+                        left[share] -= 1
+                        removed[share[1]] += 1
+                        requests.append(conntrack.remove(entry, "tracked connection"))
+                failure = next(iter(self._remover.execute(requests)), failure)
+        if failure:
+            raise KernelRefused(f"connections cannot be removed: {failure.error}")
+        return removed
 
     def load(self) -> tuple[int, int]:
         """See `Tracking`."""
@@ -129,20 +131,26 @@ class TrackedConnections:
         is_meant: Callable[[Connection], bool],
         change: Callable[[conntrack.Entry, Connection], Request],
     ) -> int:
-        with self._lock:
-            try:
-                found = [
-                    change(entry, each) for entry, each in self._read(matters) if is_meant(each)
-                ]
-                failures = self._socket.execute(found)
-            except OSError as error:
-                raise _no_access(error) from error
+        with self._turn():
+            found = [change(entry, each) for entry, each in self._read(matters) if is_meant(each)]
+            failures = self._socket.execute(found)
         if failures:
             raise KernelRefused(
                 f"{len(failures)} of {len(found)} connections cannot be changed: "
                 f"{failures[0].error}"
             )
         return len(found)
+
+    @contextlib.contextmanager
+    def _turn(self) -> Iterator[None]:
+        with self._lock:
+            try:
+                yield
+            except OSError as error:
+                raise KernelRefused(f"no access to connection tracking: {error}") from error
+
+    def _datagrams(self) -> Iterator[bytes]:
+        return self._socket.datagrams(conntrack.dump(), lambda _: True)
 
     def _read(
         self, matters: Callable[[bytes], bool]
@@ -156,8 +164,29 @@ class TrackedConnections:
                 yield entry, Connection(*hosts, protocol=back.protocol, reply_source_port=port)
 
 
-def _no_access(error: OSError) -> KernelRefused:
-    return KernelRefused(f"no access to connection tracking: {error}")
+def _shares(pods: Pods) -> Callable[[bytes], Iterator[tuple[tuple[Holder, Stage], slice]]]:
+    """A function that finds holder, stage and place of each entry in a datagram."""
+    is_pod = functools.lru_cache(maxsize=4096)(pods.is_pod)
+    # Each packet gives an entry its full timeout again.
+    timeouts = (sysctl.read(f"net/netfilter/nf_conntrack_{name}") or "0" for name in _TIMEOUTS)
+    recent = {int(full) - age for full in timeouts for age in range(_RECENT_S + 1)}
+
+    def shares(datagram: bytes) -> Iterator[tuple[tuple[Holder, Stage], slice]]:
+        for source, answerer, status, state, left_s, place in conntrack_search.summaries(datagram):
+            holder = pods.holder(source, answerer, is_from_pod=is_pod(source))
+            yield (holder, _stage(status, state, left_s, recent)), place
+
+    return shares
+
+
+def _stage(status: int, tcp_state: int, left_s: int, recent: Collection[int]) -> Stage:
+    if tcp_state in _CLOSED:
+        return Stage.CLOSED if left_s > _FORGOTTEN_S else Stage.FORGOTTEN
+    if status & _ASSURED:
+        return Stage.LIVE
+    if left_s in recent:
+        return Stage.RECENT
+    return Stage.EXCHANGED if status & _SEEN_REPLY else Stage.UNANSWERED
 
 
 def _between(source: bytes, target: bytes) -> Connection:
