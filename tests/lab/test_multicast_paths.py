@@ -10,6 +10,7 @@ from tests.debian_kernel.underlay import firewall
 from tests.lab import encrypted_lab
 from tests.lab.multicast import DUAL_STACK, assert_groups_work, joined, shell
 from tests.lab.test_paths import paths
+from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
 from weave_lab.groups import GroupSocket
@@ -98,3 +99,8 @@ def test_members_with_a_smaller_mtu_get_large_datagrams() -> None:
                     sender.say(bytes(size))
                     assert members[0].collect([bytes(size)], 5) == [bytes(size)], (group, size)
         assert_groups_work(small, [large])
+        assert "224.0.0.0/4" not in shell(small, "ip route")
+        assert shell(large, "ip rule") == shell(small, "unshare --net ip rule")
+
+        shell(n2, "ip link set eth0 mtu 9000")
+        wait_until(lambda: "224.0.0.0/4" not in shell(large, "ip route"))

@@ -23,6 +23,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.config import Config
 from weave_router.core.attach.attachments import Phase
+from weave_router.core.mtu import MIN_IPV4_MTU
 from weave_router.core.planner import groups
 from weave_router.core.rules import multicast as rules
 from weave_router.documents import follow_documents
@@ -86,6 +87,7 @@ class Multicast:
         self._members: dict[str, groups.Member] = {}
         # Links whose groups may have changed.
         self._unread: set[str] = set()
+        self._mtu = 0
         self._failures: dict[str, int] = {}
         self._documents: dict[PeerName, groups.Document] | None = None
         self._applied: groups.Plan | None = None
@@ -214,7 +216,8 @@ class Multicast:
         if not node.data_path.stands:
             # Joins before the first rules are not reported, so the sandboxes are read after them.
             return False
-        if is_due and self._is_used:
+        before_mtu, self._mtu = self._mtu, self._smallest_mtu()
+        if (is_due or self._mtu != before_mtu) and self._is_used:
             self._doubt_all()
         await self._read_members()
         if not self._is_used:
@@ -268,7 +271,7 @@ class Multicast:
         most = self._config.group_limit
         for link in [link for link in self._unread if records[link].phase is Phase.ACTIVE]:
             self._unread.discard(link)
-            work = partial(members.read, records[link], self._members.get(link), most)
+            work = partial(members.read, records[link], self._members.get(link), most, self._mtu)
             try:
                 found = self._members[link] = await run_in(self._thread, work)
             except (OSError, DomainError) as error:
@@ -279,6 +282,13 @@ class Multicast:
                     log.warning("could not read the multicast groups of a pod", extra=fields)
                 continue
             self._is_used |= any(group not in BROADCASTS for group in found.groups)
+
+    def _smallest_mtu(self) -> int:
+        """Of the pods of this node, and of the other nodes."""
+        node = self._node
+        remote = (each.mtu for each in node.mesh.endpoints.values() if each.mtu)
+        local = (record.mtu for record in node.attachments if record.mtu)
+        return max(MIN_IPV4_MTU, min((*remote, *local), default=0))
 
     def _doubt_all(self) -> None:
         self._unread.update(record.link for record in self._node.attachments)

@@ -12,11 +12,12 @@ from pathlib import Path
 from weave_model.groups import RANGES
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
-from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_router.core.attach.attachments import Record
 from weave_router.core.mtu import MIN_IPV6_MTU
 from weave_router.core.planner import groups
 from weave_router.core.rules.multicast import LOG_GROUP
+from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL
 from weave_router.kernel.netlink import links, routes
 from weave_router.kernel.pods import entry, namespace
 
@@ -28,6 +29,9 @@ _GATHER_50_MS = wire.attribute(4, struct.pack(">I", 5))
 _IN_DEVICE, _PREFIX = 4, 10
 # A pod decides how long its lists are. This holds more than 1,000 groups.
 _READ_BYTES = 1 << 17
+# With another protocol, a route would pass for that of a further interface.
+_OURS = MAIN_TABLE, ROUTE_PROTOCOL
+_ANY_GROUP = Prefix.parse("239.0.0.1")
 
 
 class Reports(NetlinkSocket):
@@ -51,28 +55,39 @@ class Reports(NetlinkSocket):
                 yield link, wire.read_text(found[_PREFIX])
 
 
-def read(record: Record, before: groups.Member | None, most: int) -> groups.Member:
-    """A pod with at most `most` groups. Not for the main thread.
+def read(record: Record, before: groups.Member | None, most: int, mtu: int) -> groups.Member:
+    """A pod with at most `most` groups. From now on it sends to groups within `mtu`, the smallest
+    one of all pods. Not for the main thread.
 
     Raises OSError or DomainError.
     """
     with NetlinkSocket() as netlink:
         link = links.decode(netlink.get(links.get(record.link)))
     with entry.open_sandbox(record.attachment.netns_path, record.identity) as sandbox:
-        # With several interfaces, the route would change the one that the pod sends from.
-        if record.attachment.has_family(Family.IPV6) and not record.is_separate:
-            namespace.visit(sandbox, lambda: _leave_room(link.peer_index))
+        # With several interfaces, a route would change the one that the pod sends from.
+        if not record.is_separate:
+            namespace.visit(sandbox, lambda: _leave_room(record, link.peer_index, mtu))
         joined = namespace.visit(sandbox, lambda: list(_joined(str(link.peer_index).encode())))
     return groups.member(record.link, link.index, record.attachment.addresses, joined, before, most)
 
 
-def _leave_room(index: int) -> None:
-    """Only the sender may fragment IPv6, and it learns no MTU for a group. So it must use the
-    smallest one (RFC 3542 section 11.1). That also leaves room for VXLAN over IPv6."""
-    route = routes.with_locked_mtu(index, RANGES[Family.IPV6], MIN_IPV6_MTU, routes.LOCAL_TABLE)
+def _leave_room(record: Record, index: int, mtu: int) -> None:
+    """No sender learns an MTU for a group, and nodes cannot always fragment its packets.
+
+    IPv6 takes the smallest one (RFC 3542 section 11.1), which also leaves room for VXLAN over IPv6.
+    Refusals do not count: a pod may have changed its network, and still has its groups.
+    """
     with NetlinkSocket() as netlink:
-        # A pod that has turned IPv6 off refuses the route, and still has its IPv4 groups.
-        netlink.execute([route])
+        if record.attachment.has_family(Family.IPV6):
+            route = RANGES[Family.IPV6], MIN_IPV6_MTU, routes.LOCAL_TABLE, ROUTE_PROTOCOL
+            netlink.execute([routes.with_locked_mtu(index, *route)])
+        with contextlib.suppress(NetlinkError):
+            hop = routes.decode_group_hop(netlink.get(routes.get(_ANY_GROUP)))
+            wanted = mtu if mtu < record.mtu else 0
+            if hop.index == index and hop.mtu != wanted:
+                added = routes.with_locked_mtu(index, RANGES[Family.IPV4], mtu, *_OURS)
+                removed = routes.without_locked_mtu(index, RANGES[Family.IPV4], *_OURS)
+                netlink.execute([removed, added] if wanted else [removed])
 
 
 def _joined(index: bytes) -> Iterator[Prefix]:

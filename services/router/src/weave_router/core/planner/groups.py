@@ -33,6 +33,7 @@ _COPIED = drop("", "each member of the group has its copy")
 _NO_MEMBERS = drop("", "the group has no members")
 
 # `dup` forbids fragments. But a member may have a smaller MTU, which no sender learns.
+# Some kernels skip this write, so `multicast.members` also makes senders fragment.
 _FRAGMENTABLE = (
     "chain copied {",
     hook("filter", "output", -450),

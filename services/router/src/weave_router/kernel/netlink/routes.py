@@ -104,12 +104,26 @@ def on_link(index: int, destination: Prefix, subject: object, *, metric: int = 0
     return Request(RTM_NEWROUTE, wire.NLM_F_CREATE | wire.NLM_F_EXCL, payload, subject)
 
 
-def with_locked_mtu(index: int, destination: Prefix, mtu: int, table: int = MAIN_TABLE) -> Request:
+def with_locked_mtu(
+    index: int, destination: Prefix, mtu: int, table: int = MAIN_TABLE, protocol: int = _RTPROT_BOOT
+) -> Request:
     """Like `on_link`, with an MTU that no tunnel lowers. Succeeds if the route exists."""
-    plain = on_link(index, destination, f"route {destination}", metric=1)
     metrics = wire.u32(_RTAX_LOCK, 1 << _RTAX_MTU), wire.u32(_RTAX_MTU, mtu)
-    payload = plain.payload + wire.nested(_RTA_METRICS, *metrics) + wire.u32(_RTA_TABLE, table)
-    return Request(RTM_NEWROUTE, plain.flags, payload, plain.subject, (errno.EEXIST,))
+    payload = _locked(index, destination, table, protocol) + wire.nested(_RTA_METRICS, *metrics)
+    flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
+    return Request(RTM_NEWROUTE, flags, payload, f"route {destination}", (errno.EEXIST,))
+
+
+def without_locked_mtu(index: int, destination: Prefix, table: int, protocol: int) -> Request:
+    """Removes the route of `with_locked_mtu`. Succeeds if it is gone."""
+    payload = _locked(index, destination, table, protocol)
+    return Request(RTM_DELROUTE, 0, payload, f"route {destination}", (errno.ESRCH,))
+
+
+def _locked(index: int, destination: Prefix, table: int, protocol: int) -> bytes:
+    payload = _header(destination, RouteKind.UNICAST, 0, _RT_SCOPE_LINK, protocol)
+    payload += wire.u32(_RTA_OIF, index) + wire.u32(_RTA_PRIORITY, 1)
+    return payload + wire.u32(_RTA_TABLE, table)
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +159,15 @@ def decode_next_hops(message: Message) -> list[NextHop]:
     """The devices in an answer to `get`. Empty if the packet stays on this host or is dropped."""
     if _RTMSG.unpack_from(message.payload)[7] != RouteKind.UNICAST:
         return []
+    return _next_hops(message)
+
+
+def decode_group_hop(message: Message) -> NextHop:
+    """The device in an answer to `get` for a multicast group."""
+    return _next_hops(message)[0]
+
+
+def _next_hops(message: Message) -> list[NextHop]:
     attributes = wire.parse_attributes(message.payload, _RTMSG.size)
     metrics = attributes.get(_RTA_METRICS)
     raw = wire.parse_attributes(metrics).get(_RTAX_MTU) if metrics else None
