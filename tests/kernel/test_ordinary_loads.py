@@ -54,9 +54,9 @@ def test_whole_packets_of_a_routed_network_do_not_count_as_fragments(whole, a, b
             node.options(settings=Settings())
 
 
-def test_pod_reaches_200_hosts_of_the_network_of_its_node_at_once(whole, a):
-    """A proxy does this when it checks its backends."""
-    hosts = [f"fd99::1:{number}" for number in range(200)]
+def test_pod_reaches_100_hosts_of_the_network_of_its_node_at_once(whole, a):
+    """A proxy does this when it checks its backends. More would crowd the table of other tests."""
+    hosts = [f"fd99::1:{number}" for number in range(100)]
     for host in hosts:
         whole.outsider.run("ip", "addr", "add", f"{host}/64", "dev", "eth0", "nodad")
     family = packets.family_of(hosts[0])

@@ -246,8 +246,8 @@ async def test_pod_that_fills_connection_tracking_loses_live_connections_last(
     ):
         for port in range(20_000, 20_100):
             sender.sendto(b"one more", (far, port))
-        assert hostile.ping(far)
         assert c.kernel.tracking.census(pods)[holder, Stage.RECENT] > 0
+        assert hostile.ping(far)
 
         assert await stages_after_check(1000) == [200, 101, 100]
         assert await stages_after_check(420) == [93, 101, 100]
