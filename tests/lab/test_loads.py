@@ -200,15 +200,17 @@ def test_busy_proxy_keeps_its_connections_while_closed_ones_fill_the_table(made,
 
 
 @FAMILIES
-def test_dns_server_answers_all_queries_while_they_fill_the_table(made, source, family, tmp_path):
-    """Each forwarded query has its own port, and each answer is two fragments."""
+def test_dns_server_keeps_answering_while_its_queries_fill_the_table(
+    made, source, family, tmp_path
+):
+    """Each forwarded query has its own port, and each fourth answer is two fragments."""
     resolver, outside = made.add_pod("n2", f"dns{family}", "web"), wire(made.lab)
     common = ["dnsmasq", "-k", "-C/dev/null", "--no-resolv", "--no-hosts", "--pid-file="]
     common += ["-uroot", "-P4096"]
     record = "--txt-record=large.test," + ",".join(["x" * 240] * 6)
-    (tmp_path / "queries").write_text(
-        "large.test TXT\n" + "".join(f"n{n}.test A\n" for n in range(3))
-    )
+    # dnsmasq would join queries for the same name.
+    names = (f"n{number}.test A" if number % 4 else "large.test TXT" for number in range(8000))
+    (tmp_path / "queries").write_text("\n".join(names) + "\n")
     address, before = resolver.addresses[family], dropped(made)
     ask = f"dnsperf -s {address} -d {tmp_path}/queries -e -q 40"
     with (
@@ -216,11 +218,12 @@ def test_dns_server_answers_all_queries_while_they_fill_the_table(made, source, 
         running([*resolver.enter(), *common, "-c0", record, f"--server={OUTSIDE[family]}"]),
         table_of(resolver.node, 4096, tmp_path),
     ):
-        wait_until(lambda: "NOERROR 4 " in source.exec(f"{ask} -n1 -t1".split()).stdout)
+        wait_until(lambda: "lost:         0 " in source.exec(f"{ask} -l1 -Q8 -t1".split()).stdout)
 
-        report = source.exec(f"{ask} -n 2000 -Q 700".split(), timeout_s=240).stdout
+        report = source.exec(f"{ask} -n1 -Q 700".split(), timeout_s=240).stdout
 
-        assert "NOERROR 8000 (100.00%)" in report, report
+        # See docs/operations.md: a removal can meet a new query with the same ports.
+        assert int(re.findall(r"NOERROR (\d+)", report)[0]) >= 7995, report
         assert dropped(made) == before
         assert f"default/dns{family}" in problems(resolver.node)
 
