@@ -269,6 +269,8 @@ class Cluster:
             os.waitpid(pid, 0)
         # The end of the first process in a PID namespace ends all others, after some time.
         wait(f"processes of {node.name} end", lambda: not _uses(node.folder))
+        # The namespace may outlive its name, and would keep the link.
+        run("ip", "link", "del", f"{enclosure.LINKS}u{node.number}", check=False)
         run("ip", "netns", "del", node.netns)
         # A real boot ends its control groups. With them, the next kubelet never registers.
         for container in node.folder.glob("containerd/io.containerd.grpc.v1.cri/*/*"):

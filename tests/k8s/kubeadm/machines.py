@@ -22,7 +22,7 @@ _SYSTEMCTL = """#!/bin/sh
 case $1 in
     start | restart) pkill -x kubelet; touch /run/kubelet-wanted ;;
     stop) rm -f /run/kubelet-wanted; pkill -x kubelet ;;
-    is-active) echo active ;;
+    is-active) [ "$2" = kubelet ] && echo active || echo inactive ;;
     is-enabled) echo enabled ;;
 esac
 exit 0
@@ -77,12 +77,13 @@ class Machines(Cluster):
         (FOLDER / "bin/systemctl").write_text(_SYSTEMCTL)
         (FOLDER / "bin/systemctl").chmod(0o755)
         tag = version()
-        files = with_libraries("nft") | {
-            "usr/local/bin/kube-proxy": find("kube-proxy").read_bytes()
-        }
+        # It also brings the dynamic loader, which all programs need.
+        base = with_libraries("nft")
+        base["usr/bin/nft"] = base.pop("usr/sbin/nft")
+        files = base | {"usr/local/bin/kube-proxy": find("kube-proxy").read_bytes()}
         oci.write_archive(self.images / "kube-proxy.tar", f"localhost/kube-proxy:{tag}", files)
         for name in CONTROL_PLANE:
-            files = {f"usr/bin/{name}": find(name).read_bytes()}
+            files = base | {f"usr/bin/{name}": find(name).read_bytes()}
             oci.write_archive(self.images / f"{name}.oci", f"localhost/{name}:{tag}", files)
         for node in self.nodes:
             self.start_node(node)
@@ -109,7 +110,8 @@ class Machines(Cluster):
         settings = {
             "kubernetesVersion": version(),
             "imageRepository": "localhost",
-            "networking": {"podSubnet": pods},
+            # The default for Services contains the addresses of the machines.
+            "networking": {"podSubnet": pods, "serviceSubnet": "10.96.0.0/16"},
             "etcd": {"external": {"endpoints": [_ETCD]}},
             "dns": {"disabled": True},
             "controllerManager": alone,
@@ -123,7 +125,8 @@ class Machines(Cluster):
             json.dumps({"apiVersion": _API, "kind": "InitConfiguration", **first}),
             json.dumps({"apiVersion": _API, "kind": "ClusterConfiguration", **settings}),
             json.dumps(_PROXY),
-            boot.KUBELET,
+            # kubeadm would replace an empty list by the default.
+            boot.KUBELET.replace("enforceNodeAllocatable: []", "enforceNodeAllocatable: [none]"),
         ]
         _kubeadm(node, "init", config="\n---\n".join(documents))
         shutil.copy(node.folder / "kubernetes/admin.conf", self.kubeconfig)
@@ -137,6 +140,8 @@ class Machines(Cluster):
 
     def reset(self, node):
         _kubeadm(node, "reset", "--force", f"--cri-socket={_SOCKET}")
+        # As the manual of kubeadm advises. A new kube-proxy can lose Services with the old rules.
+        node.exec(str(find("kube-proxy")), "--cleanup")
 
 
 def _registration(node):
