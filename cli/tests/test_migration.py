@@ -458,7 +458,7 @@ def test_status_lists_old_pods_by_node(migration):
         "b     beside    shop/db",
         "                shop/web",
         "",
-        f"Next: kubectl label node b {LABEL}=true --overwrite",
+        "Next: kubectl weave migration switch b, or --all",
     ]
 
 

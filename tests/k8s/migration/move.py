@@ -2,13 +2,14 @@
 
 import os
 import re
+from contextlib import contextmanager
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
 import pytest
 import yaml
 
-from tests.k8s import figures
+from tests.k8s import figures, workload
 from tests.k8s.agents import CHART
 from tests.k8s.cluster import ROOT, Cluster
 from tests.k8s.conftest import ARCHIVE
@@ -71,7 +72,7 @@ class Move:
     def wait_for_old_agents(self):
         self.cluster.kubectl("rollout", "status", *SYSTEM, self.old_daemonset)
         command = ("logs", *SYSTEM, "-l", f"name={before.NAMES[self.case.kind]}")
-        wait_until(lambda: self.cluster.kubectl(*command).split() == ["ready"] * 3)
+        wait_until(lambda: self.cluster.kubectl(*command).split().count("ready") == 3)
 
     def install(self):
         text = self.page.run("Check", status=1)
@@ -85,25 +86,56 @@ class Move:
         for node in self.cluster.nodes:
             self.take_pods(node, self.old_range)
         self.page.run("Install")
-        self.wait_for_status("kubectl label node node1")
+        self.wait_for_status("migration switch node1")
         self.traffic.has_policies = True
 
-    def renew_pods(self, node, expected_range):
+    @contextmanager
+    def renewing_pods(self, node, expected_range):
         gone = [shop.find_pod(self.cluster, node, role).address for role in shop.ROLES]
         self.traffic.remove(node)
-        self.page.run("Create its pods again", NODE=node.name)
+        yield
         now = self.take_pods(node, expected_range)
+        (logger,) = self.pods_of(node, "logger")
+        assert ip_address(workload.address(logger)) in ip_network(expected_range)
         # Each DEL has reached the plugin of its pod: no host port, route or lease is left.
-        stale = "|".join(rf"\b{re.escape(each)}\b" for each in set(gone) - set(now))
+        stale = "|".join(rf"\b{re.escape(each)}\b(?!/\d)" for each in set(gone) - set(now))
         wait_until(lambda: not self.lines(node, stale), state=lambda: self.lines(node, stale))
 
-    def switch(self, node):
-        self.page.run("Switch a node", NODE=node.name)
-        self.renew_pods(node, self.new_range)
+    def switch(self, node, heading="Switch one node"):
+        with self.renewing_pods(node, self.old_range if "back" in heading else self.new_range):
+            self.page.run(heading, NODE=node.name)
+        assert not self.is_cordoned(node)
 
-    def switch_back(self, node):
-        self.page.run("Switch a node back", NODE=node.name)
-        self.renew_pods(node, self.old_range)
+    def switch_against_a_budget(self, node):
+        app = f"open-{node.name}"
+        held = self.pods_of(node, app)
+        self.cluster.kubectl("create", "pdb", app, f"--selector=app={app}", "--min-available=1")
+        with self.renewing_pods(node, self.new_range):
+            text = self.page.shell(f"kubectl weave migration switch {node.name} --wait=20", 1)
+            print(text)
+            assert f"PodDisruptionBudget holds default/{app}" in text
+            assert self.pods_of(node, app) == held
+            assert self.is_cordoned(node)
+            self.cluster.kubectl("delete", "pdb", app)
+            self.page.run("Switch one node", NODE=node.name)
+        assert not self.is_cordoned(node)
+
+    def switch_the_rest(self, plain, cordoned):
+        self.cluster.kubectl("cordon", cordoned.name)
+        with (
+            self.renewing_pods(plain, self.new_range),
+            self.renewing_pods(cordoned, self.new_range),
+        ):
+            self.page.run("Switch all nodes")
+            assert list(filter(self.is_cordoned, self.cluster.nodes)) == [cordoned]
+            self.cluster.kubectl("uncordon", cordoned.name)
+
+    def is_cordoned(self, node):
+        return self.cluster.get("node", node.name)["spec"].get("unschedulable", False)
+
+    def pods_of(self, node, app):
+        pods = workload.running(self.cluster, app)
+        return [pod for pod in pods if pod["spec"]["nodeName"] == node.name]
 
     def restart_all_agents(self):
         self.cluster.kubectl("delete", "pods", *SYSTEM, "-l", f"name={self.name}")
@@ -146,6 +178,14 @@ class Move:
         return [line for line in found if re.search(pattern, line)]
 
 
+def describe(cluster):
+    print(cluster.kubectl("get", "nodes,pods", "-A", "-o", "wide", check=False))
+    print(cluster.kubectl("get", "events", "-A", "--field-selector=type=Warning", check=False))
+    for pod in cluster.get("pods", *SYSTEM)["items"]:
+        words = "logs", *SYSTEM, pod["metadata"]["name"], "--all-containers", "--prefix"
+        print(cluster.kubectl(*words, "--tail=8", check=False))
+
+
 @pytest.fixture(params=CASES)
 def move(request, tmp_path):
     case = CASES[request.param]
@@ -153,7 +193,10 @@ def move(request, tmp_path):
     try:
         cluster.up([ARCHIVE, *before.write_images(tmp_path)])
         with shop.Traffic(cluster.nodes) as traffic:
+            failed = request.session.testsfailed
             yield Move(case, cluster, tmp_path, traffic)
+        if request.session.testsfailed > failed:
+            describe(cluster)
     finally:
         if not os.environ.get("KEEP"):
             cluster.down()
@@ -167,20 +210,22 @@ def test_cluster_moves_without_a_wrong_connection(move):
     move.start_old_network()
 
     move.install()
-    move.switch(first)
+    move.switch_against_a_budget(first)
     move.switch(second)
     paths = move.weave("status", "paths")
     assert bool(re.search("wireguard|sleeve", paths)) == move.case.is_encrypted, paths
-    move.switch_back(second)
+    move.switch(second, "Switch a node back")
     assert "default/open-node2" in move.page.shell("weave migration status")
     assert "default/" in move.page.run("Finish", status=1)
     move.restart_all_agents()
-    move.switch(second)
-    move.switch(third)
+    move.switch_the_rest(second, cordoned=third)
     move.finish()
 
     assert [line for node in move.cluster.nodes for line in move.old_parts(node)] == []
     move.page.run("Finish")
-    move.renew_pods(third, move.new_range)
+    with move.renewing_pods(third, move.new_range):
+        move.cluster.kubectl(
+            "delete", "pods", "-l", f"app in (open-{third.name},guarded-{third.name})"
+        )
     move.weave("verify")
     assert move.page.unused == set()

@@ -46,7 +46,7 @@ class Page:
             stderr=subprocess.STDOUT,
             text=True,
             check=False,
-            timeout=400,
+            timeout=600,
         )
         assert done.returncode == status, done.stdout
         return done.stdout

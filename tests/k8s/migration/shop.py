@@ -118,6 +118,12 @@ def create(cluster):
             spec = {"selector": {"matchLabels": labels}, "template": template}
             service = {"type": "NodePort", "selector": labels, "ports": [{"port": PORTS[0]}]}
             objects += [("apps/v1", "Deployment", name, spec), ("v1", "Service", name, service)]
+    # A drain leaves the pods of a DaemonSet.
+    idle, labels = workload.server_pod(), {"app": "logger"}
+    idle["containers"][0]["command"] = ["sleep", "infinity"]
+    template = {"metadata": {"labels": labels}, "spec": idle}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    objects.append(("apps/v1", "DaemonSet", "logger", spec))
     for version, kind, name, spec in objects:
         item = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
         cluster.kubectl("apply", "-f", "-", stdin=json.dumps(item))

@@ -9,6 +9,7 @@ from typing import Any
 
 from weave_cli.cluster import check, questions, report, status, web
 from weave_cli.cluster.agents import Agents
+from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
 from weave_model.version import VERSION
@@ -90,7 +91,7 @@ def make_parser() -> argparse.ArgumentParser:
     _add_policy(verbs)
     add = _verb(verbs, "web", web.web, "serve the web UI on this machine")
     add("--port", type=_positive, help="on 127.0.0.1 (default: a free one)")
-    add_migration(verbs)
+    add_switch(add_migration(verbs), common_options())
     add = _verb(verbs, "check", check.check, "test the network with short-lived pods")
     add("--skip", action="append", default=[], choices=check.OPTIONAL, help="can be repeated")
     add("--patience", type=_positive, default=15, metavar="SECONDS", help="to retry a probe (15)")

@@ -11,8 +11,8 @@ from weave_cli.verbs import add_verb
 from weave_client import Node
 
 
-def add_migration(verbs: Any) -> None:
-    """Adds `weave migration` with its questions."""
+def add_migration(verbs: Any) -> Any:
+    """Adds `weave migration`, and returns its questions. `kubectl weave` adds `switch`."""
     parser = verbs.add_parser("migration", help="move a running cluster from Weave Net or flannel")
     questions = parser.add_subparsers(required=True, dest="question", metavar="QUESTION")
     check = add_verb(
@@ -36,6 +36,7 @@ def add_migration(verbs: Any) -> None:
     for each in (check, status):
         each.add_argument("--kubeconfig", default="", metavar="FILE", help="as for kubectl")
         each.add_argument("--context", default="", metavar="NAME", help="as for kubectl")
+    return questions
 
 
 def _run(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
 
-from weave_cli.migration.objects import Cluster, full_name, names
+from weave_cli.migration.objects import (
+    Cluster,
+    full_name,
+    is_interrupted,
+    is_labelled,
+    names,
+    state,
+)
 from weave_cli.text import Columns, printable
-from weave_kubernetes.answers import Object
-from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.survey import prefixes
 
 _FROM = "WEAVE_MIGRATION_FROM"
 _SOME = 5
+_SWITCH = "kubectl weave migration switch"
 
 
 def status(cluster: Cluster) -> str:
     """A table of the nodes with their old pods, and the next step."""
-    agents = cluster.agents
-    if agents is None:
+    if cluster.agents is None:
         return "weave-net is not installed.\nNext: weave migration check"
-    if not cluster.own(_FROM) and not any(map(_state, cluster.nodes)):
+    if not cluster.own(_FROM) and not any(map(state, cluster.nodes)):
         return "No migration is in progress, and no node reports anything of an old network."
     old = cluster.pods_in(prefixes(cluster.own(_FROM)))
     by_node = defaultdict(list)
@@ -31,57 +35,57 @@ def status(cluster: Cluster) -> str:
         for node in cluster.nodes:
             name = full_name(node)
             first, *others = sorted(map(full_name, by_node[name])) or ["none"]
-            rows += [[name, _state(node) or "no report", first], *(["", "", n] for n in others)]
-        step = _next_step(cluster, agents, old)
+            rows += [[name, state(node) or "no report", first], *(["", "", n] for n in others)]
+        step = next_step(cluster)
     else:
         rows = [
             ["NODE", "STATE"],
-            *([full_name(n), _state(n) or "finished"] for n in cluster.nodes),
+            *([full_name(n), state(n) or "finished"] for n in cluster.nodes),
         ]
         step = "wait for the agents to remove the old network. If a state stays, remove its cause"
     return "\n".join([*Columns().lines(rows), "", *_stranded(cluster), f"Next: {printable(step)}"])
 
 
 def _stranded(cluster: Cluster) -> list[str]:
-    back = {full_name(node) for node in cluster.nodes if _state(node) == "beside"}
+    back = {full_name(node) for node in cluster.nodes if state(node) == "beside"}
     new = cluster.pods_in(prefixes(cluster.own("IPALLOC_RANGE")))
     listed = names(pod for pod in new if pod["spec"]["nodeName"] in back)
     text = f"New pods run on nodes that are not switched. An uninstall would cut them off: {listed}"
     return [text] if listed else []
 
 
-def _next_step(cluster: Cluster, agents: Object, old: Sequence[Object]) -> str:
+def next_step(cluster: Cluster) -> str:
+    """What the operator does next, while a migration is in progress."""
+    agents, old = cluster.agents, cluster.pods_in(prefixes(cluster.own(_FROM)))
+    if agents is None:
+        return "weave migration check"
     counts, metadata = agents.get("status", {}), agents["metadata"]
     # A Node that the DaemonSet does not select, such as one with Windows, never reports.
-    nodes = list(filter(_state, cluster.nodes))
+    nodes = list(filter(state, cluster.nodes))
     ready = min(len(nodes), counts.get("numberReady", 0))
     if not ready or ready < counts.get("desiredNumberScheduled", 0):
         return (
             "wait for all agents: "
             f"kubectl -n {metadata['namespace']} rollout status daemonset/{metadata['name']}"
         )
-    switched = {full_name(node) for node in nodes if _state(node) == "switched"}
-    wanted = {full_name(node) for node in nodes if _is_labelled(node)}
+    switched = {full_name(node) for node in nodes if state(node) == "switched"}
+    wanted = {full_name(node) for node in nodes if is_labelled(node)}
     if not cluster.old_daemonsets:
         # Then there is no way back, and a node that joins needs no label.
         wanted |= switched
     differing = switched ^ wanted
     if behind := [node for node in nodes if full_name(node) in differing]:
         return f"wait until the state follows the label: {names(behind, _SOME)}"
+    if begun := list(filter(is_interrupted, nodes)):
+        back = "" if is_labelled(begun[0]) else " --back"
+        return f"continue with {_SWITCH} {full_name(begun[0])}{back}"
     if due := [pod for pod in old if pod["spec"]["nodeName"] in switched]:
-        return f"create the old pods of switched nodes again: {names(due, _SOME)}"
+        command = f"{_SWITCH} {due[0]['spec']['nodeName']}"
+        return f"{command}, to create the old pods of switched nodes again: {names(due, _SOME)}"
     if rest := [node for node in nodes if full_name(node) not in switched]:
-        return f"kubectl label node {full_name(rest[0])} {LABEL}=true --overwrite"
+        return f"{_SWITCH} {full_name(rest[0])}, or --all"
     if old:
         return f"move the old pods off nodes without an agent: {names(old, _SOME)}"
     if cluster.old_daemonsets:
         return f"delete the old manifest, with the DaemonSet {names(cluster.old_daemonsets)}"
     return "finish with a helm upgrade that has --reuse-values --set migration.from="
-
-
-def _state(node: Object) -> str:
-    return str(node["metadata"].get("annotations", {}).get(ANNOTATION, ""))
-
-
-def _is_labelled(node: Object) -> bool:
-    return bool(node["metadata"].get("labels", {}).get(LABEL) == "true")
