@@ -306,7 +306,10 @@ def test_router_refuses_a_wrong_port_and_changes_nothing() -> None:
         both.start_old()
         both.add(*OLD)
 
+        # On a node without our pods, the router first asks gossip for its name.
+        n1.launch("gossip", environment=both.option)
         clash = n1.try_out("router", environment={**both.option, "WEAVE_BASE_PORT": "6783"})
+        n1.stop("gossip")
         both.start_new()
         both.add(*NEW)
         both.wait_right()
