@@ -32,7 +32,7 @@ jobs:
           go-version: stable
           cache: false
       # podman and the later versions of Python come from conda-forge.
-      - if: matrix.part == 'tests'
+      - if: contains(fromJSON('["tests", "kubeadm", "migration"]'), matrix.part)
         working-directory: /tmp
         run: |
           curl -fsSLo micromamba.tar.bz2 https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.3.3-0.tar.bz2
