@@ -50,6 +50,8 @@ _ENTRY = 1 << 8
 # source.
 _TUPLES, _SOURCE = wire.HEADER.size + 4, 3 * wire.ATTRIBUTE.size
 _STATUS, _TIMEOUT = wire.ATTRIBUTE.pack(8, 3), wire.ATTRIBUTE.pack(8, 7)
+# An entry in a flowtable has no timeout.
+_OFFLOADED_S = (1 << 32) - 1
 _TCP_STATE = struct.pack("=H", 1 | _NESTED) + wire.ATTRIBUTE.pack(5, 1)
 
 
@@ -77,13 +79,15 @@ def summaries(datagram: bytes) -> Iterator[tuple[bytes, bytes, int, int, int, sl
             back = there + _LENGTH.unpack_from(datagram, there)[0]
             rest = back + _LENGTH.unpack_from(datagram, back)[0]
             state = datagram.find(_TCP_STATE, rest, end)
-            timeout = datagram.index(_TIMEOUT, rest, end) + 4
+            timeout = datagram.find(_TIMEOUT, rest, end)
             yield (
                 datagram[there + _SOURCE : there + _SOURCE + octets],
                 datagram[back + _SOURCE : back + _SOURCE + octets],
                 datagram[datagram.index(_STATUS, rest, end) + 7],
                 datagram[state + len(_TCP_STATE)] if state > 0 else 0,
-                int.from_bytes(datagram[timeout : timeout + 4]),
+                int.from_bytes(datagram[timeout + 4 : timeout + 8])
+                if timeout > 0
+                else _OFFLOADED_S,
                 slice(offset + wire.HEADER.size, end),
             )
         offset += (length + 3) & ~3
