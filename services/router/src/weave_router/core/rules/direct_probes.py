@@ -25,8 +25,10 @@ def inward() -> list[str]:
     from_peer, purpose = "ip saddr @direct4", "this is the answer to a probe of the direct path"
     # The port is also one that the kernel gives to clients.
     probe = f"{from_peer} ip daddr @local4"
+    note = f"add @{ANSWERS} {{ ip saddr . tcp dport }}"
     return [
         reject(f"udp dport {PORT} ct state new {probe}", "icmp port-unreachable", purpose),
         reject(f"tcp dport {PORT} ct state new {probe}", "tcp reset", purpose),
-        f"tcp sport {PORT} {from_peer} add @{ANSWERS} {{ ip saddr . tcp dport }}",
+        # Only replies: the pods of a peer are in its blocks, too, and could fill the set.
+        f"tcp sport {PORT} ct direction reply {from_peer} {note}",
     ]
