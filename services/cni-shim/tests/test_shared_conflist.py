@@ -200,3 +200,33 @@ async def test_conflist_offers_only_versions_that_the_plugins_of_others_support(
     assert await chain.why_not_ready() == ""
 
     assert (offers[0], offers[-1]) == (offered, ["0.4.0", "1.0.0", "1.1.0"])
+
+
+def test_switch_back_brings_no_entry_that_was_removed_meanwhile(tmp_path):
+    old, ours = tmp_path / "10-flannel.conflist", tmp_path / "05-weave.conflist"
+    old.write_text(json.dumps({"plugins": [{"type": "flannel"}, {"type": "portmap"}, MESH]}))
+    text = render(mtu=0, chain=["portmap"])
+    conflist = SwitchedConflist(
+        tmp_path, tmp_path / "cni/state", text, lambda: None, chain=lambda: ["portmap"], begins=True
+    )
+    conflist.switch()
+    edit(ours, lambda body: body["plugins"].pop())
+    insert(ours, TUNING, 1)
+
+    conflist.switch_back()
+
+    assert json.loads(old.read_text()) == {
+        "plugins": [{"type": "flannel"}, TUNING, {"type": "portmap"}]
+    }
+
+
+@pytest.mark.parametrize("wrong", [{"name": "x"}, "text", {"type": 5}])
+def test_only_an_entry_that_no_runtime_accepts_is_removed(path, wrong, caplog):
+    publish(path)
+    insert(path, wrong)
+    insert(path, MESH)
+
+    publish(path)
+
+    assert types(path) == ["weave-net", "mesh-cni"]
+    assert "without a type" in caplog.text

@@ -146,7 +146,7 @@ class SwitchedConflist(Conflist):
         old, ours = old_network.old_configuration(self.path.parent), shared_file.read(self.path)
         found = self._predecessor()
         if old and found and found.body and ours and ours.body:
-            body = other_entries.with_missing(found.body, ours.body)
+            body = other_entries.given_back(found.body, ours.body)
             if body != found.body:
                 shared_file.update(old.path, found, body)
 

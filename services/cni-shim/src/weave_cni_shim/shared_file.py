@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import stat
 import time
 from dataclasses import dataclass
@@ -17,6 +18,8 @@ USUAL_MODE = 0o644
 # Some installers write the file in place. It is not whole in the meantime.
 _WRITING_S = 0.5
 _POLL_S = 0.02
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +58,10 @@ def read_whole(path: Path) -> Found | None:
 
 def update(path: Path, found: Found, body: Body) -> None:
     """Writes only if the meaning differs, because others answer each write. Raises OSError."""
-    if body != found.body or found.mode != found.safe_mode:
+    is_invalid = json.loads(found.content) != found.body
+    if is_invalid:
+        log.warning("left out an entry without a type", extra={"file": str(path)})
+    if is_invalid or body != found.body or found.mode != found.safe_mode:
         replace_file(path, (json.dumps(body, indent=2) + "\n").encode(), found.safe_mode)
 
 

@@ -22,15 +22,16 @@ _OWN_KEYS = ("disableCheck",)
 
 
 def parse(content: bytes) -> dict[str, Any] | None:
-    """A conflist whose entries all have a type. None for any other content."""
+    """A conflist, or None. Entries without a type are left out: a runtime would refuse the file."""
     try:
         body: dict[str, Any] = json.loads(content)
-        is_list = isinstance(body["plugins"], list)
-        return (
-            body if is_list and all(isinstance(p["type"], str) for p in body["plugins"]) else None
-        )
+        entries = body["plugins"]
     except (ValueError, LookupError, TypeError, RecursionError):
         return None
+    if not isinstance(entries, list):
+        return None
+    valid = [e for e in entries if isinstance(e, dict) and isinstance(e.get("type"), str)]
+    return body | {"plugins": valid}
 
 
 def of_others(body: Body) -> list[Body]:
@@ -67,11 +68,11 @@ def with_those_of(present: Body, wanted: Body, *, with_keys: bool) -> dict[str, 
     }
 
 
-def with_missing(old: Body, ours: Body) -> dict[str, Any]:
-    """The conflist of an old network, with the entries of others that only ours has."""
-    known = {_role(entry) for entry in old["plugins"]}
-    missing = [entry for entry in of_others(ours) if _role(entry) not in known]
-    return {**old, "plugins": [*old["plugins"], *missing]}
+def given_back(old: Body, ours: Body) -> dict[str, Any]:
+    """The conflist of an old network, with the entries of others as ours has them now."""
+    others = of_others(old)
+    bare = {**old, "plugins": [entry for entry in old["plugins"] if entry not in others]}
+    return {**old, "plugins": with_those_of(ours, bare, with_keys=False)["plugins"]}
 
 
 def _role(entry: Body) -> str:
