@@ -9,9 +9,10 @@ from weave_gossip import state
 from weave_gossip.config import Config
 from weave_gossip.errors import StartError
 from weave_gossip.kubernetes import origin
+from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.identity import NAMESPACE, Identity
 from weave_gossip.machine import Machine
-from weave_kubernetes.survey import NODES
+from weave_kubernetes.survey import NODES, prefixes
 from weave_kubernetes.testing.api_server import node
 from weave_runtime.store import open_store
 from weave_runtime.testing.waiting import eventually
@@ -42,9 +43,9 @@ async def store(tmp_path, monkeypatch):
 def settle(server, store, tmp_path):
     (account := tmp_path / "mounted").mkdir()
 
-    def run(has_pods=lambda: False, ca="one"):
+    def run(has_pods=lambda: False, ca="one", **options):
         (account / "ca.crt").write_text(ca)
-        config = Config(kube_node="n1", state_dir=tmp_path / "state")
+        config = Config(kube_node="n1", state_dir=tmp_path / "state", **options)
         judge = origin.Origin(
             server.client(), store, config, HERE, has_pods=has_pods, account_dir=account
         )
@@ -112,7 +113,7 @@ async def test_machine_with_pods_of_this_cluster_stays_itself(server, store, set
 async def test_start_waits_for_the_end_of_the_pods_of_another_cluster(
     server, store, settle, caplog
 ):
-    await cluster(server, "other")
+    await cluster(server, "other", n1="x")
     pods = ["old"]
     start = asyncio.create_task(settle(lambda: bool(pods)))
     await eventually(lambda: "still run" in caplog.text)
@@ -148,3 +149,26 @@ async def test_late_answer_of_another_cluster_is_not_stored(server, store):
         await Identity(server.client(), store).start(30)
 
     assert (await store.load())["cluster-uid"] == b"ours"
+
+
+async def test_node_with_pods_corrects_a_uid_that_a_former_release_has_left(server, store, settle):
+    await cluster(server, "present")
+
+    await settle(lambda: True)
+
+    assert not await is_new(store)
+    assert (await store.load())["cluster-uid"] == b"present"
+
+
+@pytest.mark.parametrize(("n1", "expected"), [("uid-n1", False), ("registered-again", True)])
+async def test_record_of_another_range_counts_only_against_a_new_node(
+    server, store, settle, monkeypatch, n1, expected
+):
+    monkeypatch.setattr(origin, "used_ranges", lambda _: prefixes("10.42.0.0/16"))
+    await cluster(server, n1=n1)
+    book = ConfigMapCoordination(server.client(), "kube-system", "weave-net")
+    await book.compare_and_swap("ranges", 0, b"10.244.0.0/16")
+
+    await settle(range_from_cluster=True, coordination="configmap:kube-system/weave-net")
+
+    assert await is_new(store) is expected

@@ -110,17 +110,25 @@ class Origin:
     async def _ask(self, stored: Loaded, entries: Mapping[str, bytes], *, is_idle: bool) -> str:
         was = entries.get(identity.KEY, b"").decode(errors="replace")
         now = await self._uid(identity.NAMESPACE)
-        if was and now and was != now:
-            return f"{_OTHER_CLUSTER}, whose namespace kube-system has the UID {was}"
-        if not is_idle:
+        is_other = bool(was and now) and was != now
+        if not (is_idle or is_other):
             return ""
         nodes, own = stored_uids(entries), self._config.kube_node
-        if own in nodes and await self._uid(f"{NODES}/{own}") not in ("", nodes[own]):
+        own_uid = await self._uid(f"{NODES}/{own}")
+        is_same_node = nodes.get(own) == own_uid
+        if is_other and is_same_node and not is_idle:
+            # An earlier release has run here in the meantime, which does not update the key.
+            await self._store.commit({identity.KEY: now.encode()})
+            return ""
+        if is_other:
+            return f"{_OTHER_CLUSTER}, whose namespace kube-system has the UID {was}"
+        if own in nodes and own_uid and not is_same_node:
             if self._machine and self._machine.has_other_adapters(state.machine_of(entries)):
                 return "was copied from another machine with the same Node name"
             if not (was and now) and not await self._has_one_of(nodes):
                 return f"{_OTHER_CLUSTER}: none of its Nodes exists here"
-        return await self._why_other_range(stored)
+        # Each node can write the record, so it does not count against the UIDs.
+        return "" if now and is_same_node else await self._why_other_range(stored)
 
     async def _has_one_of(self, nodes: Mapping[str, str]) -> bool:
         for name, uid in list(nodes.items())[:_WITNESSES]:
@@ -129,7 +137,7 @@ class Origin:
         return False
 
     async def _why_other_range(self, stored: Loaded) -> str:
-        """weave-net may have been installed again while this machine was off."""
+        """weave-net may have been installed again while this machine was no Node."""
         config, used = self._config, used_ranges(stored)
         scheme, _, path = config.coordination.partition(":")
         if (
