@@ -103,3 +103,16 @@ def test_nodes_grow_while_the_first_node_is_off():
     assert max(shares) <= 65536 * 3 // 8
     assert sorted(shares)[:2] == [32, 32]
     assert not twins(world)
+
+
+def test_second_node_has_addresses_for_200_replacements_soon():
+    world = cluster(DUAL[0], 1)
+    world.add(2, Observer())
+    assert start_pods(world, 2, 1)
+
+    world.run(120.0)
+    dead(world, 1)
+
+    assert sum(blocks_of(world, 2)) > 200 * 32
+    world.add(3, Observer())
+    assert start_pods(world, 3, 30)

@@ -15,6 +15,8 @@ from weave_model.prefix import Prefix
 
 # Nodes of an autoscaler often go sooner, and would take the block with them.
 STAYED_S = 600.0
+# The first quarter cannot wait so long: no other peer has any reserve.
+FIRST_S = 60.0
 # In a smaller subnet, ordinary grants already are a large part.
 _SMALLEST_SUBNET = 1024
 
@@ -41,13 +43,15 @@ class Spreading:
     def choose(self, owned: Mapping[PeerName, int], now: float) -> PeerName | None:
         """`owned` has the number of addresses of each peer that may get a block."""
         self._since = {peer: self._since.get(peer, now) for peer in self._peers.reachable}
-        self.deadline = now + STAYED_S / 2 if self._since else None
-        if not self._has_plenty(self._space.free_count()):
+        free = self._space.free_count()
+        stayed_s = FIRST_S if free > self._subnet.size - self.size // 2 else STAYED_S
+        self.deadline = now + stayed_s / 2 if self._since else None
+        if not self._has_plenty(free):
             self.deadline, self._since = None, {}
         stayed = [
             (since, peer)
             for peer, since in self._since.items()
-            if now - since >= STAYED_S and 0 < owned.get(peer, 0) < self.size // 2
+            if now - since >= stayed_s and 0 < owned.get(peer, 0) < self.size // 2
         ]
         has_plenty = self._has_plenty(self._space.usable_count(self._subnet))
         return min(stayed)[1] if stayed and has_plenty else None
