@@ -281,3 +281,20 @@ def test_network_is_tested_in_both_directions(monkeypatch, capsys, own, faults, 
 
     assert words in "".join(capsys.readouterr())
     assert status == ("passed" not in words)
+
+
+@pytest.mark.parametrize(("kind", "status"), [("ReplicaSet", 1), ("Job", 0)])
+def test_switch_stops_if_a_controller_cannot_create_its_pod_again(capsys, kind, status):
+    cluster = Cluster(pod("web", "a", kind=kind), pod("db", "b"))
+    evict = cluster.evict
+
+    def evict_for_good(uid):
+        evict(uid)
+        cluster.pods[:] = [each for each in cluster.pods if each["metadata"]["name"] != "web"]
+
+    cluster.evict = evict_for_good
+
+    assert cluster.switch("--all") == status
+
+    assert ("evict db" in cluster.events) is not bool(status)
+    assert ("shop/ReplicaSet/web has 0 of 1 pods" in capsys.readouterr().err) is bool(status)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from weave_cli.migration.objects import is_ready, names
 from weave_kubernetes.answers import Object
@@ -33,22 +34,40 @@ def refusals(pods: Sequence[Object], *, force: bool, deletes_data: bool) -> Iter
         )
 
 
-def allowances(evicted: Sequence[Object], pods: Iterable[Object]) -> dict[str, int]:
-    """For each controller of the evicted pods, how many of its `pods` are not ready before."""
-    counts = Counter(map(_owner, filter(_is_unready, pods)))
-    return {owner: counts[owner] for owner in map(_owner, evicted) if owner}
+class Before(NamedTuple):
+    """The pods of a controller before the evictions."""
+
+    pods: int
+    unready: int
 
 
-def namespaces(allowed: Mapping[str, int]) -> list[str]:
+def allowances(evicted: Sequence[Object], pods: Sequence[Object]) -> dict[str, Before]:
+    """For each controller of the evicted pods, how many of `pods` it has before."""
+    living, unready = (Counter(map(_owner, filter(each, pods))) for each in (_lives, _is_unready))
+    return {owner: Before(living[owner], unready[owner]) for owner in map(_owner, evicted) if owner}
+
+
+def namespaces(allowed: Mapping[str, Before]) -> list[str]:
     """Those of the controllers."""
     return sorted({owner.partition("/")[0] for owner in allowed})
 
 
-def lagging(allowed: Mapping[str, int], pods: Iterable[Object]) -> list[Object]:
+def lagging(allowed: Mapping[str, Before], pods: Iterable[Object]) -> list[Object]:
     """The pods that are not ready, of controllers that have more of them than before."""
     unready = [pod for pod in pods if _owner(pod) in allowed and _is_unready(pod)]
     counts = Counter(map(_owner, unready))
-    return [pod for pod in unready if counts[_owner(pod)] > allowed[_owner(pod)]]
+    return [pod for pod in unready if counts[_owner(pod)] > allowed[_owner(pod)].unready]
+
+
+def shortfalls(allowed: Mapping[str, Before], pods: Iterable[Object]) -> list[str]:
+    """The controllers with fewer pods than before. A quota or a webhook may refuse new ones."""
+    counts = Counter(map(_owner, filter(_lives, pods)))
+    return [
+        f"{owner} has {counts[owner]} of {before.pods} pods"
+        for owner, before in allowed.items()
+        # A Job may have finished.
+        if counts[owner] < before.pods and owner.split("/")[1:2] != ["Job"]
+    ]
 
 
 def is_ending(pod: Object) -> bool:
@@ -68,9 +87,12 @@ def _is_test(pod: Object) -> bool:
     return _TEST_LABEL in pod["metadata"].get("labels", {})
 
 
+def _lives(pod: Object) -> bool:
+    return pod["status"].get("phase") not in ("Succeeded", "Failed") and not is_ending(pod)
+
+
 def _is_unready(pod: Object) -> bool:
-    has_ended = pod["status"].get("phase") in ("Succeeded", "Failed")
-    return not (has_ended or is_ending(pod) or is_ready(pod))
+    return _lives(pod) and not is_ready(pod)
 
 
 def _is_static(pod: Object) -> bool:

@@ -178,9 +178,12 @@ class Switch:
                 raise
         return True
 
-    def _lagging(self, allowed: dict[str, int], *, all_run: bool) -> str:
+    def _lagging(self, allowed: dict[str, drain.Before], *, all_run: bool) -> str:
         """Without `all_run` the node stays cordoned, so a pod may find no node."""
-        pods = [pod for pod in self._pods_of(allowed) if all_run or "nodeName" in pod["spec"]]
+        found = self._pods_of(allowed)
+        if lacking := drain.shortfalls(allowed, found):
+            return f"{', '.join(lacking[:_SOME])} (`--skip readiness` accepts that)"
+        pods = [pod for pod in found if all_run or "nodeName" in pod["spec"]]
         return names(drain.lagging(allowed, pods), _SOME)
 
     def _wait(self, what: str, obstacle: Callable[[], str]) -> None:
@@ -211,12 +214,12 @@ class Switch:
         listed = self._kubectl.run("get", "pods", "--all-namespaces", "--output=json", here)
         return Cluster([], json.loads(listed)["items"], []).pods_in(self._left)
 
-    def _pods_of(self, allowed: dict[str, int]) -> list[Object]:
+    def _pods_of(self, allowed: dict[str, drain.Before]) -> list[Object]:
         return [
             pod for ns in drain.namespaces(allowed) for pod in self._kubectl.objects("pods", ns)
         ]
 
-    def _note(self, name: str, allowed: dict[str, int] | None, **metadata: Object) -> None:
+    def _note(self, name: str, allowed: dict[str, drain.Before] | None, **metadata: Object) -> None:
         text = None if allowed is None else json.dumps(allowed)
         self._patch(name, {"metadata": {"annotations": {SWITCHING: text}, **metadata}})
 
@@ -242,9 +245,9 @@ def _has_our_cordon(node: Object) -> bool:
     )
 
 
-def _allowances(node: Object) -> dict[str, int]:
+def _allowances(node: Object) -> dict[str, drain.Before]:
     text = node["metadata"].get("annotations", {}).get(SWITCHING, "{}")
     try:
-        return {owner: int(count) for owner, count in json.loads(text).items()}
+        return {owner: drain.Before(*map(int, each)) for owner, each in json.loads(text).items()}
     except (ValueError, TypeError, AttributeError) as error:
         raise Failure(f"cannot read its annotation {SWITCHING}: remove it") from error
