@@ -77,6 +77,15 @@ async def test_an_address_carries_the_length_of_its_subnet(cluster: MakeCluster)
     assert re.fullmatch(r"10\.32\.5\.\d+/24", inside.addresses[0])
 
 
+async def test_dual_stack_gives_only_the_named_family_on_request(cluster: MakeCluster) -> None:
+    ranges = (Prefix.parse("10.32.0.0/16"), Prefix.parse("fd00:32::/64"))
+    async with cluster(1, ipalloc_range=ranges) as made:
+        ipv4 = await made.nodes[0].allocate("a", requested=["10.32.0.7/32"], only_named=True)
+        ipv6 = await made.nodes[0].allocate("b", subnets=["fd00:32::100/120"], only_named=True)
+
+    assert (ipv4.addresses, ipv6.addresses) == (["10.32.0.7/16"], ["fd00:32::101/120"])
+
+
 async def test_dual_stack_gives_one_address_per_family(cluster: MakeCluster) -> None:
     ranges = (Prefix.parse("10.32.0.0/16"), Prefix.parse("fd00:32::/64"))
     async with cluster(2, ipalloc_range=ranges) as made:

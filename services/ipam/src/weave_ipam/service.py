@@ -93,11 +93,15 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
         requested = rpc.one_per_family(
             read_all(read_host, request.requested, "requested"), "requested addresses"
         )
+        if request.only_named and not (subnets or requested):
+            raise Invalid("only_named needs a subnet or a requested address")
         started = self._clock()
         limit_s = time_left(context, LIMIT_S)
         owner = await self._node.owner(limit_s)
         outcome, existed = await owner.allocate(
-            lambda id_, now: owner.allocator.allocate(id_, key, workload, subnets, requested, now),
+            lambda id_, now: owner.allocator.allocate(
+                id_, key, workload, subnets, requested, now, only_named=request.only_named
+            ),
             key,
             timeout_s=limit_s - (self._clock() - started),
             until_boot=request.until_boot,

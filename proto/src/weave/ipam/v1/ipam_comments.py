@@ -15,6 +15,7 @@ COMMENTS = {
     (4, 0, 2, 2): ' Allocate inside these subnets ("10.32.4.0/24"), at most one per family. Empty: anywhere in the\n default subnet.\n',
     (4, 0, 2, 3): ' Exactly these addresses ("10.32.4.2/32"), at most one per family.\n',
     (4, 0, 2, 4): ' The addresses are not used after the next boot of the node, like those of pods. So ipam does not\n wait for the disk. A power cut may release them.\n',
+    (4, 0, 2, 5): ' Allocate only in the families that `subnets` or `requested` name.\n',
     (4, 1, 2, 0): ' One per family, IPv4 first. The prefix length is that of the subnet: "10.32.4.2/24".\n',
     (4, 1, 2, 1): ' Grows with each new allocation on this node. It puts ADD and DEL of one key in order.\n',
     (4, 1, 2, 2): ' The key had addresses before this call. After a boot of the node they get a new generation.\n',

@@ -31,10 +31,13 @@ class AllocateRequest(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     REQUESTED_FIELD_NUMBER: _builtins.int
     UNTIL_BOOT_FIELD_NUMBER: _builtins.int
+    ONLY_NAMED_FIELD_NUMBER: _builtins.int
     until_boot: _builtins.bool
     """The addresses are not used after the next boot of the node, like those of pods. So ipam does not
     wait for the disk. A power cut may release them.
     """
+    only_named: _builtins.bool
+    """Allocate only in the families that `subnets` or `requested` name."""
     @_builtins.property
     def key(self) -> _types_pb2.AttachmentKey: ...
     @_builtins.property
@@ -57,10 +60,11 @@ class AllocateRequest(_message.Message):
         subnets: _abc.Iterable[_builtins.str] | None = ...,
         requested: _abc.Iterable[_builtins.str] | None = ...,
         until_boot: _builtins.bool = ...,
+        only_named: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "requested", b"requested", "subnets", b"subnets", "until_boot", b"until_boot", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "only_named", b"only_named", "requested", b"requested", "subnets", b"subnets", "until_boot", b"until_boot", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -79,8 +79,10 @@ class Allocator:
         subnets: tuple[Prefix, ...],
         requested: tuple[Prefix, ...],
         now: float,
+        *,
+        only_named: bool = False,
     ) -> None:
-        """Allocates one address of each family.
+        """Allocates one address of each family, or with `only_named` of each that is named.
 
         The address is from the family's prefix in `subnets`, or exactly the one in `requested`.
         Both may have at most one entry for each family. Idempotent: a repeated request for `key`
@@ -94,7 +96,7 @@ class Allocator:
         except Invalid as error:
             self._effects.append(Answer(request, error))
             return
-        self._queue.submit(AllocateRequest(request, key, workload, within, exactly))
+        self._queue.submit(AllocateRequest(request, key, workload, within, exactly, only_named))
 
     def claim(
         self,

@@ -19,6 +19,11 @@ class AllocateRequest:
     workload: Workload
     subnets: Mapping[Family, Prefix]
     requested: Mapping[Family, Prefix]
+    only_named: bool = False
+
+    def asks_for(self, family: Family) -> bool:
+        """Whether the request needs an address of this family."""
+        return not self.only_named or family in self.subnets or family in self.requested
 
     @property
     def named(self) -> tuple[Prefix, ...]:

@@ -174,7 +174,7 @@ class RequestQueue:
 
     def _subnets_of_new(self, wanted: AllocateRequest | ClaimRequest) -> tuple[Prefix, ...] | None:
         """Returns the subnets of a request for any new address. None: it is another request."""
-        if isinstance(wanted, ClaimRequest) or wanted.requested:
+        if isinstance(wanted, ClaimRequest) or wanted.requested or wanted.only_named:
             return None
         return tuple(wanted.subnets.values()) if self.ledger.get(wanted.key) is None else None
 
@@ -204,7 +204,7 @@ class RequestQueue:
         missing = [
             pool
             for pool in self._pools.values()
-            if held_already(wanted, pool.options, kept) is None
+            if wanted.asks_for(pool.family) and held_already(wanted, pool.options, kept) is None
         ]
         if missing or (allocation is not None and self.ledger.is_old(allocation)):
             self._check_open()
