@@ -26,9 +26,9 @@ print(answer.rcode().name, *sorted(str(each) for rrset in answer.answer for each
 
 
 @contextlib.contextmanager
-def plain_hosts(name):
+def plain_hosts(name, **more):
     """Two hosts with encryption and both families, closed as after `weave launch`."""
-    variables = {**DUAL_STACK, "WEAVE_PUBLISHED_ONLY": "true"}
+    variables = {**DUAL_STACK, "WEAVE_PUBLISHED_ONLY": "true", **more}
     with encrypted_lab.unstarted_lab(name, "a-long-secret-for-plain-hosts", 2, variables) as lab:
         for node in lab.nodes():
             isolate(node)

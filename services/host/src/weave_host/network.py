@@ -48,11 +48,20 @@ class Network:
             raise NotReady(f"ipam: {status.reason}")
         return list(status.families)
 
-    async def allocate(self, key: AttachmentKey, wanted: Sequence[str]) -> router_pb2.Attachment:
-        """Allocates one address of each family, and among them those that are `wanted`."""
+    async def allocate(
+        self, key: AttachmentKey, wanted: Sequence[str], subnets: Sequence[str] = ()
+    ) -> router_pb2.Attachment:
+        """Allocates one address in each of the `subnets`, and among them those that are `wanted`.
+        Without subnets it allocates one of each family."""
         # ipam skips the quarantine if the same workload requests an address again.
         workload, requested = Workload(name=key.network), list(map(single, wanted))
-        request = ipam_pb2.AllocateRequest(key=key, workload=workload, requested=requested)
+        request = ipam_pb2.AllocateRequest(
+            key=key,
+            workload=workload,
+            requested=requested,
+            subnets=subnets,
+            only_named=bool(subnets),
+        )
         try:
             if requested:
                 await self._obtain(request)
@@ -62,6 +71,17 @@ class Network:
                 await self._call("ipam", "Release", ipam_pb2.ReleaseRequest(key=key), _FIRST_TRY_S)
             raise
         addresses = map(single, got.addresses)
+        return router_pb2.Attachment(key=key, addresses=addresses, generation=got.generation)
+
+    async def merge(
+        self, parts: Sequence[AttachmentKey], key: AttachmentKey, addresses: Sequence[str]
+    ) -> router_pb2.Attachment:
+        """Moves the addresses of some allocations to one. Their quarantine keeps them meanwhile."""
+        for each in parts:
+            await self._call("ipam", "Release", ipam_pb2.ReleaseRequest(key=each))
+        workload = Workload(name=key.network)
+        claim = ipam_pb2.ClaimRequest(key=key, workload=workload, addresses=addresses)
+        got = await self._call("ipam", "Claim", claim)
         return router_pb2.Attachment(key=key, addresses=addresses, generation=got.generation)
 
     async def allocations(self) -> list[ipam_pb2.Allocation]:

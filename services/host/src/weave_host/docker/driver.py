@@ -3,6 +3,10 @@
 No call names the container, and its namespace may not exist yet. So an attachment gets a random
 id, and the router creates its interface in a temporary namespace. From there it moves to the host,
 where Docker takes it. Docker sets its routes.
+
+dockerd keeps the capabilities of the first plugin `weavemesh` that it met, maybe Weave Net's.
+Then nothing shows which requests for addresses belong together. So each address is allocated alone,
+and CreateEndpoint merges them.
 """
 
 from __future__ import annotations
@@ -14,8 +18,6 @@ from pathlib import Path
 from typing import Any
 
 from weave.host.v1.state_pb2 import Container, Port
-from weave.ipam.v1.ipam_pb2 import Allocation
-from weave.router.v1.router_pb2 import Attachment
 from weave.types.v1.types_pb2 import AttachmentKey
 from weave_host import plugin_server, programs
 from weave_host.collector import Collector, parked_name
@@ -31,6 +33,9 @@ _NAMESPACES = Path("/run/netns")
 _LABEL = "com.docker.network."
 _PROTOCOLS = {6: "tcp", 17: "udp"}
 _NEXT_HOP, _CONNECTED = 0, 1
+# Ours, and the one that dockerd may remember from Weave Net.
+_SPACES = NAME, "weavelocal"
+_NO_FIXED_ADDRESSES = "--gateway and --aux-address are not supported"
 
 
 class Driver:
@@ -48,7 +53,7 @@ class Driver:
         spaces = {"LocalDefaultAddressSpace": NAME, "GlobalDefaultAddressSpace": NAME}
         calls: plugin_server.Calls = {
             "Plugin.Activate": {"Implements": ["NetworkDriver", "IpamDriver"]},
-            # Only the MAC address shows which calls belong to one interface.
+            # After a rollback, the former driver needs it.
             "IpamDriver.GetCapabilities": {"RequiresMACAddress": True},
             "IpamDriver.GetDefaultAddressSpaces": spaces,
             "IpamDriver.RequestPool": self._request_pool,
@@ -78,31 +83,26 @@ class Driver:
 
     async def _create_network(self, asked: Json) -> None:
         pools = [*(asked.get("IPv4Data") or ()), *(asked.get("IPv6Data") or ())]
-        if any(pool["AddressSpace"] != NAME for pool in pools):
+        if any(pool["AddressSpace"] not in _SPACES for pool in pools):
             raise Invalid(f"use the network `{NAME}`, or --ipam-driver {DRIVER}")
+        if any(pool.get("AuxAddresses") for pool in pools):
+            raise Invalid(_NO_FIXED_ADDRESSES)
         if _option(asked, "internal"):
             raise Invalid("--internal is not supported: the containers would reach the outside")
 
     async def _request_address(self, asked: Json) -> Json:
         version = family(asked["PoolID"])
         wanted = [single(asked["Address"])] if asked.get("Address") else []
-        if not (mac := _option(asked, "endpoint.macaddress")):
+        if (asked.get("Options") or {}).get("RequestAddressType") == f"{_LABEL}gateway":
             if wanted != [single(GATEWAYS[version])]:
-                raise Invalid("--gateway and --aux-address are not supported")
+                raise Invalid(_NO_FIXED_ADDRESSES)
             return {"Address": wanted[0]}
         if wanted:
             await self._collector.collect(wanted)
-        # Docker asks for IPv4 first, and ipam has allocated both families then.
-        earlier = await self._unattached(mac) if version == 6 else []
-        addresses = list(earlier[0].addresses) if earlier else []
-        if not earlier or not set(wanted) <= set(addresses):
-            if earlier:
-                await self._network.remove(earlier[0].key)
-                wanted += [each for each in addresses if family(each) == 4]
-            key = _key(secrets.token_hex(8) + mac.replace(":", ""))
-            self._collector.protect(key)
-            addresses = list((await self._network.allocate(key, wanted)).addresses)
-        return {"Address": {family(each): each for each in addresses}[version]}
+        own = {each.family: each for each in await self._network.families()}[version]
+        subnet = own.universe if wanted else own.default_subnet
+        allocated = await self._network.allocate(self._new_key(), wanted, [subnet])
+        return {"Address": allocated.addresses[0]}
 
     async def _release_address(self, asked: Json) -> None:
         address = single(asked["Address"])
@@ -111,32 +111,25 @@ class Driver:
                 self._collector.give_up(allocation.key)
                 await self._collector.collect([address])
 
-    async def _create_endpoint(self, asked: Json) -> None:
+    async def _create_endpoint(self, asked: Json) -> Json:
         interface = asked["Interface"]
-        mac = interface["MacAddress"]
         addresses = [single(a) for a in map(interface.get, ("Address", "AddressIPv6")) if a]
-        found = [a for a in await self._unattached(mac) if set(addresses) <= set(a.addresses)]
-        if not found:
-            raise Absent(f"{' '.join(addresses)} is not allocated: start the container again")
-        key = found[0].key
+        parts, key = await self._holders(addresses), self._new_key()
+        attachment = await self._network.merge(parts, key, addresses)
         namespace = f"{DOCKER}-{key.container_id}"
-        attachment = Attachment(
-            key=key,
-            generation=found[0].generation,
-            addresses=addresses,
-            mac=mac,
-            no_routes=True,
-            netns_path=str(_NAMESPACES / namespace),
-        )
+        attachment.mac, attachment.no_routes = interface.get("MacAddress") or "", True
+        attachment.netns_path = str(_NAMESPACES / namespace)
         await programs.run("ip", "netns", "add", namespace)
         try:
-            await self._network.attach(attachment)
+            mac = await self._network.attach(attachment)
             to_host = ("netns", str(os.getpid()), "name", parked_name(key))
             await programs.run("ip", "-n", namespace, "link", "set", key.interface, *to_host)
         finally:
             await programs.run("ip", "netns", "delete", namespace)
         self._containers.details[text_of(key)] = Container(endpoint=asked["EndpointID"])
         await self._containers.refresh()
+        # Docker refuses an answer that repeats its own choice.
+        return {} if attachment.mac else {"Interface": {"MacAddress": mac}}
 
     async def _delete_endpoint(self, asked: Json) -> None:
         with contextlib.suppress(Absent):
@@ -168,14 +161,23 @@ class Driver:
         with contextlib.suppress(Absent):
             await self._containers.publish(text_of(self._key_of(asked)), ())
 
-    async def _unattached(self, mac: str) -> list[Allocation]:
+    def _new_key(self) -> AttachmentKey:
+        key = _key(secrets.token_hex(14))
+        self._collector.protect(key)
+        return key
+
+    async def _holders(self, addresses: list[str]) -> list[AttachmentKey]:
+        """The allocations from RequestAddress that have these addresses. Raises Absent."""
         attached = await self._network.attachments()
-        return [
-            each
+        holders = {
+            address: each.key
             for each in await self._network.allocations()
-            if each.key.container_id.endswith(mac.replace(":", ""))
-            and text_of(each.key) not in attached
-        ]
+            if each.key.network == DOCKER and text_of(each.key) not in attached
+            for address in each.addresses
+        }
+        if missing := [each for each in addresses if each not in holders]:
+            raise Absent(f"{' '.join(missing)} is not allocated: start the container again")
+        return [holders[each] for each in addresses]
 
     def _key_of(self, asked: Json) -> AttachmentKey:
         for key, details in self._containers.details.items():
