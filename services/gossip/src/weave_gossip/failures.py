@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from weave_gossip.core.messages import Refusal, RefusalCode
+from weave_gossip.core.messages import MISMATCHES, Refusal, RefusalCode
 from weave_model.peer import PeerName
 
 # Long enough for an operator to look at both sides.
@@ -32,6 +32,7 @@ class RefusedInbound:
     address: str
     reason: str
     at: float
+    settings_differ: bool = False
 
 
 class Failures:
@@ -50,7 +51,8 @@ class Failures:
         if refusal.code in _UNREMARKABLE:
             return False
         self._refused.pop(host, None)
-        self._refused[host] = RefusedInbound(address, reason, self._clock())
+        differ = refusal.code in MISMATCHES
+        self._refused[host] = RefusedInbound(address, reason, self._clock(), differ)
         if len(self._refused) > MAX_REFUSED:
             del self._refused[next(iter(self._refused))]
         return True

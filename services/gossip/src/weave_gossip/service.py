@@ -183,6 +183,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
                 address=refused.address,
                 state=gossip_pb2.CONNECTION_STATE_FAILED,
                 last_error=refused.reason,
+                settings_differ=refused.settings_differ,
             )
             for refused in failures.refused_inbound()
         ]

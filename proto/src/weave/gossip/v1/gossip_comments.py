@@ -40,6 +40,7 @@ COMMENTS = {
     (4, 27, 2, 6): ' Why the last try failed. For an established link: why the last link ended, if that was within\n the last ten minutes. Otherwise empty.\n',
     (4, 27, 2, 7): ' Unix seconds of the next try. 0: none is planned. Negative: none until the next Connect.\n',
     (4, 27, 2, 8): ' The same as RFC 3339 text, or empty.\n',
+    (4, 27, 2, 10): ' The last try was refused because the two sides do not fit: by secret, range, cluster, protocol\n or peer name. An operator must change one of them.\n',
     (4, 28, 3, 0, 2, 6): ' As in Peer.\n',
     (4, 28, 3, 1, 2, 7): ' The same as RFC 3339 text, or empty.\n',
     (4, 28, 2, 16): ' As in Peer.\n',

@@ -769,6 +769,7 @@ class Connection(_message.Message):
     NEXT_TRY_UNIX_S_FIELD_NUMBER: _builtins.int
     NEXT_TRY_FIELD_NUMBER: _builtins.int
     RTT_S_FIELD_NUMBER: _builtins.int
+    SETTINGS_DIFFER_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """"10.0.0.2:6783"."""
     outbound: _builtins.bool
@@ -786,6 +787,10 @@ class Connection(_message.Message):
     next_try: _builtins.str
     """The same as RFC 3339 text, or empty."""
     rtt_s: _builtins.float
+    settings_differ: _builtins.bool
+    """The last try was refused because the two sides do not fit: by secret, range, cluster, protocol
+    or peer name. An operator must change one of them.
+    """
     def __init__(
         self,
         *,
@@ -799,10 +804,11 @@ class Connection(_message.Message):
         next_try_unix_s: _builtins.float = ...,
         next_try: _builtins.str = ...,
         rtt_s: _builtins.float = ...,
+        settings_differ: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "encrypted", b"encrypted", "last_error", b"last_error", "next_try", b"next_try", "next_try_unix_s", b"next_try_unix_s", "nickname", b"nickname", "outbound", b"outbound", "peer", b"peer", "rtt_s", b"rtt_s", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "encrypted", b"encrypted", "last_error", b"last_error", "next_try", b"next_try", "next_try_unix_s", b"next_try_unix_s", "nickname", b"nickname", "outbound", b"outbound", "peer", b"peer", "rtt_s", b"rtt_s", "settings_differ", b"settings_differ", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -119,6 +119,7 @@ def connection_to_proto(
         next_try_unix_s=next_try,
         next_try=write_time(next_try),
         rtt_s=connection.rtt_s or 0.0,
+        settings_differ=connection.settings_differ,
     )
 
 

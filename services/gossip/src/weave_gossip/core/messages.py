@@ -39,6 +39,18 @@ class RefusalCode(IntEnum):
 
 # A retry cannot help until an operator changes something.
 PERMANENT_REFUSALS = frozenset({RefusalCode.SELF, RefusalCode.NAME_COLLISION})
+# The settings of the two sides do not fit.
+MISMATCHES = frozenset(
+    {
+        RefusalCode.PROTOCOL,
+        RefusalCode.CLUSTER,
+        RefusalCode.SECRET_WRONG,
+        RefusalCode.SECRET_MISSING,
+        RefusalCode.SECRET_UNWANTED,
+        RefusalCode.NAME_COLLISION,
+        RefusalCode.UNIVERSE,
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)

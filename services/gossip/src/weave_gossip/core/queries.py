@@ -159,5 +159,6 @@ class Queries:
             peer=peer,
             nickname="" if peer is None else self._directory.nickname(peer),
             last_error=error,
+            settings_differ=target.settings_differ,
             next_try=self._clock.outside(target.next_try) if planned else None,
         )

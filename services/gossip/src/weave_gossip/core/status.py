@@ -59,6 +59,8 @@ class Connection:
     next_try: float | None = None
     # Round trip of the last ping. None before the first pong.
     rtt_s: float | None = None
+    # The last dial was refused, because the settings of the two sides do not fit.
+    settings_differ: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -135,8 +135,8 @@ def _check_universes(own: Hello, theirs: Hello) -> Refusal | None:
                 continue
             if (":" in mine) == (":" in other) and mine != other:
                 reason = (
-                    f"{theirs.name}({theirs.nickname}) shares out {other}, "
-                    f"{own.name}({own.nickname}) {mine}"
+                    f"another address range: {theirs.name}({theirs.nickname}) has {other}, "
+                    f"{own.name}({own.nickname}) has {mine}"
                 )
                 return Refusal(RefusalCode.UNIVERSE, reason)
     return None

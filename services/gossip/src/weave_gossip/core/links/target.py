@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from random import Random
 
-from weave_gossip.core.messages import PERMANENT_REFUSALS, Refusal
+from weave_gossip.core.messages import MISMATCHES, PERMANENT_REFUSALS, Refusal
 from weave_model.peer import PeerName
 
 # The back-off of Weave Net, which users know.
@@ -34,6 +34,7 @@ class Target:
         "last_error",
         "next_try",
         "peer",
+        "settings_differ",
     )
 
     def __init__(self, address: str, first_try: float) -> None:
@@ -44,6 +45,7 @@ class Target:
         # The peer that answered there.
         self.peer: PeerName | None = None
         self.last_error = ""
+        self.settings_differ = False
         # When the last refusal came that no retry can change.
         self._given_up = NEVER
 
@@ -67,11 +69,13 @@ class Target:
         self.is_dialling = False
         self.peer = peer
         self.last_error = ""
+        self.settings_differ = False
 
     def fail(self, refusal: Refusal, now: float, rng: Random) -> None:
         """The dial made no link."""
         self.is_dialling = False
         self.last_error = refusal.reason
+        self.settings_differ = refusal.code in MISMATCHES
         if refusal.code in PERMANENT_REFUSALS:
             self.next_try = NEVER
             self._given_up = now
