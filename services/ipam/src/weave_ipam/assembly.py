@@ -29,6 +29,7 @@ from weave_ipam.driver import Owner
 from weave_ipam.effect_runner import EffectRunner
 from weave_ipam.errors import NameChanged, RangeUnfit, Starting
 from weave_ipam.gossip_client import GossipClient, Identity
+from weave_ipam.leavers import Leavers
 from weave_ipam.mesh_inputs import TOPICS, MeshInputs, seen_documents
 from weave_ipam.range_change import accepted, pod_addresses
 from weave_ipam.router_client import RouterClient
@@ -243,6 +244,8 @@ class Node:
         )
         departures = Departures(owner, lambda: inputs.peers, unmet.departed, random.Random())
         self._supervisor.start("departures", departures.run())
+        leavers = Leavers(allocator.has_left, lambda: inputs.peers, self._gossip.remove_peer)
+        self._supervisor.start("leavers", leavers.run())
 
         def reserve(found: cluster_ranges.ClusterRanges) -> None:
             owner.post(lambda now: allocator.reserve(found.services, now))

@@ -32,7 +32,7 @@ from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_model.ring import RingView
+from weave_model.ring import Ended, RingView
 
 
 class Allocator:
@@ -48,7 +48,7 @@ class Allocator:
         self._peers, self._pools, self._queue = parts.peers, parts.pools, parts.queue
         self._allocations = parts.allocations
         self._takeovers = parts.takeovers
-        self._leaving = parts.leaving
+        self._leaving, self._lives = parts.leaving, parts.lives
         is_new = state.name != options.name
         self._progress = Progress(parts, self._clock, self._effects, options=options, is_new=is_new)
         self.gossip = GossipInputs(parts, self._progress, self._effects)
@@ -247,6 +247,20 @@ class Allocator:
         """Returns the peer with this nickname, or else the peer name that `text` spells. None: it
         is neither."""
         return self._peers.resolve(text)
+
+    def has_left(self, peer: PeerName) -> bool:
+        """Returns whether a peer has handed over all its blocks, and has ended its own life."""
+        held = (pool.ring.replicas.documents.get(peer) for pool in self._pools.values())
+        documents = [each for each in held if each is not None]
+        return (
+            bool(documents)
+            and self._lives.is_removed(peer)
+            and all(
+                not (each.blocks or each.grants or each.claim)
+                and Ended(peer, self._lives.before(peer)) in each.ended
+                for each in documents
+            )
+        )
 
     def ring(self, family: Family) -> RingView | None:
         """Returns the ring of a family. None: it has no ring yet, or no range is configured."""
