@@ -32,6 +32,8 @@ class Footprint:
     @classmethod
     def parse(cls, text: str) -> Footprint:
         """The footprint for a value of the variable. An empty one gives the default."""
+        # As with all variables, the value may come from a file.
+        text = text.rstrip("\r\n")
         if text and not (text.isascii() and text.isdigit()):
             raise ValueError(f"{text!r} is not a port: {_ADVICE}")
         return cls(int(text or DEFAULT_PORT))
