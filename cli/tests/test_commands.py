@@ -34,8 +34,8 @@ def test_forget_sends_the_targets(node: FakeNode, weave: Weave) -> None:
     done = weave("forget", "10.99.0.7")
 
     assert (done.status, done.out) == (0, "")
-    [(_, rpc, request)] = node.requests
-    assert (rpc, list(request.targets)) == ("Forget", ["10.99.0.7"])
+    [request] = [request for _, rpc, request in node.requests if rpc == "Forget"]
+    assert list(request.targets) == ["10.99.0.7"]
 
 
 def test_refused_target_gives_one_line(node: FakeNode, weave: Weave) -> None:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.plain_host.hosts import SECRET, connect, hosts
+from weave_lab import engines
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -45,6 +46,49 @@ def test_refused_launch_changes_nothing():
         assert "the chart" in host.refused(launch)
         host.sh(f"install -D /dev/null {wanted}/weave-net@router.service")
         assert "disable --now weave-net@router.service" in host.refused(launch)
+
+
+@pytest.mark.nightly
+def test_old_libnftables_is_refused():
+    folder = engines._fetch("unpack-debian-packages", "bullseye", "libnftables1")
+    with hosts("t-oldnft", 1) as (host,):
+        before = host.sh(STATE)
+        launch = f"LD_LIBRARY_PATH=$(echo {folder}/usr/lib/*-linux-gnu) weave launch --foreground"
+
+        assert "needs 1.0.2 or later" in host.refused(launch)
+        assert host.sh(STATE) == before
+
+
+@pytest.mark.nightly
+def test_launch_reports_refusals_and_a_reset_host_leaves():
+    with hosts("t-unfit") as (one, other):
+        one.launch('--password "$SECRET"')
+        one.wait_for()
+        one.sh("weave prime")
+        right = f'{one.address} --password "$SECRET"'
+        for words, reason in (
+            (f'{one.address} --password "other $SECRET"', "wrong secret"),
+            (f"{right} --ipalloc-range 10.2.0.0/16", "another address range"),
+        ):
+            other.launch(words)
+            other.wait_for("has not joined")
+            assert f"no link to {one.address}:6783: {reason}" in other.log()
+            assert reason in other.sh("weave status | grep -m1 Problem:")
+            other.sh("weave reset")
+            assert "unreachable" not in one.sh("weave status peers")
+        other.environment["WEAVE_ENCRYPTION"] = "off"
+        other.launch(right)
+        other.wait_for("encryption is `off` here, but `on` on")
+        other.sh("weave prime; weave reset")
+        one.until("! weave status peers | grep unreachable")
+        assert "Problem" not in one.sh("weave status")
+
+        # As from a file with the line ends of Windows.
+        other.environment |= {"WEAVE_ENCRYPTION": "on\r", "WEAVE_DOCKER": "false\r"}
+        other.environment["WEAVE_BASE_PORT"] = "6783\r"
+        other.launch(right)
+        other.wait_for()
+        connect(one, other)
 
 
 @pytest.mark.nightly

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from weave.cni.v1 import cni_pb2
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
-from weave_cli import containers, sandboxes, text
+from weave_cli import containers, sandboxes, terminal, text
 from weave_cli.failure import Failure
 from weave_client import ANSWER_TIMEOUT_S, Node, NotAnswering, ServiceError, errors_of
 
@@ -25,10 +25,24 @@ def connect(node: Node, targets: Sequence[str], *, replace: bool) -> str:
 
 
 def forget(node: Node, targets: Sequence[str]) -> str:
-    """Removes targets."""
+    """Removes targets, and says if some were none."""
+    before = _mesh(node).targets
     with errors_of("gossip"):
         node.gossip.Forget(gossip_pb2.ForgetRequest(targets=targets), timeout=ANSWER_TIMEOUT_S)
+    gone = sorted({*before} - {*_mesh(node).targets})
+    if len(gone) < len(set(targets)):
+        said = f"only {' '.join(gone)}" if gone else "nothing"
+        terminal.warn(f"{said} was forgotten; `weave status targets` lists the targets")
     return ""
+
+
+def _mesh(node: Node) -> gossip_pb2.GetStatusResponse:
+    request = gossip_pb2.GetStatusRequest(brief=True)
+    with errors_of("gossip"):
+        status: gossip_pb2.GetStatusResponse = node.gossip.GetStatus(
+            request, timeout=ANSWER_TIMEOUT_S
+        )
+    return status
 
 
 def prime(node: Node) -> str:
@@ -42,12 +56,13 @@ def rmpeer(node: Node, peers: Sequence[str], *, force: bool) -> str:
     """Takes over the addresses of peers that are gone permanently. Returns one line for each.
 
     All other peers have to say first which of these addresses they own. So this raises Failure
-    while one of them is unreachable. With `force` all unreachable peers are removed.
+    while an owner of addresses is unreachable. Unreachable peers without addresses are removed,
+    too, and with `force` all.
     """
     others = _out_of_reach(node, peers)
-    if others and not force:
+    if others and not force and (owners := _owners_among(node, others)):
         raise Failure(
-            f"{', '.join(others.values())} cannot be reached either and may own some of these"
+            f"{', '.join(owners)} cannot be reached either and may own some of these"
             " addresses: wait until it is back, name it too if it is gone permanently, or add"
             " --force to remove all unreachable peers"
         )
@@ -63,13 +78,23 @@ def rmpeer(node: Node, peers: Sequence[str], *, force: bool) -> str:
 
 def _out_of_reach(node: Node, but: Sequence[str]) -> dict[str, str]:
     """Unreachable peers except those in `but`: name -> text."""
-    with errors_of("gossip"):
-        status = node.gossip.GetStatus(gossip_pb2.GetStatusRequest(), timeout=ANSWER_TIMEOUT_S)
     return {
         peer.name: text.peer(peer.name, peer.nickname)
-        for peer in sorted(status.peers, key=lambda peer: peer.name)
+        for peer in sorted(_mesh(node).peers, key=lambda peer: peer.name)
         if not peer.reachable and not {peer.name, peer.nickname} & set(but)
     }
+
+
+def _owners_among(node: Node, peers: Mapping[str, str]) -> list[str]:
+    """The texts of the peers that may own addresses. Without a ring, any peer may.
+
+    Each host takes an address for itself as soon as it has joined. So a peer without a share has
+    left, has another range, or has not begun.
+    """
+    with errors_of("ipam"):
+        status = node.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=ANSWER_TIMEOUT_S)
+    owners = {share.peer for family in status.families for share in family.shares}
+    return [shown for name, shown in peers.items() if name in owners or not owners]
 
 
 def check_ipam(node: Node, *, repair: bool) -> tuple[str, int]:

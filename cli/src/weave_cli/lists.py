@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
-from weave_cli import text
+from weave_cli import mismatches, text
 from weave_cli.answers import Answers, nicknames_of, paths_of
 from weave_cli.states import LIVE, link_state, path_kind, takes_spare_port
 from weave_client import Path
@@ -19,7 +19,8 @@ def connections(answers: Answers) -> str:
         return answers.problems["gossip"]
     paths = {path.peer: path for path in paths_of(answers)}
     nicknames = nicknames_of(answers)
-    lines = [
+    lines = [f"problem: {each.text}" for each in mismatches.of_ranges(answers)]
+    lines += [
         f"{'->' if connection.outbound else '<-'} {connection.address:<21} "
         f"{link_state(connection, paths.get(connection.peer)):<11} "
         f"{_connection_info(connection, paths.get(connection.peer), nicknames)}"

@@ -18,6 +18,7 @@ from weave_cli.migration.parser import add_migration
 from weave_cli.policy_parser import add_policy
 from weave_cli.report import report
 from weave_cli.status_parts import PARTS, show_status
+from weave_cli.strict_parser import StrictParser
 from weave_cli.templates import render
 from weave_cli.verbs import add_help, add_verb
 from weave_cli.verify.command import verify
@@ -66,11 +67,11 @@ def _version(node: Node, _: argparse.Namespace) -> tuple[str, int]:
 
 def make_parser() -> tuple[argparse.ArgumentParser, Any]:
     """The parser, and its action that holds the commands."""
-    parser = argparse.ArgumentParser(
+    parser = StrictParser(
         prog="weave", description="Show and control the pod network of this node."
     )
     parser.add_argument("--version", action="version", version=f"weave {VERSION}")
-    default = os.environ.get("WEAVE_RUN_DIR") or RUN_DIR
+    default = os.environ.get("WEAVE_RUN_DIR", "").rstrip("\r\n") or RUN_DIR
     parser.add_argument(
         "--run-dir",
         type=Path,

@@ -7,7 +7,7 @@ one process does both. If a service does not answer, `problems` has the reason.
 from __future__ import annotations
 
 from weave.router.v1 import documents_pb2
-from weave_cli import text
+from weave_cli import mismatches, text
 from weave_cli.answers import Answers, paths_of, stale_policies
 from weave_cli.states import (
     PATH_LABELS,
@@ -68,6 +68,10 @@ def _mesh(answers: Answers) -> list[str]:
             "Peers", _with_detail(len(gossip.peers), by_link and f"with {by_link} connections")
         ),
     ]
+    # They come before the problems of the paths, which only follow from them.
+    outbound = (each for each in mismatches.of_links(answers) if not each.is_inbound)
+    unfit = [*mismatches.of_ranges(answers), *outbound][:_MAX_QUARANTINED]
+    lines += [text.field("Problem", each.text) for each in unfit]
     if answers.router and answers.router.trusted_subnets:
         lines.append(text.field("TrustedSubnets", " ".join(answers.router.trusted_subnets)))
     lines += [

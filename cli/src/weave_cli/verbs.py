@@ -36,8 +36,7 @@ def add_help(parser: argparse.ArgumentParser, verbs: Any) -> None:
         for word in arguments.words:
             # argparse has no public way to the commands of a parser.
             choices = (action.choices for action in found._actions)  # noqa: SLF001
-            if not (below := next((each for each in choices if isinstance(each, dict)), None)):
-                break
+            below = next((each for each in choices if isinstance(each, dict)), {})
             if word not in below:
                 raise Unusable(f"{found.prog} {word}: unknown command; see `{found.prog} --help`")
             found = below[word]

@@ -12,6 +12,7 @@ from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
+from weave_cli.strict_parser import StrictParser
 from weave_model.version import VERSION
 
 _END = "[NAMESPACE/][KIND/]NAME of a pod or workload, a node, an address, or outside"
@@ -69,7 +70,7 @@ def common_options() -> argparse.ArgumentParser:
 
 def make_parser() -> argparse.ArgumentParser:
     """All commands but `migration` have `ask`, which returns the exit status."""
-    parser = argparse.ArgumentParser(
+    parser = StrictParser(
         prog="kubectl weave",
         description="Show and test the pod network of a cluster, with your Kubernetes rights.",
         epilog="Exit status 0: no fault, 1: a fault, 2: no answer or an incomplete one.",

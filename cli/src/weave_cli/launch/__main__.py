@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import shutil
 import signal
 import subprocess
@@ -14,10 +13,19 @@ from pathlib import Path
 
 from weave_cli import commands, host, leftovers, terminal
 from weave_cli.failure import Failure
-from weave_cli.launch import adoption, checks, children, command, lock, service, settings, units
+from weave_cli.launch import (
+    adoption,
+    checks,
+    children,
+    command,
+    lock,
+    refusals,
+    service,
+    settings,
+    units,
+)
 from weave_cli.launch.programs import listing
 from weave_client import RUN_DIR, Node, ServiceError
-from weave_runtime.option_values import parse_bool
 
 _START_S = 120.0
 _PEERS_S = 20.0
@@ -29,7 +37,7 @@ def _start(node: Node, *, in_foreground: bool) -> None:
         log = "`journalctl -u 'weave@*'`"
         units.start(lambda: _wait(lambda: units.in_state("auto-restart,failed"), log))
         _finish(node)
-        terminal.say(settings.last_line(settings.load(), "`weave status` shows its peers"))
+        _report(node, "`weave status` shows its peers")
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     with children.running() as failed:
@@ -37,7 +45,8 @@ def _start(node: Node, *, in_foreground: bool) -> None:
         # The other containers need the services.
         with _step(force=True):
             _finish(node)
-        terminal.say(settings.last_line(settings.load(), "`weave stop` ends it"))
+        with _step(force=True):
+            _report(node, "`weave stop` ends it")
         while True:
             time.sleep(1)
 
@@ -59,13 +68,23 @@ def _finish(node: Node) -> None:
     adoption.attach(node)
     # The user's next command is `docker run`.
     deadline = time.monotonic() + _PEERS_S
-    uses_docker = parse_bool(os.environ.get("WEAVE_DOCKER") or "true")
+    uses_docker = settings.is_on(settings.load(), "WEAVE_DOCKER")
     if uses_docker and listing("docker", "network", "inspect", "none"):
         while not listing("docker", "network", "inspect", "weave"):
             if time.monotonic() > deadline:
                 terminal.warn("Docker has no network weave yet; see `weave status`")
                 return
             time.sleep(0.2)
+
+
+def _report(node: Node, advice: str) -> None:
+    variables = settings.load()
+    try:
+        refusals.report(node, variables)
+    except Failure as failure:
+        lines = [str(failure), *settings.protections_off(variables)]
+        raise Failure("\nWARNING: ".join(lines)) from failure
+    terminal.say(settings.last_line(variables, advice))
 
 
 def _reset(node: Node, *, force: bool) -> None:

@@ -21,12 +21,16 @@ from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
 from weave_runtime.variables import PREFIX
 
+_NFTABLES = "libnftables.so.1"
+# The library does not tell its version. This function came with 1.0.2; 0.9.8 crashes the router.
+_SINCE_NFTABLES_1_0_2 = "nft_ctx_get_optimize"
+
 
 def installation(variables: Mapping[str, str]) -> None:
     """Names all missing parts, with Debian's packages for them."""
-    libraries = {"libnftables.so.1": "libnftables1"}
+    libraries = {_NFTABLES: "libnftables1"}
     parts = dict.fromkeys(("weave-net", "sleeve.so", "copier.so"), "gcc libc6-dev libssl-dev make")
-    if variables.get("WEAVE_FAST_PATH") == "auto":
+    if settings.choice(variables, "WEAVE_FAST_PATH") == "auto":
         libraries["libbpf.so.1"] = "libbpf1"
         parts["flow_cache.o"] = "clang libbpf-dev make"
     unbuilt = {name: tools for name, tools in parts.items() if not compiled.find(name).exists()}
@@ -46,6 +50,10 @@ def installation(variables: Mapping[str, str]) -> None:
         if unbuilt:
             lines.append("then, in the sources: pip install --force-reinstall --no-deps .")
         raise Failure("\n  ".join(["this install cannot run a node:", *lines]))
+    if not hasattr(ctypes.CDLL(_NFTABLES), _SINCE_NFTABLES_1_0_2):
+        raise Failure(
+            "libnftables is too old: a node needs 1.0.2 or later, as in Debian 12 and Ubuntu 22.04"
+        )
 
 
 def no_other_owner(*, ours_run: bool) -> None:
@@ -123,7 +131,7 @@ def _footprint(variables: Mapping[str, str]) -> Footprint:
 
 def no_forgotten_secret(variables: Mapping[str, str], *, has_other_state: bool) -> None:
     """Refuses a start without a secret if one was probably meant."""
-    if "WEAVE_PASSWORD" in variables or variables.get("WEAVE_ENCRYPTION") == "off":
+    if "WEAVE_PASSWORD" in variables or settings.choice(variables, "WEAVE_ENCRYPTION") == "off":
         return
     advice = "give --password-file, or set WEAVE_ENCRYPTION=off to run without a secret"
     if names := sorted(name for name in variables if name.startswith(f"{PREFIX}PASS")):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import sys
 from collections.abc import Container, Mapping
@@ -35,6 +36,8 @@ _OPTIONS = (
     ("--metrics-addr", "WEAVE_METRICS_ADDR", "HOST:PORT", "address for Prometheus"),
     ("--log-level", "WEAVE_LOG_LEVEL", "LEVEL", "debug, info, warning or error"),
 )
+# The services take several values in each of these.
+_LISTS = ("--ipalloc-range", "--ipalloc-default-subnet", "--trusted-subnets")
 _SWITCHES = (
     ("--no-dns", "WEAVE_DNS", "false", "serve no names"),
     ("--no-docker", "WEAVE_DOCKER", "false", "create no network in Docker"),
@@ -56,7 +59,11 @@ def add_launch(verbs: Any) -> None:
     add("--adopt", action="store_true", help="replace Weave Net; containers keep their addresses")
     add("--password-file", type=Path, metavar="FILE", help="read the secret from this file")
     for flag, variable, value, text in _OPTIONS:
-        add(flag, dest=variable, metavar=value, help=f"{text} ({variable})")
+        if flag in _LISTS:
+            repeats = f"{text}; can be repeated ({variable})"
+            add(flag, dest=variable, metavar=value, action="append", help=repeats)
+        else:
+            add(flag, dest=variable, metavar=value, help=f"{text} ({variable})")
     for flag, variable, value, text in _SWITCHES:
         add(flag, dest=variable, action="store_const", const=value, help=f"{text} ({variable})")
     add("--unset", action="append", default=[], metavar="VARIABLE", help="forget a kept value")
@@ -66,22 +73,14 @@ def variables(
     arguments: argparse.Namespace, environ: Mapping[str, str], kept: Mapping[str, str]
 ) -> dict[str, str]:
     """Options have priority over the environment, and that over kept values. Raises Unusable."""
+    typed = _typed(arguments)
+    if cancelled := sorted(typed.keys() & arguments.unset):
+        raise Unusable(f"with `--unset {cancelled[0]}`, the value that you give it has no effect")
     given = {
         name: text
-        for name, text in environ.items()
+        for name, text in settings.as_read(environ).items()
         if settings.is_option(name) and _is_given(name, text)
-    }
-    for flag, name, *_ in (*_OPTIONS, *_SWITCHES):
-        if (text := getattr(arguments, name)) == "":
-            raise Unusable(f"{flag} is empty; `--unset {name}` removes a former value")
-        if text:
-            given[name] = text
-    if path := arguments.password_file:
-        given["WEAVE_PASSWORD"] = os.fsdecode(path.read_bytes()).rstrip("\r\n")
-        if not given["WEAVE_PASSWORD"]:
-            raise Unusable(f"--password-file: {path} is empty")
-    if arguments.peers:
-        given["KUBE_PEERS"] = " ".join(arguments.peers)
+    } | typed
     _check_texts(given, arguments.unset)
     for name in {*arguments.unset} - {*kept, *given}:
         if not settings.is_option(name) or any(warnings({name: ""})):
@@ -89,7 +88,39 @@ def variables(
     peers = {"KUBE_PEERS", "WEAVE_RESUME"}
     if peers & given.keys():
         kept = {name: text for name, text in kept.items() if name not in peers}
-    return {name: text for name, text in {**kept, **given}.items() if name not in arguments.unset}
+    merged = {**settings.as_read(kept), **given}
+    wanted = {name: text for name, text in merged.items() if name not in arguments.unset}
+    # A wrong value is left to the service, whose error says more.
+    with contextlib.suppress(ValueError):
+        if "WEAVE_DNS_DOMAIN" in typed and not settings.is_on(wanted, "WEAVE_DNS"):
+            raise Unusable(
+                "--dns-domain has no effect without names: omit it, or run without --no-dns"
+                " and with `--unset WEAVE_DNS`"
+            )
+    return wanted
+
+
+def _typed(arguments: argparse.Namespace) -> dict[str, str]:
+    """The variables that the words of the command set."""
+    typed = {}
+    for flag, name, *_ in (*_OPTIONS, *_SWITCHES):
+        if (value := getattr(arguments, name)) is None:
+            continue
+        texts = [each.rstrip("\r\n") for each in (value if flag in _LISTS else [value])]
+        if not all(each.strip(", ") if flag in _LISTS else each for each in texts):
+            raise Unusable(f"{flag} is empty; `--unset {name}` removes a former value")
+        typed[name] = ",".join(texts)
+    if path := arguments.password_file:
+        if _SECRET in typed:
+            raise Unusable("--password has no effect beside --password-file: give one of them")
+        typed[_SECRET] = os.fsdecode(path.read_bytes()).rstrip("\r\n")
+        if not typed[_SECRET]:
+            raise Unusable(f"--password-file: {path} is empty")
+    if not all(each.strip() for each in arguments.peers):
+        raise Unusable("the name of a peer is empty")
+    if arguments.peers:
+        typed["KUBE_PEERS"] = " ".join(arguments.peers)
+    return typed
 
 
 def _is_given(name: str, text: str) -> bool:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from weave_cli.failure import Failure
+from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
 from weave_runtime.files import replace_file, sync_folder
 from weave_runtime.option_values import parse_bool
@@ -26,6 +27,21 @@ def is_option(name: str) -> bool:
     # A plain host has no npc.
     is_known = name in ALL and name != "EXPECT_NPC"
     return is_known or name.startswith(("WEAVE_", "IPALLOC_", "OTEL_"))
+
+
+def as_read(variables: Mapping[str, str]) -> dict[str, str]:
+    """The values as the services read them: without the end of a line from a file."""
+    return {name: text.rstrip("\r\n") for name, text in variables.items()}
+
+
+def choice(variables: Mapping[str, str], name: str, default: str = "") -> str:
+    """The value of a variable that takes one of some words, in any case."""
+    return as_read(variables).get(name, "").lower() or default
+
+
+def is_on(variables: Mapping[str, str], name: str, *, default: bool = True) -> bool:
+    """The value of a switch. Raises ValueError unless the services have checked it."""
+    return parse_bool(choice(variables, name, str(default)))
 
 
 def load(path: Path = FILE) -> dict[str, Any]:
@@ -56,6 +72,8 @@ def environment(variables: Mapping[str, str], service: str = "") -> dict[str, st
         "WEAVE_EXECUTABLE": str(compiled.find("weave-net")),
         "WEAVE_PROGRAMS": str(compiled.find("flow_cache.o")),
         "WEAVE_SLEEVE_SOCKET": "/run/weave/sleeve.sock",
+        # Without it, gossip would link to a host with any range.
+        "IPALLOC_RANGE": str(DEFAULT_RANGE),
         "WEAVE_HOLD_FILE": str(HOLD),
         "WEAVE_HTTP_ADDR": router,
         "WEAVE_PUBLISHED_ONLY": "true",
@@ -66,24 +84,25 @@ def environment(variables: Mapping[str, str], service: str = "") -> dict[str, st
 
 def last_line(variables: Mapping[str, str], advice: str) -> str:
     """What a launch says at its end, with each protection that is off. `variables` are checked."""
+    return ". WARNING: ".join([f"weave-net is running; {advice}", *protections_off(variables)])
 
-    def text_of(name: str, default: str) -> str:
-        return variables.get(name, default).strip()
 
+def protections_off(variables: Mapping[str, str]) -> list[str]:
+    """One sentence for each. `variables` are checked."""
     off = []
     has_secret = "WEAVE_PASSWORD" in variables
-    is_plain = text_of("WEAVE_ENCRYPTION", "on" if has_secret else "off").lower() == "off"
+    is_plain = choice(variables, "WEAVE_ENCRYPTION", "on" if has_secret else "off") == "off"
     if not has_secret:
         off.append(
             f"there is no secret: any host can join{', and nothing is encrypted' * is_plain}"
         )
-    elif parse_bool(text_of("WEAVE_PASSWORD_OPTIONAL", "false")):
+    elif is_on(variables, "WEAVE_PASSWORD_OPTIONAL", default=False):
         off.append("the secret is optional: any host can join")
     if has_secret and is_plain:
         off.append("with WEAVE_ENCRYPTION=off, packets of containers are not encrypted")
-    if not parse_bool(text_of("WEAVE_PUBLISHED_ONLY", "true")):
+    if not is_on(variables, "WEAVE_PUBLISHED_ONLY"):
         off.append("other networks reach all ports of containers")
-    return ". WARNING: ".join([f"weave-net is running; {advice}", *off])
+    return off
 
 
 def _is_secret(name: str) -> bool:
