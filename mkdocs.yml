@@ -22,6 +22,7 @@ nav:
       - encryption.md
       - multicast.md
       - containers.md
+      - names.md
       - fast-path.md
       - observe.md
   - Repair:

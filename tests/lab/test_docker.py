@@ -223,7 +223,7 @@ def test_container_of_a_bridge_is_connected_and_attached(hosts):
     start(n2, "web")
     id_ = shell(n1, "docker run -d --name both $(weave dns-args) busybox sleep 400")
     both, addresses = Container(n1, "both"), resolved(n1, "web")
-    assert dig(both, "web") == f"NOERROR {addresses[0]}"
+    assert dig(both, "web.weave.local") == f"NOERROR {addresses[0]}"
 
     network = ("docker network connect weave", "docker network disconnect weave")
     for join, leave in (network, network, ("weave attach", "weave detach")):

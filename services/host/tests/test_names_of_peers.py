@@ -14,6 +14,7 @@ WEB = Entry("web.weave.local", "10.32.0.2", "0123456789ab")
         ([WEB._replace(name="a\nb")], "not a DNS name"),
         ([WEB._replace(address="fe80::1%eth0")], "zone"),
         ([WEB._replace(container="\x1b[2J")], "container id"),
+        ([WEB._replace(subnet="10.33.1.7/24")], "host bits"),
         ([WEB] * (MAX_NAMES + 1), "may have"),
     ],
 )

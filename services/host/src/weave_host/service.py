@@ -39,8 +39,13 @@ class HostService(host_pb2_grpc.HostServicer):
             async with asyncio.timeout(_REFRESH_S):
                 await self._refresh()
         entries = [
-            pb.GetStatusResponse.Entry(**entry._asdict(), peer=peer or self.mesh.own_name)
-            for entry, peer in sorted(self.table.find(request.name and self._read(request.name)[0]))
+            pb.GetStatusResponse.Entry(
+                name=e.name,
+                address=e.address,
+                container=e.container,
+                peer=peer or self.mesh.own_name,
+            )
+            for e, peer in sorted(self.table.find(request.name and self._read(request.name)[0]))
         ]
         return pb.GetStatusResponse(
             entries=entries, domain=self.table.domain, server=NAME_SERVER, problems=self.problems
@@ -59,9 +64,13 @@ class HostService(host_pb2_grpc.HostServicer):
         self, request: pb.RemoveNameRequest, context: Any
     ) -> pb.RemoveNameResponse:
         await self._refresh()
-        self.own.remove(request.container, *self._read(request.name, *request.addresses))
+        name, addresses = self._read(request.name, *request.addresses)
+        matched = {address for _, address in self.own.remove(request.container, name, addresses)}
         await self._refresh()
-        return pb.RemoveNameResponse()
+        return pb.RemoveNameResponse(
+            nothing_matched=not matched,
+            unmatched_addresses=[each for each in addresses if each not in matched],
+        )
 
     async def Reset(self, request: pb.ResetRequest, context: Any) -> pb.ResetResponse:
         for reset in self.resets:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_network
 from pathlib import Path
 
 from weave.host.v1.host_pb2_grpc import add_HostServicer_to_server
@@ -17,12 +17,16 @@ from weave_host.docker.daemon import Daemon
 from weave_host.docker.driver import Driver
 from weave_host.docker.forward_policy import ForwardPolicy
 from weave_host.jobs import Jobs
+from weave_host.names.clients import Clients
 from weave_host.names.mesh import Mesh
 from weave_host.names.own import OwnNames
-from weave_host.names.resolver import Resolver, read_upstreams
+from weave_host.names.resolver import Resolver
 from weave_host.names.server import NameServer
+from weave_host.names.upstream import read_upstreams
 from weave_host.network import Network
+from weave_host.podman.bridges import Bridges
 from weave_host.podman.driver import Podman
+from weave_host.podman.inspector import Inspector
 from weave_host.ports import Ports
 from weave_host.service import HostService
 from weave_runtime.background import BackgroundWork
@@ -45,9 +49,13 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         containers, collector = Containers(network, Ports(), config.state_dir), Collector(network)
         docker = Daemon(network, containers, config.dns_domain)
         podman_socket = config.socket_path.with_name("podman.sock")
-        podman = Podman(network, containers, collector, podman_socket, domain)
+        bridges = Bridges(containers)
+        stack.push_async_callback(bridges.close)
+        podman = Podman(network, containers, collector, podman_socket, domain, bridges)
         own, mesh = OwnNames(containers, domain), Mesh(gossip, table)
-        containers.listeners.append(lambda: mesh.set_own(own.entries() if domain else []))
+        containers.listeners.append(
+            lambda: mesh.set_own(own.entries(), own.claims()) if domain else mesh.set_own([], [])
+        )
 
         resets = [docker.reset, podman.reset] if config.docker else [podman.reset]
         service = HostService(containers, own, table, mesh, jobs.problems, resets, BackgroundWork())
@@ -72,26 +80,24 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         if domain:
             supervisor.start("peers", mesh.follow_peers())
             supervisor.start("names", mesh.follow_documents())
-            _start_dns(jobs, Resolver(table, mesh.is_complete), network, containers, docker)
+            clients = Clients(containers, own, table, docker, bridges)
+            inspector = Inspector(containers, domain)
+            containers.listeners.append(clients.update)
+            bridges.listeners += [clients.update, inspector.wake]
+            jobs.repeat("podman's containers", inspector.inspect, 0.1)
+            jobs.repeat("podman's names", bridges.follow, 0.2)
+            jobs.repeat("Docker's names", clients.check, 5)
+            _start_dns(jobs, Resolver(table, clients, mesh.is_complete), network)
         await supervisor.stopped()
 
 
-def _start_dns(
-    jobs: Jobs, resolver: Resolver, network: Network, containers: Containers, docker: Daemon
-) -> None:
-    def is_allowed(client: str) -> bool:
-        # Answers to these addresses never leave the host, so a forged source learns nothing.
-        if client == NAME_SERVER or client in containers.addresses:
-            return True
-        address = ip_address(client)
-        return address.is_loopback or any(address in bridge for bridge in docker.bridges)
-
+def _start_dns(jobs: Jobs, resolver: Resolver, network: Network) -> None:
     async def configure() -> None:
         resolver.upstreams = read_upstreams(Path("/etc/resolv.conf"))
         resolver.ranges = [ip_network(each.universe) for each in await network.families()]
 
     async def serve() -> None:
-        async with NameServer(resolver, is_allowed).listening(NAME_SERVER, 53):
+        async with NameServer(resolver).listening(NAME_SERVER, 53):
             await asyncio.Future()
 
     jobs.repeat("DNS settings", configure, 5)

@@ -17,5 +17,7 @@ COMMENTS = {
     (4, 2, 2, 2): ' A name, or the beginning of an id. May be empty.\n',
     (4, 4, 2, 0): ' Empty: any.\n',
     (4, 4, 2, 1): ' Empty: any.\n',
-    (4, 4, 2, 2): ' Empty: names without a container.\n',
+    (4, 4, 2, 2): ' Empty: any.\n',
+    (4, 5, 2, 0): ' No name was removed.\n',
+    (4, 5, 2, 1): " Those of the request's addresses that had no such name.\n",
 }

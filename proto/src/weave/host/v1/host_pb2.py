@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18weave/host/v1/host.proto\x12\rweave.host.v1\" \n\x10GetStatusRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\xc7\x01\n\x11GetStatusResponse\x12\x37\n\x07\x65ntries\x18\x01 \x03(\x0b\x32&.weave.host.v1.GetStatusResponse.Entry\x12\x0e\n\x06\x64omain\x18\x02 \x01(\t\x12\x0e\n\x06server\x18\x03 \x01(\t\x12\x10\n\x08problems\x18\x04 \x03(\t\x1aG\n\x05\x45ntry\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\x12\x0c\n\x04peer\x18\x04 \x01(\t\"D\n\x0e\x41\x64\x64NameRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\"\x11\n\x0f\x41\x64\x64NameResponse\"G\n\x11RemoveNameRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\"\x14\n\x12RemoveNameResponse\"\x0e\n\x0cResetRequest\"\x0f\n\rResetResponse2\xcb\x02\n\x04Host\x12S\n\tGetStatus\x12\x1f.weave.host.v1.GetStatusRequest\x1a .weave.host.v1.GetStatusResponse\"\x03\x90\x02\x01\x12M\n\x07\x41\x64\x64Name\x12\x1d.weave.host.v1.AddNameRequest\x1a\x1e.weave.host.v1.AddNameResponse\"\x03\x90\x02\x02\x12V\n\nRemoveName\x12 .weave.host.v1.RemoveNameRequest\x1a!.weave.host.v1.RemoveNameResponse\"\x03\x90\x02\x02\x12G\n\x05Reset\x12\x1b.weave.host.v1.ResetRequest\x1a\x1c.weave.host.v1.ResetResponse\"\x03\x90\x02\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18weave/host/v1/host.proto\x12\rweave.host.v1\" \n\x10GetStatusRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\xc7\x01\n\x11GetStatusResponse\x12\x37\n\x07\x65ntries\x18\x01 \x03(\x0b\x32&.weave.host.v1.GetStatusResponse.Entry\x12\x0e\n\x06\x64omain\x18\x02 \x01(\t\x12\x0e\n\x06server\x18\x03 \x01(\t\x12\x10\n\x08problems\x18\x04 \x03(\t\x1aG\n\x05\x45ntry\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\x12\x0c\n\x04peer\x18\x04 \x01(\t\"D\n\x0e\x41\x64\x64NameRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\"\x11\n\x0f\x41\x64\x64NameResponse\"G\n\x11RemoveNameRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\"J\n\x12RemoveNameResponse\x12\x17\n\x0fnothing_matched\x18\x01 \x01(\x08\x12\x1b\n\x13unmatched_addresses\x18\x02 \x03(\t\"\x0e\n\x0cResetRequest\"\x0f\n\rResetResponse2\xcb\x02\n\x04Host\x12S\n\tGetStatus\x12\x1f.weave.host.v1.GetStatusRequest\x1a .weave.host.v1.GetStatusResponse\"\x03\x90\x02\x01\x12M\n\x07\x41\x64\x64Name\x12\x1d.weave.host.v1.AddNameRequest\x1a\x1e.weave.host.v1.AddNameResponse\"\x03\x90\x02\x02\x12V\n\nRemoveName\x12 .weave.host.v1.RemoveNameRequest\x1a!.weave.host.v1.RemoveNameResponse\"\x03\x90\x02\x02\x12G\n\x05Reset\x12\x1b.weave.host.v1.ResetRequest\x1a\x1c.weave.host.v1.ResetResponse\"\x03\x90\x02\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -52,11 +52,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REMOVENAMEREQUEST']._serialized_start=368
   _globals['_REMOVENAMEREQUEST']._serialized_end=439
   _globals['_REMOVENAMERESPONSE']._serialized_start=441
-  _globals['_REMOVENAMERESPONSE']._serialized_end=461
-  _globals['_RESETREQUEST']._serialized_start=463
-  _globals['_RESETREQUEST']._serialized_end=477
-  _globals['_RESETRESPONSE']._serialized_start=479
-  _globals['_RESETRESPONSE']._serialized_end=494
-  _globals['_HOST']._serialized_start=497
-  _globals['_HOST']._serialized_end=828
+  _globals['_REMOVENAMERESPONSE']._serialized_end=515
+  _globals['_RESETREQUEST']._serialized_start=517
+  _globals['_RESETREQUEST']._serialized_end=531
+  _globals['_RESETRESPONSE']._serialized_start=533
+  _globals['_RESETRESPONSE']._serialized_end=548
+  _globals['_HOST']._serialized_start=551
+  _globals['_HOST']._serialized_end=882
 # @@protoc_insertion_point(module_scope)

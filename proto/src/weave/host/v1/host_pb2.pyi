@@ -158,7 +158,7 @@ class RemoveNameRequest(_message.Message):
     name: _builtins.str
     """Empty: any."""
     container: _builtins.str
-    """Empty: names without a container."""
+    """Empty: any."""
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Empty: any."""
@@ -182,12 +182,23 @@ Global___RemoveNameRequest: _TypeAlias = RemoveNameRequest  # noqa: Y015
 class RemoveNameResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    NOTHING_MATCHED_FIELD_NUMBER: _builtins.int
+    UNMATCHED_ADDRESSES_FIELD_NUMBER: _builtins.int
+    nothing_matched: _builtins.bool
+    """No name was removed."""
+    @_builtins.property
+    def unmatched_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Those of the request's addresses that had no such name."""
+
     def __init__(
         self,
+        *,
+        nothing_matched: _builtins.bool = ...,
+        unmatched_addresses: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nothing_matched", b"nothing_matched", "unmatched_addresses", b"unmatched_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

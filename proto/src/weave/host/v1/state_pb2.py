@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19weave/host/v1/state.proto\x12\rweave.host.v1\"<\n\x05Names\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\"\n\x05names\x18\x02 \x03(\x0b\x32\x13.weave.host.v1.Name\"8\n\x04Name\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\"\x9f\x01\n\x05State\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x38\n\ncontainers\x18\x02 \x03(\x0b\x32$.weave.host.v1.State.ContainersEntry\x1aK\n\x0f\x43ontainersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\'\n\x05value\x18\x02 \x01(\x0b\x32\x18.weave.host.v1.Container:\x02\x38\x01\"\x9c\x01\n\tContainer\x12\x10\n\x08\x65ndpoint\x18\x01 \x01(\t\x12\x0f\n\x07\x61liases\x18\x02 \x03(\t\x12\"\n\x05ports\x18\x03 \x03(\x0b\x32\x13.weave.host.v1.Port\x12\"\n\x05\x61\x64\x64\x65\x64\x18\x04 \x03(\x0b\x32\x13.weave.host.v1.Name\x12$\n\x07removed\x18\x05 \x03(\x0b\x32\x13.weave.host.v1.Name\"O\n\x04Port\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x14\n\x0chost_address\x18\x02 \x01(\t\x12\x11\n\thost_port\x18\x03 \x01(\r\x12\x0c\n\x04port\x18\x04 \x01(\rb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19weave/host/v1/state.proto\x12\rweave.host.v1\"b\n\x05Names\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\"\n\x05names\x18\x02 \x03(\x0b\x32\x13.weave.host.v1.Name\x12$\n\x06\x63laims\x18\x03 \x03(\x0b\x32\x14.weave.host.v1.Claim\"&\n\x05\x43laim\x12\x0f\n\x07project\x18\x01 \x01(\x06\x12\x0c\n\x04name\x18\x02 \x01(\x06\"j\n\x04Name\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\x12\x0f\n\x07project\x18\x04 \x01(\x06\x12\x0e\n\x06subnet\x18\x05 \x01(\t\x12\x0f\n\x07primary\x18\x06 \x01(\x08\"\x9f\x01\n\x05State\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x38\n\ncontainers\x18\x02 \x03(\x0b\x32$.weave.host.v1.State.ContainersEntry\x1aK\n\x0f\x43ontainersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\'\n\x05value\x18\x02 \x01(\x0b\x32\x18.weave.host.v1.Container:\x02\x38\x01\"\xd6\x02\n\tContainer\x12\x10\n\x08\x65ndpoint\x18\x01 \x01(\t\x12\x0f\n\x07\x61liases\x18\x02 \x03(\t\x12\"\n\x05ports\x18\x03 \x03(\x0b\x32\x13.weave.host.v1.Port\x12\"\n\x05\x61\x64\x64\x65\x64\x18\x04 \x03(\x0b\x32\x13.weave.host.v1.Name\x12$\n\x07removed\x18\x05 \x03(\x0b\x32\x13.weave.host.v1.Name\x12\x0f\n\x07project\x18\x06 \x01(\x06\x12\x15\n\rproject_names\x18\x07 \x03(\x06\x12\x0f\n\x07network\x18\x08 \x01(\t\x12\x0f\n\x07sources\x18\t \x03(\t\x12\x14\n\x0cname_servers\x18\n \x03(\t\x12+\n\rdocker_claims\x18\x0b \x03(\x0b\x32\x14.weave.host.v1.Claim\x12+\n\rpodman_claims\x18\x0c \x03(\x0b\x32\x14.weave.host.v1.Claim\"O\n\x04Port\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x14\n\x0chost_address\x18\x02 \x01(\t\x12\x11\n\thost_port\x18\x03 \x01(\r\x12\x0c\n\x04port\x18\x04 \x01(\rb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,15 +34,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STATE_CONTAINERSENTRY']._loaded_options = None
   _globals['_STATE_CONTAINERSENTRY']._serialized_options = b'8\001'
   _globals['_NAMES']._serialized_start=44
-  _globals['_NAMES']._serialized_end=104
-  _globals['_NAME']._serialized_start=106
-  _globals['_NAME']._serialized_end=162
-  _globals['_STATE']._serialized_start=165
-  _globals['_STATE']._serialized_end=324
-  _globals['_STATE_CONTAINERSENTRY']._serialized_start=249
-  _globals['_STATE_CONTAINERSENTRY']._serialized_end=324
-  _globals['_CONTAINER']._serialized_start=327
-  _globals['_CONTAINER']._serialized_end=483
-  _globals['_PORT']._serialized_start=485
-  _globals['_PORT']._serialized_end=564
+  _globals['_NAMES']._serialized_end=142
+  _globals['_CLAIM']._serialized_start=144
+  _globals['_CLAIM']._serialized_end=182
+  _globals['_NAME']._serialized_start=184
+  _globals['_NAME']._serialized_end=290
+  _globals['_STATE']._serialized_start=293
+  _globals['_STATE']._serialized_end=452
+  _globals['_STATE_CONTAINERSENTRY']._serialized_start=377
+  _globals['_STATE_CONTAINERSENTRY']._serialized_end=452
+  _globals['_CONTAINER']._serialized_start=455
+  _globals['_CONTAINER']._serialized_end=797
+  _globals['_PORT']._serialized_start=799
+  _globals['_PORT']._serialized_end=878
 # @@protoc_insertion_point(module_scope)

@@ -26,22 +26,52 @@ class Names(_message.Message):
 
     VERSION_FIELD_NUMBER: _builtins.int
     NAMES_FIELD_NUMBER: _builtins.int
+    CLAIMS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     @_builtins.property
     def names(self) -> _containers.RepeatedCompositeFieldContainer[Global___Name]: ...
+    @_builtins.property
+    def claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___Claim]: ...
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         names: _abc.Iterable[Global___Name] | None = ...,
+        claims: _abc.Iterable[Global___Claim] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "names", b"names", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Names: _TypeAlias = Names  # noqa: Y015
+
+@_typing.final
+class Claim(_message.Message):
+    """A name that a Compose project keeps for itself. Both fields are hashes: the first 8 bytes of
+    SHA-256, big-endian. The hashed name has the domain.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROJECT_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    project: _builtins.int
+    name: _builtins.int
+    def __init__(
+        self,
+        *,
+        project: _builtins.int = ...,
+        name: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "project", b"project"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Claim: _TypeAlias = Claim  # noqa: Y015
 
 @_typing.final
 class Name(_message.Message):
@@ -50,22 +80,34 @@ class Name(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     CONTAINER_FIELD_NUMBER: _builtins.int
+    PROJECT_FIELD_NUMBER: _builtins.int
+    SUBNET_FIELD_NUMBER: _builtins.int
+    PRIMARY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """"web.weave.local"."""
     address: _builtins.str
     """"10.32.0.2"."""
     container: _builtins.str
     """The short id, or empty."""
+    project: _builtins.int
+    """The container's Compose project, as in Claim. 1: it has none. 0: not known."""
+    subnet: _builtins.str
+    """"10.33.1.0/24", if the address is in an isolated subnet."""
+    primary: _builtins.bool
+    """This is the container's name, and not an alias."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         address: _builtins.str = ...,
         container: _builtins.str = ...,
+        project: _builtins.int = ...,
+        subnet: _builtins.str = ...,
+        primary: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container", b"container", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container", b"container", "name", b"name", "primary", b"primary", "project", b"project", "subnet", b"subnet"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -130,8 +172,19 @@ class Container(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     ADDED_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
+    PROJECT_FIELD_NUMBER: _builtins.int
+    PROJECT_NAMES_FIELD_NUMBER: _builtins.int
+    NETWORK_FIELD_NUMBER: _builtins.int
+    SOURCES_FIELD_NUMBER: _builtins.int
+    NAME_SERVERS_FIELD_NUMBER: _builtins.int
+    DOCKER_CLAIMS_FIELD_NUMBER: _builtins.int
+    PODMAN_CLAIMS_FIELD_NUMBER: _builtins.int
     endpoint: _builtins.str
     """Docker's id of the interface."""
+    project: _builtins.int
+    """As in Name."""
+    network: _builtins.str
+    """The engine's name of the attachment's network."""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """From Docker or podman. The container's name is the first."""
@@ -144,6 +197,24 @@ class Container(_message.Message):
 
     @_builtins.property
     def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___Name]: ...
+    @_builtins.property
+    def project_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Hashes of the names that the project has claimed since the container started."""
+
+    @_builtins.property
+    def sources(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The container's IPv4 addresses in all networks of its engine."""
+
+    @_builtins.property
+    def name_servers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """From `podman run --dns`."""
+
+    @_builtins.property
+    def docker_claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___Claim]:
+        """Only with the empty key: the claims of all containers of an engine, running or not."""
+
+    @_builtins.property
+    def podman_claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___Claim]: ...
     def __init__(
         self,
         *,
@@ -152,10 +223,17 @@ class Container(_message.Message):
         ports: _abc.Iterable[Global___Port] | None = ...,
         added: _abc.Iterable[Global___Name] | None = ...,
         removed: _abc.Iterable[Global___Name] | None = ...,
+        project: _builtins.int = ...,
+        project_names: _abc.Iterable[_builtins.int] | None = ...,
+        network: _builtins.str = ...,
+        sources: _abc.Iterable[_builtins.str] | None = ...,
+        name_servers: _abc.Iterable[_builtins.str] | None = ...,
+        docker_claims: _abc.Iterable[Global___Claim] | None = ...,
+        podman_claims: _abc.Iterable[Global___Claim] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "aliases", b"aliases", "endpoint", b"endpoint", "ports", b"ports", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "aliases", b"aliases", "docker_claims", b"docker_claims", "endpoint", b"endpoint", "name_servers", b"name_servers", "network", b"network", "podman_claims", b"podman_claims", "ports", b"ports", "project", b"project", "project_names", b"project_names", "removed", b"removed", "sources", b"sources"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -11,9 +11,10 @@ from pathlib import Path
 from urllib.parse import quote
 
 from weave.types.v1.types_pb2 import Workload
+from weave_host import codec
 from weave_host.containers import Containers
 from weave_host.core.addresses import family
-from weave_host.core.names import is_within
+from weave_host.core.inspected import PROJECT_LABEL, Inspected, claims_of
 from weave_host.docker import api
 from weave_host.network import DRIVER, NAME, Item, Network
 from weave_host.plugin_server import Json
@@ -31,8 +32,12 @@ class Daemon:
     """Methods do nothing while dockerd is down. They raise DomainError or OSError."""
 
     def __init__(self, network: Network, containers: Containers, domain: str) -> None:
-        # The subnets of Docker's own bridges.
-        self.bridges: list[IPv4Network] = []
+        # The subnets of Docker's own bridges, each with whether it is internal.
+        self.bridges: dict[IPv4Network, bool] = {}
+        # By id, with the stopped ones of Compose projects. They stay while dockerd is down.
+        self.inspected: dict[str, Inspected] = {}
+        self._is_listed = False
+        self._own_networks: set[str] = set()
         self._network = network
         self._containers = containers
         self._domain = domain
@@ -41,7 +46,7 @@ class Daemon:
         self._needs_network = False
         self._is_reset = False
         self._lock = asyncio.Lock()
-        containers.listeners.append(self._note_aliases)
+        containers.listeners.append(self._note_names)
 
     async def follow(self) -> None:
         """Returns when dockerd is down."""
@@ -51,8 +56,12 @@ class Daemon:
             async with api.request("GET", f"/events?filters={quote(json.dumps(_EVENTS))}") as news:
                 self._was_stopped()
                 await self._read_networks()
-                listed = [each["Id"] for each in await api.call("GET", "/containers/json")]
-                await self._inspect(*{*listed, *self._running})
+                listed = [
+                    each["Id"]
+                    for each in await api.call("GET", "/containers/json?all=1")
+                    if each["State"] != "exited" or PROJECT_LABEL in (each["Labels"] or ())
+                ]
+                await self._inspect(*{*listed, *self.inspected})
                 async for line in news.lines(api.MAX_BYTES):
                     event = json.loads(line)
                     actor = event["Actor"]
@@ -106,13 +115,14 @@ class Daemon:
 
     async def _read_networks(self) -> None:
         networks = await api.call("GET", "/networks")
-        self.bridges = [
-            IPv4Network(pool["Subnet"], strict=False)
+        self._own_networks = {each["Name"] for each in networks if each["Driver"] == DRIVER}
+        self.bridges = {
+            IPv4Network(pool["Subnet"], strict=False): each["Internal"]
             for each in networks
-            if each["Driver"] == "bridge" and not each["Internal"]
+            if each["Driver"] == "bridge"
             for pool in each["IPAM"]["Config"] or ()
             if pool.get("Subnet") and family(pool["Subnet"]) == 4
-        ]
+        }
         self._needs_network = all((n["Name"], n["Driver"]) != (NAME, DRIVER) for n in networks)
 
     async def _create_network(self) -> None:
@@ -133,34 +143,42 @@ class Daemon:
 
     async def _inspect(self, *ids: str) -> None:
         for each in ids:
-            self._running.pop(each, None)
+            container = None
             with contextlib.suppress(Absent):
                 container = await api.call("GET", f"/containers/{each}/json")
+            self._running.pop(each, None)
+            self.inspected.pop(each, None)
+            if container:
+                self.inspected[each] = Inspected.of(container, self._own_networks, self._domain)
                 if container["State"]["Pid"]:
                     self._running[each] = container
+        self._is_listed = True
         # Both are repeated at intervals, and their errors are reported then.
         with contextlib.suppress(DomainError):
             await self._containers.refresh()
             await self.arrange()
 
-    def _matches(self) -> Iterator[tuple[str, Item, Json, list[str]]]:
-        """Each attachment of a running container, also by `weave attach`, with its aliases."""
-        known: dict[str, tuple[Json, list[str]]] = {}
+    def _matches(self) -> Iterator[tuple[str, Item, Json, str]]:
+        """Each attachment of a running container with its network, empty for `weave attach`."""
+        known: dict[str, tuple[Json, str]] = {}
         for container in self._running.values():
-            known[container["Id"]] = container, []
-            for joined in (container["NetworkSettings"]["Networks"] or {}).values():
-                known[joined["EndpointID"]] = container, joined.get("Aliases") or []
+            known[container["Id"]] = container, ""
+            for network, joined in (container["NetworkSettings"]["Networks"] or {}).items():
+                known[joined["EndpointID"]] = container, network
         for key, item in self._containers.attached.items():
             word = self._containers.details[key].endpoint or item.attachment.key.container_id
             if word in known:
                 yield key, item, *known[word]
 
-    def _note_aliases(self) -> None:
-        for key, _, container, aliases in self._matches():
-            config = container["Config"]
-            host = f"{config['Hostname']}.{config.get('Domainname', '')}".rstrip(".").lower()
-            self._containers.details[key].aliases[:] = [
-                container["Name"][1:],
-                *(each for each in aliases if each != container["Id"][:12]),
-                *([host] if is_within(host, self._domain) else []),
-            ]
+    def _note_names(self) -> None:
+        details = self._containers.details
+        for key, _, container, network in self._matches():
+            inspected = self.inspected[container["Id"]]
+            details[key].aliases[:] = inspected.names_in(network)
+            details[key].network = network
+            details[key].project = inspected.project
+            details[key].sources[:] = inspected.addresses
+        # Until dockerd answers, the claims from before this process hold.
+        if self._is_listed:
+            del details[""].docker_claims[:]
+            details[""].docker_claims.extend(codec.write_claims(claims_of(self.inspected.values())))

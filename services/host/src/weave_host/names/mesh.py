@@ -12,7 +12,7 @@ import grpc
 
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_host import codec
-from weave_host.core.names import MAX_NAMES, SELF, Entry, Table
+from weave_host.core.names import MAX_NAMES, SELF, Claim, Entry, Table
 from weave_model.errors import DomainError, Exhausted
 from weave_runtime import replication
 from weave_runtime.client import follow
@@ -30,6 +30,7 @@ class Mesh:
         self._document = replication.OwnDocument(self._gossip, codec.TOPIC)
         self._table = table
         self._own: Sequence[Entry] | None = None
+        self._claims: Sequence[Claim] = ()
         self._is_due = asyncio.Event()
         self._has_documents = False
 
@@ -37,11 +38,11 @@ class Mesh:
         """Whether a name that the table lacks does not exist."""
         return self._has_documents and bool(self.own_name) and self._own is not None
 
-    def set_own(self, entries: Sequence[Entry]) -> None:
-        """Replaces the names of this host."""
-        if entries != self._own:
-            self._own = entries
-            self._table.put(SELF, entries[:MAX_NAMES])
+    def set_own(self, entries: Sequence[Entry], claims: Sequence[Claim]) -> None:
+        """Replaces the names and claims of this host."""
+        if (entries, claims) != (self._own, self._claims):
+            self._own, self._claims = entries, claims
+            self._table.put(SELF, entries[:MAX_NAMES], claims)
         self._is_due.set()
 
     async def publish(self) -> None:
@@ -49,9 +50,14 @@ class Mesh:
         await self._is_due.wait()
         self._is_due.clear()
         own = self._own or ()
-        await self._document.publish(codec.write_names(own[:MAX_NAMES]))
+        await self._document.publish(codec.write_names(own[:MAX_NAMES], self._claims[:MAX_NAMES]))
         if len(own) > MAX_NAMES:
             raise Exhausted(f"only {MAX_NAMES} of this host's {len(own)} names are served")
+        if len(self._claims) > MAX_NAMES:
+            raise Exhausted(
+                f"other hosts learn only {MAX_NAMES} names of this host's Compose projects:"
+                " remove stopped containers"
+            )
 
     async def follow_peers(self) -> None:
         """Hides the names of unreachable peers, forever."""
@@ -87,7 +93,7 @@ class Mesh:
     async def _read(self, document: gossip_pb2.Document) -> None:
         began = time.process_time()
         try:
-            self._table.put(document.writer, codec.read_names(document.payload))
+            self._table.put(document.writer, *codec.read_names(document.payload))
         except ValueError as error:
             self._table.put(document.writer, ())
             log.warning("ignored the names of a peer: %s", error, extra={"peer": document.writer})

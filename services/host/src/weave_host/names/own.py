@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 
 from weave.host.v1.state_pb2 import Name
 from weave.router.v1.router_pb2 import Attachment
+from weave_host import codec
 from weave_host.containers import Containers
-from weave_host.core.addresses import bare
-from weave_host.core.names import MAX_NAMES, Entry, qualified
-from weave_model.attachment import DOCKER, NODE_CONTAINER_ID
+from weave_host.core.addresses import bare, family
+from weave_host.core.names import MAX_NAMES, NO_PROJECT, UNKNOWN_PROJECT, Claim, Entry, qualified
+from weave_model.attachment import DOCKER, NODE_CONTAINER_ID, PODMAN
 from weave_model.errors import Absent, Exhausted, Invalid
+from weave_model.subnets import subnets_of
 
 # A name and an address.
 Pairs = set[tuple[str, str]]
@@ -26,8 +28,29 @@ class OwnNames:
 
     def entries(self) -> list[Entry]:
         """All names, in a stable order."""
-        keys = ("", *self._containers.attached)
-        return sorted(Entry(*p, self._id(key)[:12]) for key in keys for p in self._current(key))
+        return sorted(e for key in ("", *self._containers.attached) for e in self._entries(key))
+
+    def claims(self) -> list[Claim]:
+        """Those of both engines, in a stable order."""
+        stored = self._containers.details[""]
+        return sorted(set(codec.read_claims([*stored.docker_claims, *stored.podman_claims])))
+
+    def id_of(self, key: str) -> str:
+        """The id of an attachment's container. Empty until Docker has told it."""
+        found = self._attachment(key)
+        return found.workload.uid if found.key.network == DOCKER else found.key.container_id
+
+    def project(self, key: str) -> int:
+        """The Compose project of an attachment. It is unknown until its engine has told it."""
+        has_engine = self._attachment(key).key.network in (DOCKER, PODMAN)
+        return self._containers.details[key].project or (
+            UNKNOWN_PROJECT if has_engine else NO_PROJECT
+        )
+
+    def ends(self, key: str) -> dict[str, str]:
+        """The addresses of an attachment, each with its isolated subnet or an empty text."""
+        subnets = {family(s): s for s in map(str, subnets_of(self._attachment(key).key.network))}
+        return {each: subnets.get(family(each), "") for each in self._addresses(key)}
 
     def add(self, container: str, name: str, addresses: Collection[str]) -> None:
         """See Host.AddName. Raises DomainError."""
@@ -40,27 +63,38 @@ class OwnNames:
                 raise Exhausted(f"a host may have {MAX_NAMES} names: remove some")
             self._set(key, self._current(key) | new)
 
-    def remove(self, container: str, name: str, addresses: Collection[str]) -> None:
-        """See Host.RemoveName. Raises DomainError."""
+    def remove(self, container: str, name: str, addresses: Collection[str]) -> Pairs:
+        """See Host.RemoveName. Returns what it has removed. Raises DomainError."""
         if not (container or name or addresses):
             raise Invalid("give a name with -h, an address or a container")
-        for key in self._keys(container):
+        removed: Pairs = set()
+        for key in self._keys(container) if container else ("", *self._containers.attached):
             now = self._current(key)
             gone = {(n, a) for n, a in now if name in ("", n) and (not addresses or a in addresses)}
-            self._set(key, now - gone)
+            if gone:
+                self._set(key, now - gone)
+                removed |= gone
+        return removed
+
+    def _entries(self, key: str) -> Iterator[Entry]:
+        ends, first = self.ends(key), self._names(key)[:1]
+        container, project = self.id_of(key)[:12], self.project(key)
+        for name, address in self._current(key):
+            is_primary = name in first and address in ends
+            yield Entry(name, address, container, project, ends.get(address, ""), is_primary)
 
     def _keys(self, word: str) -> list[str]:
         if not word:
             return [""]
         attached = self._containers.attached
-        keys = [key for key in attached if word in (self._id(key), *self._aliases(key)[:1])]
-        keys = keys or [key for key in attached if self._id(key).startswith(word)]
+        keys = [key for key in attached if word in (self.id_of(key), *self._aliases(key)[:1])]
+        keys = keys or [key for key in attached if self.id_of(key).startswith(word)]
         if not keys:
             raise Absent(f"{word} is neither an address nor a container that `weave ps` lists")
-        if len(set(map(self._id, keys))) > 1:
+        if len(set(map(self.id_of, keys))) > 1:
             raise Invalid(f"{word} matches more than one container")
         # The host has a second address, only for multicast.
-        return keys[:1] if self._id(keys[0]) == NODE_CONTAINER_ID else keys
+        return keys[:1] if self.id_of(keys[0]) == NODE_CONTAINER_ID else keys
 
     def _current(self, key: str) -> Pairs:
         details = self._containers.details[key]
@@ -78,9 +112,11 @@ class OwnNames:
     def _names(self, key: str) -> list[str]:
         names = []
         # `weave attach` also takes process ids and paths.
+        is_of_engine = bool(self._containers.details[key].aliases)
         for alias in self._aliases(key):
             with contextlib.suppress(ValueError):
-                names += [] if alias.isdigit() else [qualified(alias, self._domain)]
+                if is_of_engine or not alias.isdigit():
+                    names.append(qualified(alias, self._domain))
         return names
 
     def _aliases(self, key: str) -> list[str]:
@@ -88,10 +124,6 @@ class OwnNames:
 
     def _addresses(self, key: str) -> list[str]:
         return list(map(bare, self._attachment(key).addresses))
-
-    def _id(self, key: str) -> str:
-        found = self._attachment(key)
-        return found.workload.uid if found.key.network == DOCKER else found.key.container_id
 
     def _attachment(self, key: str) -> Attachment:
         return self._containers.attached[key].attachment if key else Attachment()

@@ -19,6 +19,7 @@ from weave_host.core.names import is_within
 from weave_host.network import DRIVER, NAME, Network, text_of
 from weave_host.plugin_server import Json
 from weave_host.podman import plugin
+from weave_host.podman.bridges import Bridges
 from weave_model.attachment import PODMAN
 from weave_model.errors import DomainError, Invalid
 from weave_model.version import VERSION
@@ -38,12 +39,14 @@ class Podman:
         collector: Collector,
         path: Path,
         domain: str,
+        bridges: Bridges,
     ) -> None:
         self._network = network
         self._containers = containers
         self._collector = collector
         self._path = path
         self._domain = domain
+        self._bridges = bridges
         self._is_done = False
         self._lock = asyncio.Lock()
 
@@ -114,6 +117,8 @@ class Podman:
             raise
         subnets = [{"ipnet": a, "gateway": GATEWAYS[family(a)]} for a in attachment.addresses]
         has_dns = self._domain and family(attachment.addresses[0]) == 4
+        if has_dns:
+            await self._bridges.prepare(call["netns"])
         return {
             "dns_server_ips": [NAME_SERVER] if has_dns else [],
             "dns_search_domains": [self._domain] if has_dns else [],
@@ -123,6 +128,7 @@ class Podman:
     async def _tear_down(self, call: Json) -> None:
         await self._network.remove(_key(call["input"]))
         await self._containers.refresh()
+        await self._bridges.release(call["netns"])
 
 
 async def _podman(*words: str) -> list[str]:
