@@ -27,7 +27,14 @@ def add_dns_verbs(verbs: Any) -> None:
         # As in Weave Net, -h is the name.
         parser = verbs.add_parser(name, help=text, description=text, conflict_handler="resolve")
         parser.set_defaults(run=run, prog=parser.prog)
-        parser.add_argument("-h", dest="name", default="", help="name, with or without the domain")
+        parser.add_argument(
+            "-h",
+            dest="names",
+            metavar="NAME",
+            action="append",
+            default=[],
+            help="name, with or without the domain; may be repeated",
+        )
         parser.add_argument(
             "words", nargs="*", metavar="ADDRESS|CONTAINER", help="addresses, at most one container"
         )
@@ -70,13 +77,38 @@ def reset(node: Node) -> None:
 
 
 def _add(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
-    _call(node, "AddName", **_selection(arguments))
+    _call_for_names(node, "AddName", arguments)
     return "", 0
 
 
 def _remove(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
-    _call(node, "RemoveName", **_selection(arguments))
+    missed = []
+    for name, answer in _call_for_names(node, "RemoveName", arguments).items():
+        words = arguments.words if answer.nothing_matched else answer.unmatched_addresses
+        if answer.nothing_matched or words:
+            missed.append(" of ".join(filter(None, [f"name {name}".strip(), " ".join(words)])))
+    if missed:
+        raise Failure(
+            f"not removed: this host has no {', no '.join(missed)};"
+            " `weave status dns` shows the host of each name"
+        )
     return "", 0
+
+
+def _call_for_names(node: Node, method: str, arguments: argparse.Namespace) -> dict[str, Any]:
+    """The answer for each name. The empty name stands for a command without -h."""
+    # An empty value, such as that of an unset variable, would select all.
+    if "" in (*arguments.names, *arguments.words):
+        raise Unusable(f"{arguments.prog}: a name, an address or a container is empty")
+    selection, answers = _selection(arguments), dict[str, Any]()
+    for name in dict.fromkeys(arguments.names or [""]):
+        try:
+            answers[name] = _call(node, method, name=name, **selection)
+        except ServiceError:
+            if answers:
+                terminal.warn(f"done only for {' and '.join(answers)}")
+            raise
+    return answers
 
 
 def _lookup(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
@@ -98,7 +130,7 @@ def _selection(arguments: argparse.Namespace) -> dict[str, Any]:
         raise Unusable(f"give one container, not {' and '.join(containers)}; a name follows -h")
     # The service knows only attached containers. It would take another's name for part of an id.
     container = "".join(map(sandboxes.id_of, containers))
-    return {"name": arguments.name, "addresses": addresses, "container": container}
+    return {"addresses": addresses, "container": container}
 
 
 def _call(node: Node, method: str, timeout_s: float = ANSWER_TIMEOUT_S, **fields: Any) -> Any:
