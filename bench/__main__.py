@@ -181,6 +181,7 @@ def main() -> int:
                 tell(f"{processes.IDLE_PODS} idle pods with npc")
                 rows += admitted_pods.idle_rows()
                 rows += multicast.rows(rounds, tell)
+                rows += names.answer_rows(tell)
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
         return 2
