@@ -20,6 +20,7 @@ GROUPS = 0x10 | 0x100
 _IFADDR = struct.Struct("=BBBBI")
 _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
+_IFA_BROADCAST = 4
 _IFA_FLAGS = 8
 _IFA_TARGET_NETNSID = 10
 _IFA_F_NODAD = 0x02
@@ -50,16 +51,21 @@ def add(
     subject: object,
     length: int = 0,
     has_route: bool = True,
+    broadcast: Prefix | None = None,
 ) -> Request:
     """Gives a device an address that is usable at once. Succeeds if the address exists.
 
-    `length` is that of the network on the link. 0: full length. `has_route`: IPv6 adds one to it.
+    `length` is that of the network on the link. 0: full length. `has_route`: add one to it.
     """
     scope = SCOPE_LINK if link_scope else SCOPE_GLOBAL
     payload = _payload(index, prefix, length or prefix.length, scope)
     if prefix.family is Family.IPV6:
         # No duplicate detection: it takes a second, and fails if a device has no carrier.
         payload += wire.u32(_IFA_FLAGS, _IFA_F_NODAD | (0 if has_route else _IFA_F_NOPREFIXROUTE))
+    elif length and not has_route:
+        payload += wire.u32(_IFA_FLAGS, _IFA_F_NOPREFIXROUTE)
+    if broadcast is not None:
+        payload += wire.attribute(_IFA_BROADCAST, broadcast.to_bytes())
     flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
     return Request(RTM_NEWADDR, flags, payload, subject, tolerated=(errno.EEXIST,))
 

@@ -57,7 +57,7 @@ def _read_packed(raw: bytes) -> Prefix:
     return _valid(lambda: Prefix.from_bytes(raw, len(raw) * 8))
 
 
-def read_attachment(message: router_pb2.Attachment) -> Attachment:
+def read_attachment(message: router_pb2.Attachment, subnets: Sequence[str] = ()) -> Attachment:
     """The requested attachment. Raises Invalid."""
     return _valid(
         lambda: Attachment(
@@ -70,6 +70,7 @@ def read_attachment(message: router_pb2.Attachment) -> Attachment:
             workload=read_workload(message.workload),
             generation=message.generation,
             netns_path=message.netns_path,
+            subnets=tuple(map(Prefix.parse, subnets)),
         )
     )
 

@@ -57,7 +57,7 @@ class RouterService(RouterServicer):
 
     async def Prepare(self, request: pb.PrepareRequest, context: Any) -> pb.PrepareResponse:
         """See the proto."""
-        wanted = codec.read_attachment(request.attachment)
+        wanted = codec.read_attachment(request.attachment, request.subnets)
         record = await self._router.attacher.prepare(wanted, opens=request.activate)
         return pb.PrepareResponse(
             host_interface=record.link,

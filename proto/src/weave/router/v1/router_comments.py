@@ -29,6 +29,7 @@ COMMENTS = {
     (4, 0, 2, 7): " Path of the sandbox's network namespace as the router sees it.\n",
     (4, 0, 2, 8): ' No routes at all. `routes` must be empty.\n',
     (4, 1, 2, 1): ' Open the port in the same call.\n',
+    (4, 1, 2, 2): ' "10.32.0.0/16". An address in one of them gets its prefix length, but all its packets still go\n to the gateway.\n',
     (4, 2, 2, 4): ' Routes as installed in the sandbox, with defaults filled in.\n',
     (4, 2, 2, 5): ' The gateway of each family ("169.254.1.1"), in the order of the addresses.\n',
     (4, 2, 2, 6): ' The port is open, as requested by `activate`.\n',

@@ -246,19 +246,27 @@ class PrepareRequest(_message.Message):
 
     ATTACHMENT_FIELD_NUMBER: _builtins.int
     ACTIVATE_FIELD_NUMBER: _builtins.int
+    SUBNETS_FIELD_NUMBER: _builtins.int
     activate: _builtins.bool
     """Open the port in the same call."""
     @_builtins.property
     def attachment(self) -> Global___Attachment: ...
+    @_builtins.property
+    def subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"10.32.0.0/16". An address in one of them gets its prefix length, but all its packets still go
+        to the gateway.
+        """
+
     def __init__(
         self,
         *,
         attachment: Global___Attachment | None = ...,
         activate: _builtins.bool = ...,
+        subnets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activate", b"activate", "attachment", b"attachment"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activate", b"activate", "attachment", b"attachment", "subnets", b"subnets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -14,10 +14,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from weave_model.attachment import AttachmentKey, Route, Workload
+from weave_model.attachment import DOCKER, AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
 from weave_model.prefix import Prefix
-from weave_model.subnets import subnets_of
+from weave_model.subnets import origin_of, subnets_of
 from weave_router.attach.pod_ports import PodPorts, pod_link
 from weave_router.attach.sweeper import Sweeper
 from weave_router.core import naming
@@ -236,6 +236,7 @@ class Attacher:
             record = replace(record, attachment=moved, identity=known)
             # The move has removed the neighbour entries.
             pod = pod_link(record, record.routes)
+            pod = replace(pod, sandbox=replace(pod.sandbox, ranges=tuple(self._node.universes)))
             await run_in(self._executor, partial(kernel.repair, pod, path, known))
             self._on_detached(key)
             self._node.attachments.adopt(record)
@@ -266,7 +267,7 @@ class Attacher:
                         extra={"what": str(failed.operation), "reason": failed.reason},
                     )
             self._kernel.detach(record.link)
-            if record.is_separate:
+            if record.is_separate or origin_of(record.key).network == DOCKER:
                 # The sandbox is gone, or its pod continues with other interfaces.
                 with contextlib.suppress(DomainError):
                     self._kernel.tidy(record.attachment.netns_path, record.identity)
@@ -314,5 +315,6 @@ class Attacher:
         if attachment.routes:
             return sandbox.with_gateways(attachment.routes), ()
         # With interfaces in several subnets, these choose the right one.
-        own = sandbox.universe_routes(attachment, subnets_of(record.key.network))
+        parts = [each for each in attachment.subnets if each not in self._node.universes]
+        own = sandbox.universe_routes(attachment, subnets_of(record.key.network) or parts)
         return (*sandbox.default_routes(attachment), *own), universe

@@ -14,12 +14,12 @@ from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_router.core.attach.attachments import Record
-from weave_router.core.mtu import MIN_IPV6_MTU
+from weave_router.core.attach.sandbox import kind_of
 from weave_router.core.planner import groups
 from weave_router.core.rules.multicast import LOG_GROUP
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL
 from weave_router.kernel.netlink import links, routes
-from weave_router.kernel.pods import entry, namespace
+from weave_router.kernel.pods import containers, entry, namespace
 
 # linux/netfilter/nfnetlink_log.h
 _CONFIG = 4 << 8 | 1
@@ -79,8 +79,7 @@ def _leave_room(record: Record, index: int, mtu: int) -> None:
     """
     with NetlinkSocket() as netlink:
         if record.attachment.has_family(Family.IPV6):
-            route = RANGES[Family.IPV6], MIN_IPV6_MTU, routes.LOCAL_TABLE, ROUTE_PROTOCOL
-            netlink.execute([routes.with_locked_mtu(index, *route)])
+            netlink.execute([containers.to_ipv6_groups(index, kind_of(record.key))])
         with contextlib.suppress(NetlinkError):
             hop = routes.decode_group_hop(netlink.get(routes.get(_ANY_GROUP)))
             wanted = mtu if mtu < record.mtu else 0

@@ -61,6 +61,8 @@ class Attachment:
     # 0: unknown, because the state was rebuilt from the kernel.
     generation: int = 0
     netns_path: str = ""
+    # They give the addresses their prefix lengths. The store does not keep them.
+    subnets: tuple[Prefix, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.addresses:

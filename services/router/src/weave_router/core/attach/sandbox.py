@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from weave_model.attachment import Route
+from weave_model.attachment import DOCKER, PODMAN, AttachmentKey, Route
 from weave_model.prefix import Family, Prefix
+from weave_model.subnets import is_of_attach, subnets_of
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Attachment, Record
 from weave_router.core.mtu import MIN_IPV4_MTU, MIN_IPV6_MTU
@@ -15,6 +17,14 @@ GATEWAY = {Family.IPV4: naming.GATEWAY_IPV4, Family.IPV6: naming.GATEWAY_IPV6}
 _DEFAULT = {family: Prefix(family, 0, 0) for family in Family}
 # Addresses outside the sandbox's own links: IPv4 below multicast, and 2000::/3 (global unicast).
 _UNICAST = {Family.IPV4: range(224 << 24), Family.IPV6: range(2 << 124, 4 << 124)}
+
+
+class Kind(enum.Enum):
+    """Who has an interface. Containers are those of Docker, podman and `weave attach`."""
+
+    POD = enum.auto()
+    CONTAINER = enum.auto()
+    ISOLATED = enum.auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +43,11 @@ class Sandbox:
     neighbours: tuple[Prefix, ...]
     # The interface has its own routing table, because there are others.
     is_separate: bool = False
+    kind: Kind = Kind.POD
+    # They give the addresses their prefix lengths.
+    subnets: tuple[Prefix, ...] = ()
+    # The ranges that the interface leads to, if another program has set its routes.
+    ranges: tuple[Prefix, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +101,14 @@ class Difference:
     kind: str
     expected: str
     found: str
+
+
+def kind_of(key: AttachmentKey) -> Kind:
+    """The kind of an attachment."""
+    if subnets_of(key.network):
+        return Kind.ISOLATED
+    is_container = key.network in (DOCKER, PODMAN) or is_of_attach(key.network)
+    return Kind.CONTAINER if is_container else Kind.POD
 
 
 def default_routes(attachment: Attachment) -> tuple[Route, ...]:
@@ -143,6 +166,8 @@ def sandbox(attachment: Attachment, mtu: int, routes: tuple[Route, ...]) -> Sand
         addresses=attachment.addresses,
         routes=(*_to_gateways(routes), *routes),
         neighbours=tuple(sorted(gateways)),
+        kind=kind_of(attachment.key),
+        subnets=subnets_of(attachment.key.network) or attachment.subnets,
     )
 
 

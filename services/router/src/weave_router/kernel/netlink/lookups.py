@@ -14,8 +14,10 @@ from weave_router.core.state import ROUTE_PROTOCOL
 from weave_router.kernel.netlink.rules import RTM_DELRULE, RTM_NEWRULE
 
 _FIB_RULE = struct.Struct("=BBBBBBBBI")
+_FRA_DST = 1
 _FRA_SRC = 2
 _FRA_PRIORITY = 6
+_FRA_SUPPRESS_PREFIXLEN = 14
 _FRA_TABLE = 15
 _FRA_PROTOCOL = 21
 _FR_ACT_TO_TBL = 1
@@ -23,12 +25,15 @@ _FR_ACT_TO_TBL = 1
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """One rule. Without a `source` it applies to all packets."""
+    """One rule. Without `source` and `destination` it applies to all packets."""
 
     family: Family
     preference: int
     table: int
     source: Prefix | None = None
+    # `decode` reads neither.
+    destination: Prefix | None = None
+    skips_default: bool = False
 
 
 def add(lookup: Lookup) -> Request:
@@ -61,12 +66,18 @@ def decode(message: Message) -> Lookup | None:
 def _payload(lookup: Lookup) -> bytes:
     source = lookup.source
     length = source.length if source is not None else 0
+    destination = lookup.destination
+    to_length = destination.length if destination is not None else 0
     parts = [
-        _FIB_RULE.pack(AF[lookup.family], 0, length, 0, 0, 0, 0, _FR_ACT_TO_TBL, 0),
+        _FIB_RULE.pack(AF[lookup.family], to_length, length, 0, 0, 0, 0, _FR_ACT_TO_TBL, 0),
         wire.u32(_FRA_PRIORITY, lookup.preference),
         wire.u32(_FRA_TABLE, lookup.table),
         wire.u8(_FRA_PROTOCOL, ROUTE_PROTOCOL),
     ]
     if source is not None:
         parts.append(wire.attribute(_FRA_SRC, source.to_bytes()))
+    if destination is not None:
+        parts.append(wire.attribute(_FRA_DST, destination.to_bytes()))
+    if lookup.skips_default:
+        parts.append(wire.u32(_FRA_SUPPRESS_PREFIXLEN, 0))
     return b"".join(parts)

@@ -84,16 +84,22 @@ def remove(route: Route, index: int) -> Request:
 
 
 def by_gateway(
-    index: int, gateway: Prefix, destination: Prefix, subject: object, *, metric: int = 0
+    index: int,
+    gateway: Prefix,
+    destination: Prefix,
+    subject: object,
+    *,
+    metric: int = 0,
+    protocol: int = _RTPROT_BOOT,
 ) -> Request:
     """A route inside a sandbox through a gateway on its link.
 
-    It has protocol boot, like a route of an administrator. Metric 0: the kernel chooses.
+    Protocol boot is that of an administrator's routes. Metric 0: the kernel chooses.
     """
     kind, scope = RouteKind.UNICAST, _RT_SCOPE_UNIVERSE
-    payload = _header(destination, kind, _RTNH_F_ONLINK, scope, _RTPROT_BOOT)
+    payload = _header(destination, kind, _RTNH_F_ONLINK, scope, protocol)
     payload += wire.attribute(_RTA_GATEWAY, gateway.to_bytes()) + wire.u32(_RTA_OIF, index)
-    payload += wire.u32(_RTA_PRIORITY, metric)
+    payload += wire.u32(_RTA_PRIORITY, metric) + wire.u32(_RTA_TABLE, MAIN_TABLE)
     return Request(RTM_NEWROUTE, wire.NLM_F_CREATE | wire.NLM_F_EXCL, payload, subject)
 
 
@@ -105,11 +111,18 @@ def on_link(index: int, destination: Prefix, subject: object, *, metric: int = 0
 
 
 def with_locked_mtu(
-    index: int, destination: Prefix, mtu: int, table: int = MAIN_TABLE, protocol: int = _RTPROT_BOOT
+    index: int,
+    destination: Prefix,
+    mtu: int,
+    table: int = MAIN_TABLE,
+    protocol: int = _RTPROT_BOOT,
+    *,
+    metric: int = 1,
 ) -> Request:
     """Like `on_link`, with an MTU that no tunnel lowers. Succeeds if the route exists."""
     metrics = wire.u32(_RTAX_LOCK, 1 << _RTAX_MTU), wire.u32(_RTAX_MTU, mtu)
-    payload = _locked(index, destination, table, protocol) + wire.nested(_RTA_METRICS, *metrics)
+    payload = _locked(index, destination, table, protocol, metric)
+    payload += wire.nested(_RTA_METRICS, *metrics)
     flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
     return Request(RTM_NEWROUTE, flags, payload, f"route {destination}", (errno.EEXIST,))
 
@@ -120,9 +133,9 @@ def without_locked_mtu(index: int, destination: Prefix, table: int, protocol: in
     return Request(RTM_DELROUTE, 0, payload, f"route {destination}", (errno.ESRCH,))
 
 
-def _locked(index: int, destination: Prefix, table: int, protocol: int) -> bytes:
+def _locked(index: int, destination: Prefix, table: int, protocol: int, metric: int = 1) -> bytes:
     payload = _header(destination, RouteKind.UNICAST, 0, _RT_SCOPE_LINK, protocol)
-    payload += wire.u32(_RTA_OIF, index) + wire.u32(_RTA_PRIORITY, 1)
+    payload += wire.u32(_RTA_OIF, index) + wire.u32(_RTA_PRIORITY, metric)
     return payload + wire.u32(_RTA_TABLE, table)
 
 

@@ -28,6 +28,7 @@ _TABLES = 84_000_000
 # Before the main table (32766). Rules that a pod or plugin adds without a
 # preference come before this.
 _BY_SOURCE = 32_765
+_IN_RANGE = 32_763
 # After the main table.
 _OTHERWISE = 84_000_000
 # A pod may have any number of rules, but the router reads at most this many.
@@ -41,18 +42,30 @@ def separate(
     led = {route.destination.family for route in routes_in_main if not route.destination.length}
     requests: list[Request] = []
     for address in addresses:
-        family, table = address.family, _TABLES + index
-        gateway = GATEWAY[family]
-        if family is Family.IPV4:
-            requests.append(routes.replace(state.Route(gateway, table=table), index))
-        default = state.Route(Prefix(family, 0, 0), table=table, gateway=gateway, onlink=True)
-        requests += [
-            routes.replace(default, index),
-            lookups.add(Lookup(family, _BY_SOURCE, table, address)),
-        ]
-        if family not in led:
-            requests.append(lookups.add(Lookup(family, _OTHERWISE + index, table)))
+        requests += _for_replies(index, address)
+        if address.family not in led:
+            requests.append(
+                lookups.add(Lookup(address.family, _OTHERWISE + index, _TABLES + index))
+            )
     socket.execute_all(requests)
+
+
+def beside_main(
+    index: int, addresses: Iterable[Prefix], ranges: Collection[Prefix]
+) -> list[Request]:
+    """Gives an interface its own table, which also replaces the default route for `ranges`.
+
+    Docker would refuse further networks in a range that has a route in the main table.
+    """
+    requests: list[Request] = []
+    for address in addresses:
+        family = address.family
+        requests += _for_replies(index, address)
+        for each in (each for each in ranges if each.family is family):
+            specific = Lookup(family, _IN_RANGE, state.MAIN_TABLE, None, each, skips_default=True)
+            own = Lookup(family, _IN_RANGE + 1, _TABLES + index, None, each)
+            requests += map(lookups.add, (specific, own))
+    return requests
 
 
 def separated(
@@ -85,6 +98,15 @@ def dump(socket: NetlinkSocket, family: Family) -> list[Lookup]:
     """The rules of a family that the router created. Raises TooMany."""
     messages = socket.dump_few(rules.dump(family), MAX_ENTRIES)
     return [rule for message in messages if (rule := lookups.decode(message)) is not None]
+
+
+def _for_replies(index: int, address: Prefix) -> list[Request]:
+    family, table = address.family, _TABLES + index
+    gateway = GATEWAY[family]
+    to_gateway = [state.Route(gateway, table=table)] if family is Family.IPV4 else []
+    default = state.Route(Prefix(family, 0, 0), table=table, gateway=gateway, onlink=True)
+    requests = [routes.replace(each, index) for each in (*to_gateway, default)]
+    return [*requests, lookups.add(Lookup(family, _BY_SOURCE, table, address))]
 
 
 def _exists(socket: NetlinkSocket, index: int) -> bool:

@@ -25,7 +25,7 @@ from weave_router.kernel.netlink import links, neighbours, routes
 from weave_router.kernel.netlink.links import FoundLink
 from weave_router.kernel.netlink.routes import FoundRoute
 from weave_router.kernel.pod_link import PodLink
-from weave_router.kernel.pods import own_table
+from weave_router.kernel.pods import containers, own_table
 
 # A pod may have any number of addresses, neighbours and routes. If the router read them all, a pod
 # could make it work without limit.
@@ -48,7 +48,7 @@ def configure(pod: PodLink, proc_sys: Path) -> tuple[tuple[Route, ...], bool]:
     _set_switches(inside, proc_sys)
     subject = f"{inside.interface} of {pod.host.alias}"
     requests = [links.bring_up(index, subject)]
-    requests += [_address(index, address, subject) for address in inside.addresses]
+    requests += [_address(index, address, inside, subject) for address in inside.addresses]
     requests += [_neighbour(index, gateway, inside) for gateway in inside.neighbours]
     with NetlinkSocket() as socket:
         socket.execute_all(requests)
@@ -59,6 +59,7 @@ def configure(pod: PodLink, proc_sys: Path) -> tuple[tuple[Route, ...], bool]:
         added = _add_routes(socket, index, wanted, is_separate=is_separate)
         if is_separate:
             own_table.separate(socket, index, inside.addresses, added)
+        containers.lead_groups(socket, index, inside)
     return tuple(route for route in added if route.gateway is not None), is_separate
 
 
@@ -82,15 +83,20 @@ def inspect(host: FoundLink) -> SandboxFound:
 def repair(host: FoundLink, wanted: Sandbox) -> None:
     """Restores what is missing and replaces nothing. Raises OSError, after
     it has tried everything."""
-    missing = lost(wanted, inspect(host))
+    found = inspect(host)
+    missing = lost(wanted, found)
     index = host.peer_index
     requests = [links.bring_up(index, wanted.interface)] if missing.is_down else []
-    requests += [_address(index, address, wanted.interface) for address in missing.addresses]
+    requests += [
+        _address(index, address, wanted, wanted.interface) for address in missing.addresses
+    ]
     requests += [_neighbour(index, gateway, wanted) for gateway in missing.neighbours]
     # The routes come last, because the kernel drops them while a device is down.
     requests += [_route(index, route, is_separate=wanted.is_separate) for route in missing.routes]
     with NetlinkSocket() as socket:
         failures = socket.execute(requests)
+        if not found.is_elsewhere and not found.is_port:
+            containers.complete(socket, index, wanted, found)
     if missing.sources:
         separate(host, wanted)
     # Another program has restored it first.
@@ -200,8 +206,19 @@ def _add_routes(
     return tuple(route for route, request in requests.items() if request not in refused)
 
 
-def _address(index: int, address: Prefix, subject: str) -> Request:
-    return addresses.add(index, address, link_scope=False, subject=f"{address} of {subject}")
+def _address(index: int, address: Prefix, inside: Sandbox, subject: str) -> Request:
+    """No neighbour is on the link, so a subnet gets no route there."""
+    subnet = next((each for each in inside.subnets if each.contains(address)), address)
+    has_broadcast = subnet.family is Family.IPV4 and subnet.size > 2
+    return addresses.add(
+        index,
+        address,
+        link_scope=False,
+        subject=f"{address} of {subject}",
+        length=0 if subnet.is_host else subnet.length,
+        has_route=subnet.is_host,
+        broadcast=Prefix.host(subnet.family, subnet.end - 1) if has_broadcast else None,
+    )
 
 
 def _neighbour(index: int, gateway: Prefix, inside: Sandbox) -> Request:
