@@ -78,7 +78,7 @@ def test_addresses_survive_foreign_blocks_and_an_interruption():
         for index, host in enumerate(both):
             host.wait_for()
             for name, address in addresses[index].items():
-                assert f" {address}/32" in host.sh(f"ip -n {name} -br address show ethwe")
+                assert f" {address}/" in host.sh(f"ip -n {name} -br address show ethwe")
                 both[1 - index].until(f"ip netns exec a ping -c1 -W1 {address}")
             assert host.sh("weave expose").partition("/")[0] == f"10.32.{index + 1}.1"
             assert host.sh("ls /var/lib/weave/launch") == "variables-1.json"
@@ -135,4 +135,4 @@ def test_nameless_namespace_is_told_from_one_with_the_same_interface_numbers():
 
         host.sh("weave launch")
 
-        assert "10.32.0.1/32" in host.sh(f"nsenter -n -t {pid} ip -br address show ethwe")
+        assert " 10.32.0.1/" in host.sh(f"nsenter -n -t {pid} ip -br address show ethwe")

@@ -28,6 +28,7 @@ from weave_cni_shim.errors import AlreadyAttached
 from weave_cni_shim.turns import Turn, Turns
 from weave_model.attachment import AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, DomainError, TimedOut
+from weave_model.subnets import is_of_attach
 from weave_runtime import telemetry
 from weave_runtime.cancelling import uninterrupted
 
@@ -143,6 +144,7 @@ class Attacher:
             routes=wanted.routes if given.routes is None else given.routes,
             mtu=wanted.mtu,
             mac=wanted.mac,
+            subnets=tuple(a.subnet for a in given.addresses if is_of_attach(key.network)),
         )
         if self._npc.must_admit:
             preparing = asyncio.ensure_future(self._prepare(port))

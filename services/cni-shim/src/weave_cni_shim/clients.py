@@ -127,7 +127,9 @@ class RouterClient:
         self.is_impaired = False
 
     async def prepare(self, port: Port, *, opens: bool = False) -> PreparedPort:
-        request = router_pb2.PrepareRequest(attachment=codec.port_to_proto(port), activate=opens)
+        request = router_pb2.PrepareRequest(
+            attachment=codec.port_to_proto(port), activate=opens, subnets=map(str, port.subnets)
+        )
         answer = await _answer("router", self._stub.Prepare(request, timeout=CALL_S))
         with answer_of("router"):
             return PreparedPort(

@@ -32,5 +32,11 @@ class InterfaceAddress:
         """The address without its subnet."""
         return Prefix.host(self.family, self.address)
 
+    @property
+    def subnet(self) -> Prefix:
+        """The subnet that the address comes from."""
+        rest = self.family.bits - self.length
+        return Prefix(self.family, self.address >> rest << rest, self.length)
+
     def __str__(self) -> str:
         return f"{format_address(self.family, self.address)}/{self.length}"

@@ -38,6 +38,8 @@ class Port:
     routes: tuple[Route, ...] | None = None
     mtu: int = 0
     mac: bytes = b""
+    # They give the addresses their prefix lengths. Pods have none.
+    subnets: tuple[Prefix, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
