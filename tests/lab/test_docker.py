@@ -255,9 +255,8 @@ def test_compose_service_has_the_addresses_of_all_replicas(hosts):
 def test_unusable_networks_are_refused(hosts):
     for options, reason in {
         "": "--ipam-driver weavemesh",
-        "--ipam-driver weavemesh": "--subnet 10.32.0.0/12",
-        "--ipam-driver weavemesh --subnet 10.32.0.0/12 --internal": "is not supported",
-        "--ipam-driver weavemesh --subnet 10.32.0.0/12 --gateway 10.32.0.9": "are not supported",
+        "--ipam-driver weavemesh": "--ipalloc-default-subnet",
+        "--ipam-driver weavemesh --subnet 10.32.0.0/12": "would not be isolated",
     }.items():
         with pytest.raises(LabError, match=f"Error response.*{reason}"):
             shell(hosts[0], f"docker network create -d weavemesh {options} other")

@@ -15,6 +15,7 @@ from weave_cli import sandboxes, terminal
 from weave_cli.text import printable
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_model.attachment import DOCKER, NODE_CONTAINER_ID, PODMAN
+from weave_model.subnets import origin_of
 
 # Shown characters of a container id.
 _SHORT_ID = 12
@@ -75,12 +76,12 @@ def read(node: Node) -> list[Container]:
 
 
 def _container(allocation: ipam_pb2.Allocation, attachment: router_pb2.Attachment) -> Container:
-    key = allocation.key
+    key = origin_of(allocation.key)
     workload = attachment.workload if key.network in (DOCKER, PODMAN) else allocation.workload
     id_ = workload.uid if key.network == DOCKER and workload.uid else key.container_id
     addresses = list(allocation.addresses)
     return Container(
-        id_, key.interface, attachment.mac, addresses, workload.namespace, workload.name
+        id_, allocation.key.interface, attachment.mac, addresses, workload.namespace, workload.name
     )
 
 

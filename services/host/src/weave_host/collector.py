@@ -12,8 +12,9 @@ from collections.abc import Collection
 
 from weave.types.v1.types_pb2 import AttachmentKey
 from weave_host.core.addresses import single
-from weave_host.network import Network, text_of
+from weave_host.network import Network, engine_of, text_of
 from weave_model.attachment import DOCKER
+from weave_model.subnets import origin_of
 
 # The longest time from the allocation to the start of a container. A slower start fails.
 START_S = 120.0
@@ -24,7 +25,7 @@ log = logging.getLogger(__name__)
 def parked_name(key: AttachmentKey) -> str:
     """The name of a Docker container's interface on the host, before and after the container."""
     # Network managers leave devices alone that are named like Docker's own.
-    return f"vethd{key.container_id[:10]}"
+    return f"vethd{origin_of(key).container_id[:10]}"
 
 
 class Collector:
@@ -71,6 +72,6 @@ class Collector:
 
 def _is_parked(key: AttachmentKey) -> bool:
     try:
-        return key.network == DOCKER and bool(socket.if_nametoindex(parked_name(key)))
+        return engine_of(key) == DOCKER and bool(socket.if_nametoindex(parked_name(key)))
     except OSError:
         return False

@@ -11,9 +11,12 @@ import grpc
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.router.v1 import router_pb2, router_pb2_grpc
 from weave.types.v1.types_pb2 import AttachmentKey, Workload
+from weave_host.core import subnets as rules
 from weave_host.core.addresses import single
 from weave_model.attachment import DOCKER, PODMAN
-from weave_model.errors import DomainError, NotReady, TimedOut
+from weave_model.errors import DomainError, Invalid, NotReady, TimedOut
+from weave_model.prefix import Prefix
+from weave_model.subnets import origin_of, subnets_of
 from weave_runtime.status import domain_errors
 
 # The names that users see in Docker and podman. They are those of Weave Net.
@@ -32,6 +35,12 @@ def text_of(key: AttachmentKey) -> str:
     return f"{key.network}/{key.container_id}/{key.interface}"
 
 
+def engine_of(key: AttachmentKey) -> str:
+    """DOCKER or PODMAN, also in an isolated subnet. Empty for any other attachment."""
+    network = origin_of(key).network
+    return network if network in (DOCKER, PODMAN) else ""
+
+
 class Network:
     """All methods raise DomainError."""
 
@@ -48,18 +57,48 @@ class Network:
             raise NotReady(f"ipam: {status.reason}")
         return list(status.families)
 
+    async def defaults(self) -> dict[Prefix, Prefix]:
+        """The default subnet of each range."""
+        families = await self.families()
+        return {Prefix.parse(f.universe): Prefix.parse(f.default_subnet) for f in families}
+
+    async def check_isolated(self, subnets: Sequence[Prefix]) -> None:
+        """Refuses subnets that this host cannot isolate."""
+        defaults = await self.defaults()
+        listed = await self._call("ipam", "List", ipam_pb2.ListRequest())
+        used = {each for found in listed.allocations for each in subnets_of(found.key.network)}
+        for subnet in subnets:
+            rules.check_isolated(subnet, defaults)
+            rules.check_apart(subnet, used)
+
+    async def subnets(self, key: AttachmentKey, addresses: Sequence[str]) -> list[Prefix]:
+        """The subnet of each address: the key's, the default one, or else the range."""
+        defaults = await self.defaults()
+        known = *subnets_of(key.network), *defaults.values(), *defaults
+        hosts = [Prefix.parse(single(each)) for each in addresses]
+        return [next((each for each in known if each.contains(host)), host) for host in hosts]
+
     async def allocate(
-        self, key: AttachmentKey, wanted: Sequence[str], subnets: Sequence[str] = ()
+        self, key: AttachmentKey, wanted: Sequence[str], version: int = 0
     ) -> router_pb2.Attachment:
-        """Allocates one address in each of the `subnets`, and among them those that are `wanted`.
-        Without subnets it allocates one of each family."""
-        # ipam skips the quarantine if the same workload requests an address again.
-        workload, requested = Workload(name=key.network), list(map(single, wanted))
+        """Allocates one address in each isolated subnet of the key, and among them those that are
+        `wanted`. Without such subnets: one of each family, or only of this `version`."""
+        if subnets := list(subnets_of(key.network)):
+            await self.check_isolated(subnets)
+        elif version:
+            defaults = await self.defaults()
+            subnets = list(defaults if wanted else defaults.values())
+            if not (subnets := [each for each in subnets if each.family == version]):
+                raise Invalid(f"no IPv{version} range is configured: create the network again")
+        requested = list(map(single, wanted))
+        for address, subnet in zip(requested, await self.subnets(key, wanted), strict=True):
+            rules.check_usable(Prefix.parse(address), subnet)
         request = ipam_pb2.AllocateRequest(
             key=key,
-            workload=workload,
+            # ipam skips the quarantine if the same workload requests an address again.
+            workload=Workload(name=engine_of(key)),
             requested=requested,
-            subnets=subnets,
+            subnets=map(str, subnets),
             only_named=bool(subnets),
         )
         try:
@@ -79,7 +118,7 @@ class Network:
         """Moves the addresses of some allocations to one. Their quarantine keeps them meanwhile."""
         for each in parts:
             await self._call("ipam", "Release", ipam_pb2.ReleaseRequest(key=each))
-        workload = Workload(name=key.network)
+        workload = Workload(name=engine_of(key))
         claim = ipam_pb2.ClaimRequest(key=key, workload=workload, addresses=addresses)
         got = await self._call("ipam", "Claim", claim)
         return router_pb2.Attachment(key=key, addresses=addresses, generation=got.generation)
@@ -87,7 +126,7 @@ class Network:
     async def allocations(self) -> list[ipam_pb2.Allocation]:
         """Those of Docker and podman, newest first."""
         listed = await self._call("ipam", "List", ipam_pb2.ListRequest())
-        ours = [each for each in listed.allocations if each.key.network in (DOCKER, PODMAN)]
+        ours = [each for each in listed.allocations if engine_of(each.key)]
         return sorted(ours, key=lambda each: -each.generation)
 
     async def attachments(self) -> dict[str, Item]:
@@ -95,9 +134,13 @@ class Network:
         listed = await self._call("router", "ListAttachments", router_pb2.ListAttachmentsRequest())
         return {text_of(item.attachment.key): item for item in listed.items if item.sandbox_exists}
 
-    async def attach(self, attachment: router_pb2.Attachment) -> str:
+    async def attach(
+        self, attachment: router_pb2.Attachment, subnets: Sequence[Prefix] = ()
+    ) -> str:
         """Creates an interface with an open port. Returns its MAC address."""
-        request = router_pb2.PrepareRequest(attachment=attachment, activate=True)
+        request = router_pb2.PrepareRequest(
+            attachment=attachment, activate=True, subnets=map(str, subnets)
+        )
         return str((await self._call("router", "Prepare", request)).mac)
 
     async def relocate(self, key: AttachmentKey, netns_path: str, workload: Workload) -> None:

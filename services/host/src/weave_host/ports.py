@@ -14,7 +14,7 @@ from weave.host.v1.state_pb2 import Port
 from weave_host import programs
 from weave_host.core.addresses import bare, family
 from weave_host.core.ports import ANY, Forward, commands
-from weave_host.network import Item
+from weave_host.network import Item, engine_of
 from weave_model.attachment import DOCKER
 from weave_model.errors import Conflict, Invalid
 
@@ -65,7 +65,7 @@ class Ports:
 
     def _hold(self, item: Item, forward: Forward) -> None:
         # podman binds the ports itself.
-        if forward in self._held or item.attachment.key.network != DOCKER:
+        if forward in self._held or engine_of(item.attachment.key) != DOCKER:
             return
         held = socket.socket(_FAMILIES[family(forward.address)], _KINDS[forward.protocol])
         if held.family == socket.AF_INET6:

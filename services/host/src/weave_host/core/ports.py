@@ -29,6 +29,7 @@ def commands(forwards: Collection[Forward]) -> str:
     removal = f"add table {TABLE}\ndelete table {TABLE}\n"
     if not forwards:
         return removal
+    # Before podman's rules for a second network, whose answers may take our default route.
     jump = "fib daddr type local jump published"
     chains = {
         # IPv6 cannot route packets from ::1.
@@ -38,8 +39,8 @@ def commands(forwards: Collection[Forward]) -> str:
             *map(_dnat, sorted(forwards)),
         ],
         # A neighbour could send packets for 127.0.0.1 to this host.
-        "arriving": ["type nat hook prerouting priority -100", "ip daddr 127.0.0.0/8 return", jump],
-        "own": ["type nat hook output priority -100", jump],
+        "arriving": ["type nat hook prerouting priority -101", "ip daddr 127.0.0.0/8 return", jump],
+        "own": ["type nat hook output priority -101", jump],
         "sources": [
             "type nat hook postrouting priority 100",
             *map(_masquerade, sorted({each.address for each in forwards})),

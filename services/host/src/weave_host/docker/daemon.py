@@ -16,7 +16,7 @@ from weave_host.containers import Containers
 from weave_host.core.addresses import family
 from weave_host.core.inspected import PROJECT_LABEL, Inspected, claims_of
 from weave_host.docker import api
-from weave_host.network import DRIVER, NAME, Item, Network
+from weave_host.network import DRIVER, NAME, Item, Network, engine_of
 from weave_host.plugin_server import Json
 from weave_model.attachment import DOCKER
 from weave_model.errors import Absent, Conflict, DomainError
@@ -78,7 +78,7 @@ class Daemon:
             for _, item, container, _ in list(self._matches()):
                 attachment, path = item.attachment, container["NetworkSettings"]["SandboxKey"]
                 workload = Workload(name=container["Name"][1:], uid=container["Id"])
-                if attachment.key.network == DOCKER and attachment.workload != workload:
+                if engine_of(attachment.key) == DOCKER and attachment.workload != workload:
                     with contextlib.suppress(Absent):
                         await self._network.relocate(attachment.key, path, workload)
             if self._needs_network and not self._is_reset and not self._was_stopped():

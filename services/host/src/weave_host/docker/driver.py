@@ -14,6 +14,8 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
+import socket
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,29 +24,37 @@ from weave.types.v1.types_pb2 import AttachmentKey
 from weave_host import plugin_server, programs
 from weave_host.collector import Collector, parked_name
 from weave_host.containers import Containers
-from weave_host.core.addresses import GATEWAYS, family, single
-from weave_host.network import DRIVER, NAME, Network, text_of
+from weave_host.core import subnets
+from weave_host.core.addresses import GATEWAYS, bare, single
+from weave_host.docker import api, routes
+from weave_host.network import DRIVER, NAME, Network, engine_of, text_of
 from weave_host.plugin_server import Json
 from weave_model.attachment import DOCKER
-from weave_model.errors import Absent, Invalid
+from weave_model.errors import Absent, Conflict, Invalid
+from weave_model.prefix import Prefix
+from weave_model.subnets import Origin, origin_of, subnets_of
 
 _SOCKET = Path(f"/run/docker/plugins/{DRIVER}.sock")
 _NAMESPACES = Path("/run/netns")
 _LABEL = "com.docker.network."
 _PROTOCOLS = {6: "tcp", 17: "udp"}
-_NEXT_HOP, _CONNECTED = 0, 1
+# Begins the id of an isolated pool. A former driver takes `:` for IPv6, and fails.
+_ISOLATED = "isolated:"
 # Ours, and the one that dockerd may remember from Weave Net.
 _SPACES = NAME, "weavelocal"
 _NO_FIXED_ADDRESSES = "--gateway and --aux-address are not supported"
 
 
 class Driver:
-    """Keeps nothing in memory between two calls, so it can restart between any two."""
+    """Can restart between any two calls. Only a container that just joins two of its networks
+    must start again then."""
 
     def __init__(self, network: Network, containers: Containers, collector: Collector) -> None:
         self._network = network
         self._containers = containers
         self._collector = collector
+        # The sandboxes by key. The router learns them only when a container has started.
+        self._joined: dict[str, str] = {}
 
     async def serve(self) -> None:
         """Serves until it is cancelled. Raises DomainError or OSError."""
@@ -74,49 +84,67 @@ class Driver:
         await plugin_server.serve(_SOCKET, calls)
 
     async def _request_pool(self, asked: Json) -> Json:
+        defaults = await self._network.defaults()
         # If the driver chose the pool, Docker 20 would find our route to it, and ask forever.
-        pool, subnets = asked["Pool"], [f.default_subnet for f in await self._network.families()]
-        if pool not in subnets or asked.get("SubPool"):
-            raise Invalid(f"use the network `{NAME}`, or --subnet {' --subnet '.join(subnets)}")
-        gateway = single(GATEWAYS[family(pool)])
-        return {"PoolID": pool, "Pool": pool, "Data": {f"{_LABEL}gateway": gateway}}
+        if not asked["Pool"]:
+            version = 6 if asked.get("V6") else 4
+            raise Invalid(f"the network has no IPv{version} subnet: {subnets.advice(defaults)}")
+        if asked.get("SubPool"):
+            raise Invalid("--ip-range is not supported: all hosts share the whole subnet")
+        pool, others = subnets.read(asked["Pool"]), await _pools()
+        pool_id = str(pool)
+        if pool not in defaults.values() or any(name == NAME for name, _ in others):
+            await self._network.check_isolated([pool])
+            pool_id = _ISOLATED + pool_id
+            for name, other in others:
+                # A network from before a change of the default subnet may have the whole range.
+                if other.overlaps(pool) and other not in defaults:
+                    raise Conflict(f"{pool} overlaps {other} of `{name}`: use another subnet")
+        gateway = single(GATEWAYS[pool.family])
+        return {"PoolID": pool_id, "Pool": str(pool), "Data": {f"{_LABEL}gateway": gateway}}
 
     async def _create_network(self, asked: Json) -> None:
         pools = [*(asked.get("IPv4Data") or ()), *(asked.get("IPv6Data") or ())]
+        defaults = await self._network.defaults()
         if any(pool["AddressSpace"] not in _SPACES for pool in pools):
-            raise Invalid(f"use the network `{NAME}`, or --ipam-driver {DRIVER}")
+            raise Invalid(f"give --ipam-driver {DRIVER}, too; {subnets.advice(defaults)}")
         if any(pool.get("AuxAddresses") for pool in pools):
             raise Invalid(_NO_FIXED_ADDRESSES)
         if _option(asked, "internal"):
             raise Invalid("--internal is not supported: the containers would reach the outside")
+        given = [subnets.read(pool["Pool"]) for pool in pools]
+        if len({each.family for each in given}) < len(given):
+            raise Invalid("give at most one --subnet of each family")
+        if not set(given) <= set(defaults.values()):
+            await self._network.check_isolated(given)
 
     async def _request_address(self, asked: Json) -> Json:
-        version = family(asked["PoolID"])
+        pool = subnets.read(asked["PoolID"].removeprefix(_ISOLATED))
         wanted = [single(asked["Address"])] if asked.get("Address") else []
         if (asked.get("Options") or {}).get("RequestAddressType") == f"{_LABEL}gateway":
-            if wanted != [single(GATEWAYS[version])]:
+            if wanted != [single(GATEWAYS[pool.family])]:
                 raise Invalid(_NO_FIXED_ADDRESSES)
             return {"Address": wanted[0]}
         if wanted:
             await self._collector.collect(wanted)
-        own = {each.family: each for each in await self._network.families()}[version]
-        subnet = own.universe if wanted else own.default_subnet
-        allocated = await self._network.allocate(self._new_key(), wanted, [subnet])
-        return {"Address": allocated.addresses[0]}
+        key = self._new_key([pool] if asked["PoolID"].startswith(_ISOLATED) else [])
+        allocated = await self._network.allocate(key, wanted, pool.family)
+        return {"Address": (await self._with_lengths(key, allocated.addresses))[0]}
 
     async def _release_address(self, asked: Json) -> None:
         address = single(asked["Address"])
         for allocation in await self._network.allocations():
-            if allocation.key.network == DOCKER and address in allocation.addresses:
+            if engine_of(allocation.key) == DOCKER and address in allocation.addresses:
                 self._collector.give_up(allocation.key)
                 await self._collector.collect([address])
 
     async def _create_endpoint(self, asked: Json) -> Json:
         interface = asked["Interface"]
         addresses = [single(a) for a in map(interface.get, ("Address", "AddressIPv6")) if a]
-        parts, key = await self._holders(addresses), self._new_key()
+        parts = await self._holders(addresses)
+        key = self._new_key({each for part in parts for each in subnets_of(part.network)})
         attachment = await self._network.merge(parts, key, addresses)
-        namespace = f"{DOCKER}-{key.container_id}"
+        namespace = f"{DOCKER}-{origin_of(key).container_id}"
         attachment.mac, attachment.no_routes = interface.get("MacAddress") or "", True
         attachment.netns_path = str(_NAMESPACES / namespace)
         await programs.run("ip", "netns", "add", namespace)
@@ -139,19 +167,19 @@ class Driver:
             await self._containers.refresh()
 
     async def _join(self, asked: Json) -> Json:
-        ranges = {each.family: each.universe for each in await self._network.families()}
         await self._containers.refresh()
-        key = self._key_of(asked)
-        answer: Json = {"InterfaceName": {"SrcName": parked_name(key), "DstPrefix": "eth"}}
-        routes = answer["StaticRoutes"] = []
-        for version in map(family, self._containers.attached[text_of(key)].attachment.addresses):
-            gateway = answer["Gateway" if version == 4 else "GatewayIPv6"] = GATEWAYS[version]
-            routes += [
-                {"Destination": single(gateway), "RouteType": _CONNECTED},
-                # Another network of the container may get the default route.
-                {"Destination": ranges[version], "RouteType": _NEXT_HOP, "NextHop": gateway},
-            ]
-        return answer
+        key, sandbox, attached = self._key_of(asked), asked["SandboxKey"], self._containers.attached
+        addresses = await self._with_lengths(key, attached[text_of(key)].attachment.addresses)
+        is_further = any(
+            self._joined.get(other, item.attachment.netns_path) == sandbox
+            for other, item in attached.items()
+            if other != text_of(key) and engine_of(item.attachment.key)
+        )
+        self._joined = {k: v for k, v in self._joined.items() if k in self._containers.attached}
+        self._joined[text_of(key)] = sandbox
+        further = socket.if_nametoindex(parked_name(key)) if is_further else 0
+        answer = routes.of_interface(addresses, further, is_isolated=bool(subnets_of(key.network)))
+        return answer | {"InterfaceName": {"SrcName": parked_name(key), "DstPrefix": "eth"}}
 
     async def _publish(self, asked: Json) -> None:
         if ports := list(map(_port, _option(asked, "portmap") or ())):
@@ -161,8 +189,12 @@ class Driver:
         with contextlib.suppress(Absent):
             await self._containers.publish(text_of(self._key_of(asked)), ())
 
-    def _new_key(self) -> AttachmentKey:
-        key = _key(secrets.token_hex(14))
+    async def _with_lengths(self, key: AttachmentKey, addresses: Sequence[str]) -> list[str]:
+        found = await self._network.subnets(key, addresses)
+        return [f"{bare(a)}/{subnet.length}" for a, subnet in zip(addresses, found, strict=True)]
+
+    def _new_key(self, isolated: Iterable[Prefix]) -> AttachmentKey:
+        key = _key(*Origin(DOCKER, secrets.token_hex(14)).within(isolated))
         self._collector.protect(key)
         return key
 
@@ -172,7 +204,7 @@ class Driver:
         holders = {
             address: each.key
             for each in await self._network.allocations()
-            if each.key.network == DOCKER and text_of(each.key) not in attached
+            if engine_of(each.key) == DOCKER and text_of(each.key) not in attached
             for address in each.addresses
         }
         if missing := [each for each in addresses if each not in holders]:
@@ -182,12 +214,28 @@ class Driver:
     def _key_of(self, asked: Json) -> AttachmentKey:
         for key, details in self._containers.details.items():
             if details.endpoint and details.endpoint == asked["EndpointID"]:
-                return _key(key.split("/")[1])
+                return _key(*key.split("/")[:2])
         raise Absent(f"endpoint {asked['EndpointID']} is gone: start the container again")
 
 
-def _key(container_id: str) -> AttachmentKey:
-    return AttachmentKey(network=DOCKER, container_id=container_id, interface="eth0")
+async def _pools() -> list[tuple[str, Prefix]]:
+    """The subnets of the networks of this driver, each with the network's name."""
+    try:
+        networks = await api.call("GET", "/networks")
+    except ConnectionError:
+        # This dockerd listens elsewhere.
+        return []
+    return [
+        (each["Name"], subnets.read(pool["Subnet"]))
+        for each in networks
+        if each["Driver"] == DRIVER
+        for pool in each["IPAM"]["Config"] or ()
+        if pool.get("Subnet")
+    ]
+
+
+def _key(network: str, container_id: str) -> AttachmentKey:
+    return AttachmentKey(network=network, container_id=container_id, interface="eth0")
 
 
 def _option(asked: Json, name: str) -> Any:

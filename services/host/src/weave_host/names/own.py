@@ -13,7 +13,7 @@ from weave_host.core.addresses import bare, family
 from weave_host.core.names import MAX_NAMES, NO_PROJECT, UNKNOWN_PROJECT, Claim, Entry, qualified
 from weave_model.attachment import DOCKER, NODE_CONTAINER_ID, PODMAN
 from weave_model.errors import Absent, Exhausted, Invalid
-from weave_model.subnets import subnets_of
+from weave_model.subnets import origin_of, subnets_of
 
 # A name and an address.
 Pairs = set[tuple[str, str]]
@@ -38,11 +38,12 @@ class OwnNames:
     def id_of(self, key: str) -> str:
         """The id of an attachment's container. Empty until Docker has told it."""
         found = self._attachment(key)
-        return found.workload.uid if found.key.network == DOCKER else found.key.container_id
+        origin = origin_of(found.key)
+        return found.workload.uid if origin.network == DOCKER else origin.container_id
 
     def project(self, key: str) -> int:
         """The Compose project of an attachment. It is unknown until its engine has told it."""
-        has_engine = self._attachment(key).key.network in (DOCKER, PODMAN)
+        has_engine = origin_of(self._attachment(key).key).network in (DOCKER, PODMAN)
         return self._containers.details[key].project or (
             UNKNOWN_PROJECT if has_engine else NO_PROJECT
         )

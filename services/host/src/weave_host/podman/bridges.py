@@ -19,6 +19,7 @@ from weave_host.core.addresses import NAME_SERVER, bare, family
 from weave_host.core.names import parse_name
 from weave_model.attachment import PODMAN
 from weave_model.errors import DomainError
+from weave_model.subnets import origin_of
 
 _NETWORKS = Path("/etc/containers/networks")
 _AARDVARK = Path("/run/containers/networks/aardvark-dns")
@@ -108,7 +109,8 @@ class Bridges:
     def _namespace_on_bridge(self, key: str) -> str:
         if item := self._containers.attached.get(key):
             found = item.attachment
-            is_on_bridge = found.key.network == PODMAN and found.key.container_id in self.names
+            origin = origin_of(found.key)
+            is_on_bridge = origin.network == PODMAN and origin.container_id in self.names
             if is_on_bridge and 4 in map(family, found.addresses):
                 return found.netns_path
         return ""

@@ -14,14 +14,17 @@ from weave.types.v1.types_pb2 import AttachmentKey
 from weave_host import plugin_server, programs
 from weave_host.collector import Collector
 from weave_host.containers import Containers
-from weave_host.core.addresses import GATEWAYS, NAME_SERVER, family
+from weave_host.core.addresses import GATEWAYS, NAME_SERVER, bare, family
 from weave_host.core.names import is_within
+from weave_host.core.subnets import advice, read
 from weave_host.network import DRIVER, NAME, Network, text_of
 from weave_host.plugin_server import Json
 from weave_host.podman import plugin
 from weave_host.podman.bridges import Bridges
 from weave_model.attachment import PODMAN
 from weave_model.errors import DomainError, Invalid
+from weave_model.prefix import Prefix
+from weave_model.subnets import Origin
 from weave_model.version import VERSION
 from weave_runtime.files import replace_file
 
@@ -90,15 +93,24 @@ class Podman:
 
     async def _create(self, call: Json) -> Json:
         network: Json = call["input"]
-        if network.get("subnets") or network.get("internal"):
-            raise Invalid(f"--subnet and --internal are not supported: use the network `{NAME}`")
+        if network.get("internal"):
+            raise Invalid("--internal is not supported: the containers would reach the outside")
+        if any(s.get("gateway") or s.get("lease_range") for s in network.get("subnets") or ()):
+            raise Invalid("--gateway and --ip-range are not supported")
+        isolated = _subnets(network)
+        if len({each.family for each in isolated}) < len(isolated):
+            raise Invalid("give at most one --subnet of each family")
+        if isolated:
+            await self._network.check_isolated(isolated)
+        elif network["name"] != NAME:
+            raise Invalid(f"the network has no subnet: {advice(await self._network.defaults())}")
         return network | {"dns_enabled": False, "ipam_options": {"driver": "none"}}
 
     async def _set_up(self, call: Json) -> Json:
         asked = call["input"]
         key, options = _key(asked), asked["network_options"]
         wanted, ports = options.get("static_ips") or [], _ports(asked)
-        aliases = [a for a in options.get("aliases") or () if a != key.container_id[:12]]
+        aliases = [a for a in options.get("aliases") or () if a != asked["container_id"][:12]]
         if self._domain and is_within(host := asked.get("container_hostname") or "", self._domain):
             aliases.append(host)
         # The last teardown may have been lost.
@@ -109,13 +121,17 @@ class Podman:
         attachment.netns_path, attachment.mac = call["netns"], options.get("static_mac") or ""
         name = attachment.workload.name = asked["container_name"]
         try:
-            mac = await self._network.attach(attachment)
+            within = await self._network.subnets(key, attachment.addresses)
+            mac = await self._network.attach(attachment, within)
             self._containers.details[text_of(key)] = Container(aliases=[name, *aliases])
             await self._containers.publish(text_of(key), ports)
         except (DomainError, OSError):
             await self._tear_down(call)
             raise
-        subnets = [{"ipnet": a, "gateway": GATEWAYS[family(a)]} for a in attachment.addresses]
+        subnets = [
+            {"ipnet": f"{bare(address)}/{subnet.length}", "gateway": GATEWAYS[subnet.family]}
+            for address, subnet in zip(attachment.addresses, within, strict=True)
+        ]
         has_dns = self._domain and family(attachment.addresses[0]) == 4
         if has_dns:
             await self._bridges.prepare(call["netns"])
@@ -137,7 +153,12 @@ async def _podman(*words: str) -> list[str]:
 
 def _key(asked: Json) -> AttachmentKey:
     interface = asked["network_options"]["interface_name"]
-    return AttachmentKey(network=PODMAN, container_id=asked["container_id"], interface=interface)
+    network, id_ = Origin(PODMAN, asked["container_id"]).within(_subnets(asked["network"]))
+    return AttachmentKey(network=network, container_id=id_, interface=interface)
+
+
+def _subnets(network: Json) -> list[Prefix]:
+    return [read(each["subnet"]) for each in network.get("subnets") or ()]
 
 
 def _ports(asked: Json) -> list[Port]:

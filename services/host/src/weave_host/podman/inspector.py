@@ -14,6 +14,7 @@ from weave_host.network import DRIVER
 from weave_host.plugin_server import Json
 from weave_model.attachment import PODMAN
 from weave_model.errors import DomainError
+from weave_model.subnets import origin_of
 
 # A container that is only created or removed causes no news.
 _REPEAT_S = 30.0
@@ -68,7 +69,8 @@ class Inspector:
 
     def _attached(self) -> dict[str, str]:
         keys = {key: item.attachment.key for key, item in self._containers.attached.items()}
-        return {text: key.container_id for text, key in keys.items() if key.network == PODMAN}
+        origins = {text: origin_of(key) for text, key in keys.items()}
+        return {text: key.container_id for text, key in origins.items() if key.network == PODMAN}
 
     def _notice_newcomers(self) -> None:
         if any(not self._containers.details[key].project for key in self._attached()):
