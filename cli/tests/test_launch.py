@@ -99,11 +99,11 @@ def test_second_try_forgets_the_former_address_of_a_container(monkeypatch):
     web, disconnected, written = Container("web"), Container("db"), []
     earlier = Survey({"10.32.0.1": web, "10.32.0.2": disconnected}, [], "")
     monkeypatch.setattr(adoption, "load", lambda: earlier)
-    monkeypatch.setattr(adoption, "_write", written.append)
+    monkeypatch.setattr(adoption, "_write", lambda record, *_: written.append(record))
 
-    adoption.save(Survey({"10.32.0.3": web}, [], ""))
+    adoption.save(Survey({"10.32.0.3": web}, [], ""), adoption.Rest())
 
-    assert written[0].containers == {"10.32.0.2": disconnected, "10.32.0.3": web}
+    assert written[-1].containers == {"10.32.0.2": disconnected, "10.32.0.3": web}
 
 
 def test_only_gossip_and_router_get_the_secret(monkeypatch):

@@ -43,7 +43,7 @@ def _start(node: Node, *, in_foreground: bool) -> None:
     with children.running() as failed:
         _wait(failed.copy, "the log above")
         # The other containers need the services.
-        with _step(force=True):
+        with _step(force=True), adoption.resumable():
             _finish(node)
         with _step(force=True):
             _report(node, "`weave stop` ends it")
@@ -137,7 +137,8 @@ if __name__ == "__main__":
             if sys.argv[1] == "reset":
                 _reset(local, force="--force" in sys.argv)
             else:
-                _start(local, in_foreground="--foreground" in sys.argv)
+                with adoption.resumable():
+                    _start(local, in_foreground="--foreground" in sys.argv)
     except (Failure, ServiceError) as failure:
         sys.exit(f"ERROR: {failure}")
     except KeyboardInterrupt:

@@ -6,36 +6,51 @@ next `weave launch` continues after an interruption.
 
 from __future__ import annotations
 
+import contextlib
 import re
 import time
+from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Any, TypeVar
 
 import grpc
 import msgspec
 
+from weave.host.v1 import host_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import attaching, terminal
+from weave_cli import attaching, host, terminal
 from weave_cli.failure import Failure
-from weave_cli.launch import old_host, service, settings
-from weave_cli.launch.old_host import Container, Survey
+from weave_cli.launch import dockerd, old_host, old_networks, refusals, service, settings
+from weave_cli.launch.old_host import Container, Name, Survey
+from weave_cli.launch.old_networks import Member, Network
 from weave_cli.launch.programs import listing, run
-from weave_client import Node, ServiceError, errors_of
+from weave_cli.launch.subnets import Subnets
+from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_model.attachment import NODE_CONTAINER_ID
 
 FILE = settings.FOLDER / "adoption-1.json"
+REST_FILE = settings.FOLDER / "adoption-rest-1.json"
 # The router takes one address for each of these.
 OWN_INTERFACES = ("weave", "weave-groups")
 _CLAIM_S = 10.0
 _READY_S = 60.0
 
 
+class Rest(msgspec.Struct):
+    """Docker's networks and the names. `default_subnet` is that of Weave Net."""
+
+    networks: list[Network] = []
+    names: list[Name] = []
+    default_subnet: str = ""
+
+
+_Record = TypeVar("_Record", Survey, Rest)
+
+
 def load(path: Path = FILE) -> Survey | None:
     """The adoption that has begun."""
-    try:
-        return msgspec.convert(settings.load(path) or None, Survey | None)
-    except msgspec.ValidationError as error:
-        raise Failure(f"{path} is damaged: {error}") from error
+    return _load(path, Survey)
 
 
 def is_before_start() -> bool:
@@ -44,13 +59,41 @@ def is_before_start() -> bool:
     return survey is not None and not survey.is_removed
 
 
-def save(survey: Survey) -> None:
+def inspect(report: Any, variables: Mapping[str, str]) -> tuple[Survey, Rest]:
+    """Reads the host, and changes nothing. Without a `report`, the adoption has begun.
+
+    Raises Failure with all that could not be adopted.
+    """
+    earlier = _load_rest()
+    former = report["IPAM"]["DefaultSubnet"] if report else earlier.default_subnet
+    subnets = Subnets(variables, former)
+    uses_docker = settings.is_on(variables, "WEAVE_DOCKER")
+    networks, obstacles = old_networks.read(subnets, uses_docker=uses_docker)
+    # Weave Net's own `weave stop` removes a network that has only stopped containers.
+    names = {each.name for each in networks}
+    networks += [each for each in earlier.networks if each.name not in names]
+    survey = load()
+    if report:
+        in_docker = {m.address for each in networks for m in each.members if m.address}
+        survey, more = old_host.survey(report, subnets, in_docker)
+        obstacles += more
+    if obstacles:
+        lines = ["--adopt has changed nothing, because these could not be adopted:", *obstacles]
+        raise Failure("\n  ".join(lines))
+    assert survey
+    for loss in old_host.losses(survey):
+        terminal.warn(f"WARNING: {loss}")
+    return survey, Rest(networks, old_host.names(report) if report else earlier.names, former)
+
+
+def save(survey: Survey, rest: Rest) -> None:
     """Keeps the containers of an earlier try, which may have disconnected them."""
     if earlier := load():
         # One that was found again may have another address by now.
         found = survey.containers.values()
         absent = {key: each for key, each in earlier.containers.items() if each not in found}
         survey.containers = absent | survey.containers
+    _write(rest, REST_FILE)
     _write(survey)
 
 
@@ -58,23 +101,25 @@ def remove_weave_net() -> None:
     """Stops it, and deletes its devices and rules. Does nothing without an adoption."""
     if (survey := load()) is None or survey.is_removed:
         return
-    is_in_docker = _runs("weave")
-    if not is_in_docker:
-        _require_stopped()
-    # Docker needs the old plugin for this.
-    for network in listing("docker", "network", "inspect", "weave"):
-        for container in network["Containers"]:
-            run("docker", "network", "disconnect", "--force", "weave", container)
-        run("docker", "network", "rm", "weave")
-    if is_in_docker:
-        run("docker", "update", "--restart=no", "weave")
-        run("docker", "stop", "weave")
-        _require_stopped()
+    terminal.say("the addresses are saved; after an interruption, `weave launch` continues")
+    _stop_router()
     run(*service.PYTHON, "weave_router.migration.weave_net")
     # Otherwise the router would take addresses for itself that containers of any host have.
     settings.HOLD.touch()
     survey.is_removed = True
     _write(survey)
+
+
+@contextlib.contextmanager
+def resumable() -> Iterator[None]:
+    """Adds to an error how an adoption continues."""
+    try:
+        yield
+    except (Failure, ServiceError, OSError) as error:
+        if not FILE.exists():
+            raise
+        advice = "The adoption is not finished, and nothing is lost: `weave launch` continues it."
+        raise Failure(f"{error}\n{advice}") from error
 
 
 def attach(node: Node) -> None:
@@ -89,22 +134,75 @@ def attach(node: Node) -> None:
             if not any(_claim(node, key, address) for address in survey.spare):
                 raise Failure(f"no address in the list `spare` of {FILE} is free for this host")
         settings.HOLD.unlink()
-    failures, deadline = {}, time.monotonic() + _READY_S
-    while survey.containers:
-        for address, container in list(survey.containers.items()):
-            try:
-                outcome = _attach(node, address, container, survey.name_server)
-            except (Failure, ServiceError, OSError) as error:
-                failures[address] = f"{address} {container.target}: {error}"
-                continue
-            terminal.say(f"{outcome}: {address} {container.target}")
-            del survey.containers[address]
-            _write(survey)
-        if survey.containers and time.monotonic() > deadline:
-            lines = [failures[address] for address in survey.containers]
-            raise Failure("\n  ".join(["not adopted; the next launch tries again:", *lines]))
+    rest, deadline = _load_rest(), time.monotonic() + _READY_S
+    while failures := [*_attach_all(node, survey), *_connect_all(rest)]:
+        if time.monotonic() > deadline:
+            break
         time.sleep(0.5)
+    # The name of a container that failed cannot be added yet.
+    _add_names(node, rest.names, is_last_try=not failures)
+    if failures:
+        raise Failure("\n  ".join(["not adopted:", *failures]))
+    REST_FILE.unlink(missing_ok=True)
     FILE.unlink()
+
+
+def _attach_all(node: Node, survey: Survey) -> Iterator[str]:
+    """One try for each container of `weave attach`. Yields the failures."""
+    for address, container in list(survey.containers.items()):
+        try:
+            outcome = _attach(node, address, container, survey.name_server)
+        except (Failure, ServiceError, OSError) as error:
+            yield f"{address} {container.target}: {error}"
+            continue
+        terminal.say(f"{outcome}: {address} {container.target}")
+        del survey.containers[address]
+        _write(survey)
+
+
+def _connect_all(rest: Rest) -> Iterator[str]:
+    """The same for Docker's networks. The others are copies of `weave`, so that comes first."""
+    uses_docker = settings.is_on(settings.load(), "WEAVE_DOCKER")
+    for network in sorted(rest.networks, key=lambda each: each.name != old_networks.MAIN):
+        try:
+            old_networks.replace(network, uses_docker=uses_docker)
+        except Failure as error:
+            yield f"the network {network.name}: {error}"
+            continue
+        for member in list(network.members):
+            shown = f"{member.address or 'stopped'} {member.name} in {network.name}"
+            try:
+                outcome = old_networks.connect(network, member)
+                # It can start only when all its networks are new.
+                if sum(m.id == member.id for n in rest.networks for m in n.members) == 1:
+                    old_networks.start_if_failed(member)
+            except Failure as error:
+                yield f"{shown}: {error}"
+                continue
+            terminal.say(f"{outcome}: {shown}")
+            network.members.remove(member)
+            _write(rest, REST_FILE)
+
+
+def _add_names(node: Node, names: list[Name], *, is_last_try: bool) -> None:
+    """Those of `weave dns-add`, and all others that containers do not get here by themselves."""
+    if not (names and settings.is_on(settings.load(), "WEAVE_DNS")):
+        return
+    present = {(each.name, each.address) for each in host.ask_host(node).entries}
+    for each in names:
+        if (each.name.lower(), each.address) in present:
+            continue
+        container = "" if each.container == "weave:extern" else each.container
+        request = host_pb2.AddNameRequest(
+            name=each.name, addresses=[each.address], container=container
+        )
+        try:
+            with errors_of("host"):
+                node.host.AddName(request, timeout=ANSWER_TIMEOUT_S)
+        except ServiceError as error:
+            if is_last_try:
+                advice = f"`weave dns-add {each.address} -h {each.name}` adds it"
+                terminal.warn(f"WARNING: the name {each.name} is left out: {error}; {advice}")
 
 
 def _claim(node: Node, key: types_pb2.AttachmentKey, address: str) -> bool:
@@ -120,19 +218,14 @@ def _claim(node: Node, key: types_pb2.AttachmentKey, address: str) -> bool:
                 return False
             if error.code not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
                 raise
-            terminal.say(f"waiting for the other hosts: {error}")
+            terminal.say("; ".join([f"waiting for the other hosts: {error}", *refusals.met(node)]))
             time.sleep(1)
 
 
 def _attach(node: Node, address: str, container: Container, name_server: str) -> str:
     target = container.target
     if not container.interface:
-        if not run("docker", "ps", "--all", "--quiet", f"--filter=id={target}"):
-            return "gone"
-        networks = listing("docker", "network", "inspect", "weave")
-        if not any(target in each["Containers"] for each in networks):
-            run("docker", "network", "connect", "--ip", address, "weave", target)
-        return "adopted"
+        return old_networks.connect(Network(old_networks.MAIN), Member(target, target, address))
     if old_host.identity(container.namespace) != container.identity:
         return "gone"
     attaching.attach(node, [address, target], container.interface)
@@ -143,14 +236,28 @@ def _attach(node: Node, address: str, container: Container, name_server: str) ->
     return "adopted"
 
 
-def _runs(name: str) -> bool:
-    return any(each["State"]["Running"] for each in listing("docker", "container", "inspect", name))
-
-
-def _require_stopped() -> None:
+def _stop_router() -> None:
+    with contextlib.suppress(dockerd.Down):
+        router = dockerd.container("weave")
+        if router and router["HostConfig"]["NetworkMode"] == "host":
+            if router["State"]["Running"]:
+                dockerd.call("POST", "/containers/weave/stop")
+            dockerd.call("POST", "/containers/weave/update", {"RestartPolicy": {"Name": "no"}})
     if old_host.ask("report"):
-        raise Failure("the addresses are saved: now stop Weave Net's router, and launch again")
+        raise Failure("now stop Weave Net's router, which does not run in the container `weave`")
 
 
-def _write(survey: Survey) -> None:
-    settings.save(msgspec.to_builtins(survey), FILE)
+def _load_rest() -> Rest:
+    # Without the other file, it is left from an adoption that a former release has finished.
+    return (_load(REST_FILE, Rest) if FILE.exists() else None) or Rest()
+
+
+def _load(path: Path, kind: type[_Record]) -> _Record | None:
+    try:
+        return msgspec.convert(content, kind) if (content := settings.load(path)) else None
+    except msgspec.ValidationError as error:
+        raise Failure(f"{path} is damaged: {error}") from error
+
+
+def _write(record: Survey | Rest, path: Path = FILE) -> None:
+    settings.save(msgspec.to_builtins(record), path)

@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator
 from typing import NoReturn
 
+from weave_cli import terminal
 from weave_cli.failure import Failure
 from weave_cli.launch import adoption, checks, lock, old_host, service, settings, units
 
@@ -20,8 +21,10 @@ def plain_errors() -> Iterator[None]:
         raise Failure(str(error)) from error
 
 
-def launch(variables: dict[str, str], *, adopts: bool, in_foreground: bool) -> NoReturn:
-    """Changes nothing until all checks have passed. Raises Failure."""
+def launch(
+    variables: dict[str, str], *, adopts: bool, in_foreground: bool, is_dry_run: bool = False
+) -> None:
+    """Changes nothing until all checks have passed. Only a dry run returns. Raises Failure."""
     os.umask(0o022)
     checks.installation(variables)
     lock.take()
@@ -32,6 +35,8 @@ def launch(variables: dict[str, str], *, adopts: bool, in_foreground: bool) -> N
     if not in_foreground and not units.has_systemd():
         raise Failure("systemd does not run on this host: add --foreground")
     replaces = adoption.is_before_start() or (adopts and not settings.FILE.exists())
+    if adopts and not replaces and not adoption.FILE.exists():
+        _explain_nothing_to_adopt()
     report = old_host.ask("report") if replaces else None
     if report:
         variables = old_host.with_its_options(report, variables)
@@ -46,10 +51,22 @@ def launch(variables: dict[str, str], *, adopts: bool, in_foreground: bool) -> N
         checks.change(settings.load() if settings.FILE.exists() else variables, variables)
     else:
         checks.free_range(variables)
-    if report:
-        adoption.save(old_host.survey(report, variables))
+    found = adoption.inspect(report, variables) if replaces else None
+    if is_dry_run:
+        return
+    if found:
+        adoption.save(*found)
     settings.save(variables)
     continue_with("start", *["--foreground"] * in_foreground)
+
+
+def _explain_nothing_to_adopt() -> None:
+    if old_host.has_devices():
+        raise Failure(
+            "--adopt: an earlier `weave launch` has left its state here, beside Weave Net."
+            " First run `weave stop` and `weave reset --files --force`"
+        )
+    terminal.warn("WARNING: --adopt has no effect, because Weave Net is not on this host")
 
 
 def continue_with(*words: str) -> NoReturn:

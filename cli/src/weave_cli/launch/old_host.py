@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from itertools import islice
 from pathlib import Path
@@ -15,8 +15,9 @@ import msgspec
 
 from weave_cli import sandboxes
 from weave_cli.failure import Failure
-from weave_cli.launch import checks
+from weave_cli.launch import dockerd
 from weave_cli.launch.programs import listing
+from weave_cli.launch.subnets import Subnets
 from weave_model.attachment import NODE_CONTAINER_ID
 
 ADDRESS = "127.0.0.1:6784"
@@ -24,7 +25,10 @@ _SPARE_COUNT = 64
 
 
 class Container(msgspec.Struct):
-    """`target` is a word for `weave attach`. Without an `interface`, Docker connects it."""
+    """`target` is a word for `weave attach`.
+
+    Without an `interface`, an earlier release has disconnected it from Docker's network `weave`.
+    """
 
     target: str
     interface: str = ""
@@ -32,8 +36,16 @@ class Container(msgspec.Struct):
     identity: str = ""
 
 
+class Name(msgspec.Struct):
+    """An entry of weaveDNS. `container` is an id, `weave:expose` or `weave:extern`."""
+
+    name: str
+    address: str
+    container: str
+
+
 class Survey(msgspec.Struct):
-    """All that an adoption needs after Weave Net has gone."""
+    """What an adoption needs for the host itself and the containers of `weave attach`."""
 
     # By address, which has a length only in an isolated subnet.
     containers: dict[str, Container]
@@ -56,18 +68,23 @@ def ask(path: str) -> Any:
 
 
 def with_its_options(report: Any, variables: Mapping[str, str]) -> dict[str, str]:
-    """Adds the range, the peers and the domain of Weave Net where the user gave none."""
+    """Adds the range, peers, domain and name server of Weave Net where the user gave none."""
     router, ipam = report.get("Router"), report.get("IPAM")
     if not (router and ipam):
         raise Failure(f"--adopt: the program at {ADDRESS} is no Weave Net that allocates addresses")
     if router["Encryption"] and "WEAVE_PASSWORD" not in variables:
         raise Failure("--adopt: Weave Net encrypts here, so give --password or --password-file")
     subnet = ipam["DefaultSubnet"]
+    # Its port is not taken over, so its peers have ours.
+    targets = [each.removesuffix(f":{router.get('Port')}") for each in router["Targets"] or ()]
+    server = _name_server(report)
     found = {
         "IPALLOC_RANGE": ipam["Range"],
         "IPALLOC_DEFAULT_SUBNET": subnet if subnet != ipam["Range"] else "",
-        "KUBE_PEERS": " ".join(router["Targets"] or ()),
+        "KUBE_PEERS": " ".join(targets),
         "WEAVE_DNS_DOMAIN": (report.get("DNS") or {}).get("Domain", "").rstrip("."),
+        # Docker cannot change the option --dns of a container.
+        "WEAVE_DNS_SECOND_ADDRESS": "" if server == str(IPv4Address(0)) else server,
     }
     wanted = {**{name: text for name, text in found.items() if text}, **variables}
     # A host that counts too few voters could divide the range without the others.
@@ -82,32 +99,64 @@ def with_its_options(report: Any, variables: Mapping[str, str]) -> dict[str, str
     return wanted
 
 
-def survey(report: Any, variables: Mapping[str, str]) -> Survey:
-    """Raises Failure if a container could not keep its address."""
-    entries = (ask("ip") or {}).get("owned") or ()
-    owners = {IPv4Interface(a).ip: each["containerid"] for each in entries for a in each["addrs"]}
-    whole = default = _ipv4(variables, "IPALLOC_RANGE")
-    if "IPALLOC_DEFAULT_SUBNET" in variables:
-        default = _ipv4(variables, "IPALLOC_DEFAULT_SUBNET")
-    found = dict(_on_the_bridge(owners))
-    for network in listing("docker", "network", "inspect", "weave"):
-        for name, each in network["Containers"].items():
-            found[IPv4Interface(each["IPv4Address"])] = Container(name)
-    containers = {}
-    for address, container in found.items():
-        is_ordinary = address.ip in default and address.network.supernet_of(default)
-        is_isolated = address.network.subnet_of(whole) and not address.network.overlaps(default)
-        if not (is_ordinary or (is_isolated and container.interface)):
-            raise Failure(
-                f"--adopt: {container.target} has {address}, which fits neither the default subnet"
-                f" {default} nor another subnet of {whole}: detach it, or change these options"
-            )
-        containers[str(address.ip if is_ordinary else address)] = container
-    used = {*owners, *(each.ip for each in found)}
+def survey(report: Any, subnets: Subnets, in_docker: Collection[str]) -> tuple[Survey, list[str]]:
+    """The survey, and each reason why a container could not keep its address or its routes.
+
+    `in_docker` has the addresses in networks of the plugin. Raises Failure.
+    """
+    owners, default = _owners(), subnets.default
+    containers, obstacles, used = {}, [], {*owners, *map(IPv4Address, in_docker)}
+    for path, link in _on_the_bridge():
+        try:
+            address = _address(path, link)
+            used.add(address.ip)
+            if str(address.ip) in in_docker:
+                continue
+            is_isolated = subnets.isolating(address.network)
+            if not is_isolated and address.ip not in default:
+                raise ValueError(f"is outside the default subnet {default}: choose a wider one")
+        except ValueError as error:
+            shown = " ".join(f"{each['local']}/{each['prefixlen']}" for each in _held(link))
+            obstacles.append(f"{link['ifname']} ({shown}) of the namespace {path} {error}")
+            continue
+        owner = owners.get(address.ip)
+        pid = sandboxes.find(owner).process if owner else ""
+        target = owner if owner and identity(f"/proc/{pid}/ns/net") == identity(path) else path
+        container = Container(target, link["ifname"], path, identity(path))
+        containers[str(address if is_isolated else address.ip)] = container
     exposed = [a for a, owner in owners.items() if owner == NODE_CONTAINER_ID and a in default]
     free = islice((a for a in _from_the_top(report, default) if a not in used), _SPARE_COUNT)
-    name_server = (report.get("DNS") or {}).get("Address", "").partition(":")[0]
-    return Survey(containers, [*map(str, (*exposed, *free))], name_server)
+    return Survey(containers, [*map(str, (*exposed, *free))], _name_server(report)), obstacles
+
+
+def names(report: Any) -> list[Name]:
+    """The names that this host has given."""
+    return [
+        Name(each["Hostname"].rstrip("."), each["Address"], each["ContainerID"])
+        for each in (report.get("DNS") or {}).get("Entries") or ()
+        if each["Origin"] == report["Router"]["Name"] and not each["Tombstone"]
+    ]
+
+
+def losses(survey: Survey) -> Iterator[str]:
+    """What works differently afterwards, but is no reason to refuse."""
+    for address, owner in _owners().items():
+        if owner == NODE_CONTAINER_ID and [str(address)] != survey.spare[:1]:
+            yield f"this host keeps only one address of `weave expose`, and not {address}"
+    with contextlib.suppress(dockerd.Down):
+        for each in dockerd.containers():
+            # The proxy puts a program in front that waits for the interface.
+            if each["Path"] == "/w/w":
+                name = each["Name"][1:]
+                yield (
+                    f"{name} is from Weave Net's proxy. After each start it waits for"
+                    f" `weave attach {name}`, until you create it again with `--network weave`"
+                )
+
+
+def has_devices() -> bool:
+    """Whether the bridge `weave` is that of Weave Net. Ours has no ports."""
+    return any(listing("ip", "-j", "link", "show", "master", "weave"))
 
 
 def identity(namespace: str) -> str:
@@ -119,11 +168,14 @@ def identity(namespace: str) -> str:
         return ""
 
 
-def _ipv4(variables: Mapping[str, str], name: str) -> IPv4Network:
-    try:
-        return IPv4Network(str(min(checks.ranges(variables, name))))
-    except ValueError:
-        raise Failure(f"--adopt: {name} needs the IPv4 addresses of Weave Net") from None
+def _owners() -> dict[IPv4Address, str]:
+    entries = (ask("ip") or {}).get("owned") or ()
+    return {IPv4Interface(a).ip: each["containerid"] for each in entries for a in each["addrs"]}
+
+
+def _name_server(report: Any) -> str:
+    address: str = (report.get("DNS") or {}).get("Address", "").partition(":")[0]
+    return address
 
 
 def _from_the_top(report: Any, subnet: IPv4Network) -> Iterator[IPv4Address]:
@@ -136,8 +188,11 @@ def _from_the_top(report: Any, subnet: IPv4Network) -> Iterator[IPv4Address]:
         yield from map(IPv4Address, reversed(numbers))
 
 
-def _on_the_bridge(owners: Mapping[IPv4Address, str]) -> Iterator[tuple[IPv4Interface, Container]]:
-    """The kernel is asked, because Weave Net does not list each address that a user chose."""
+def _on_the_bridge() -> Iterator[tuple[str, Any]]:
+    """The namespace and the interface of each container.
+
+    The kernel is asked, because Weave Net does not list each address that a user chose.
+    """
     links = listing("ip", "-j", "link", "show", "master", "weave")
     ports = [each for each in links if "link_netnsid" in each]
     paths = _namespaces({port["link_netnsid"] for port in ports})
@@ -147,17 +202,27 @@ def _on_the_bridge(owners: Mapping[IPv4Address, str]) -> Iterator[tuple[IPv4Inte
         link = next((each for each in inside if each["ifindex"] == port["link_index"]), None)
         if link is None:
             raise Failure(f"--adopt: no container was found for the device {port['ifname']}")
-        held = [each for each in link["addr_info"] if each["scope"] == "global"]
-        if [each["family"] for each in held] != ["inet"]:
-            raise Failure(
-                f"--adopt: {link['ifname']} in {path} must have exactly one IPv4 address,"
-                f" not {[each['local'] for each in held]}: detach it first"
+        yield path, link
+
+
+def _held(link: Any) -> list[Any]:
+    return [each for each in link["addr_info"] if each["scope"] == "global"]
+
+
+def _address(path: str, link: Any) -> IPv4Interface:
+    """Raises ValueError with the rest of a sentence about an interface that cannot be adopted."""
+    held = _held(link)
+    if [each["family"] for each in held] != ["inet"]:
+        raise ValueError("must have exactly one IPv4 address: detach it first")
+    # The new interface gets a default route if there is none. Other gateways need a shared link.
+    routes = "ip", "-j", "route", "show", "dev", link["ifname"]
+    for route in listing("nsenter", f"--net={path}", *routes):
+        if "gateway" in route and route["dst"] != "default":
+            raise ValueError(
+                f"has a route to {route['dst']} via {route['gateway']}, which would be lost:"
+                " delete it first"
             )
-        address = IPv4Interface((held[0]["local"], held[0]["prefixlen"]))
-        owner = owners.get(address.ip)
-        pid = sandboxes.find(owner).process if owner else ""
-        target = owner if owner and identity(f"/proc/{pid}/ns/net") == identity(path) else path
-        yield address, Container(target, link["ifname"], path, identity(path))
+    return IPv4Interface((held[0]["local"], held[0]["prefixlen"]))
 
 
 def _namespaces(wanted: set[int]) -> dict[int, str]:

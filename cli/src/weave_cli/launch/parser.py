@@ -57,6 +57,7 @@ def add_launch(verbs: Any) -> None:
     add("peers", nargs="*", metavar="PEER", help="another host, as HOST[:PORT]")
     add("--foreground", action="store_true", help="run the services as children, without systemd")
     add("--adopt", action="store_true", help="replace Weave Net; containers keep their addresses")
+    add("--dry-run", action="store_true", help="only check the options and this host")
     add("--password-file", type=Path, metavar="FILE", help="read the secret from this file")
     for flag, variable, value, text in _OPTIONS:
         if flag in _LISTS:
@@ -158,7 +159,13 @@ def run(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     with command.plain_errors():
         if arguments.command == "launch":
             wanted = variables(arguments, os.environ, settings.load())
-            command.launch(wanted, adopts=arguments.adopt, in_foreground=arguments.foreground)
+            command.launch(
+                wanted,
+                adopts=arguments.adopt,
+                in_foreground=arguments.foreground,
+                is_dry_run=arguments.dry_run,
+            )
+            return "all checks have passed; nothing was changed", 0
         if arguments.command == "reset":
             command.continue_with("reset", *["--force"] * arguments.force)
         command.stop()

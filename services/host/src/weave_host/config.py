@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from weave_host.core.names import parse_name
@@ -36,4 +37,7 @@ class Config(CommonOptions):
     )
     dns: bool = option(True, help="give containers names, and answer their DNS queries")
     dns_domain: str = option("weave.local", parse=parse_name, help="domain of the containers")
+    dns_second_address: IPv4Address | None = option(
+        None, help="another address of the name server, for containers that know only that one"
+    )
     docker: bool = option(True, help="give Docker the network `weave`")
