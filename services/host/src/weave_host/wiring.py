@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
 
@@ -87,18 +88,20 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             jobs.repeat("podman's containers", inspector.inspect, 0.1)
             jobs.repeat("podman's names", bridges.follow, 0.2)
             jobs.repeat("Docker's names", clients.check, 5)
-            _start_dns(jobs, Resolver(table, clients, mesh.is_complete), network)
+            _start_dns(jobs, Resolver(table, clients, mesh.is_complete), network, config)
         await supervisor.stopped()
 
 
-def _start_dns(jobs: Jobs, resolver: Resolver, network: Network) -> None:
+def _start_dns(jobs: Jobs, resolver: Resolver, network: Network, config: Config) -> None:
     async def configure() -> None:
         resolver.upstreams = read_upstreams(Path("/etc/resolv.conf"))
         resolver.ranges = [ip_network(each.universe) for each in await network.families()]
 
-    async def serve() -> None:
-        async with NameServer(resolver).listening(NAME_SERVER, 53):
+    async def serve(address: str) -> None:
+        async with NameServer(resolver).listening(address, 53):
             await asyncio.Future()
 
     jobs.repeat("DNS settings", configure, 5)
-    jobs.repeat("DNS", serve)
+    jobs.repeat("DNS", partial(serve, NAME_SERVER))
+    if second := config.dns_second_address:
+        jobs.repeat("DNS at the second address", partial(serve, str(second)))
