@@ -67,6 +67,8 @@ def read(subnets: Subnets, *, uses_docker: bool) -> tuple[list[Network], list[st
         except ValueError as error:
             obstacles.append(f"the network {network.name} {error}")
             continue
+        if twins := [n.name for n in networks if n.subnet == network.subnet != ""]:
+            obstacles.append(f"the network {network.name} has the subnet of {twins[0]}: remove one")
         for container, endpoint in joined:
             network.members.append(member := _member(container, endpoint))
             faults = [*_address_faults(member, network, subnets)]
@@ -98,7 +100,12 @@ def replace(network: Network, *, uses_docker: bool) -> None:
         "Driver": _DRIVER,
         "CheckDuplicate": True,
         "EnableIPv6": any(":" in each for each in subnets),
-        "IPAM": {"Driver": _DRIVER, "Config": [{"Subnet": each} for each in subnets]},
+        "IPAM": {
+            "Driver": _DRIVER,
+            "Config": [{"Subnet": each} for each in subnets],
+            # Under Weave Net it was one network with `weave`, and so it stays.
+            "Options": {} if network.subnet else {"shared": "true"},
+        },
         # Compose knows its networks by them.
         "Labels": network.labels,
     }
