@@ -55,7 +55,7 @@ def read(subnets: Subnets, *, uses_docker: bool) -> tuple[list[Network], list[st
         return [], []
     old = [each for each in everything if _is_of_weave_net(each)]
     containers = dockerd.containers() if old else []
-    networks, obstacles = [], []
+    networks, obstacles = list[Network](), list[str]()
     internal = {each["Name"] for each in everything if each["Internal"]}
     if uses_docker and any(each["Name"] == MAIN and each not in old for each in everything):
         obstacles.append(f"the network {MAIN} is not one of Weave Net: remove it")
