@@ -122,7 +122,8 @@ def connect(network: Network, member: Member) -> str:
         if key != network.name or endpoint["NetworkID"] == network.id != "":
             _disconnect(key, member.id)
             del joined[key]
-    if network.name not in joined:
+    # After a failed try, Docker 20 lists the network without an endpoint.
+    if network.name not in joined or (state["Running"] and not joined[network.name]["EndpointID"]):
         settings = dict(member.settings)
         # Docker cannot ask for an address without keeping it.
         if member.address and state["Running"]:
