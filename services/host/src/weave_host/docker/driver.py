@@ -93,7 +93,10 @@ class Driver:
             raise Invalid("--ip-range is not supported: all hosts share the whole subnet")
         pool, others = subnets.read(asked["Pool"]), await _pools()
         pool_id = str(pool)
-        if pool not in defaults.values() or any(name == NAME for name, _ in others):
+        # `weave launch --adopt` gives it for a network that was one with `weave` before.
+        is_shared = (asked.get("Options") or {}).get("shared") == "true"
+        is_taken = any(name == NAME for name, _ in others) and not is_shared
+        if pool not in defaults.values() or is_taken:
             await self._network.check_isolated([pool])
             pool_id = _ISOLATED + pool_id
             for name, other in others:
