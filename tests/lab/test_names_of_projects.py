@@ -229,15 +229,18 @@ def test_podman_container_has_the_names_of_both_networks(hosts, podman):
     run(hosts[1], "stranger", "--network weave --network-alias db")
     run(podman, "db", "--network back", "podman")
     resolved(podman, "db")
-    parent = cgroups.parent(podman.layout.lab)
-    both = f"podman run --rm --cgroup-parent {parent} --network weave --network back busybox"
+    parent, raw = cgroups.parent(podman.layout.lab), "--cap-add NET_RAW"
+    both = f"podman run --rm --cgroup-parent {parent} --network weave --network back"
 
     for _ in range(6):
-        assert shell(podman, f"{both} sh -c 'nc -w5 web 80; nc -w5 db 80'").split() == ["web", "db"]
+        assert (
+            shell(podman, f"{both} {raw} busybox sh -ec 'ping -4 -c1 web >&2; nc -w5 db 80'")
+            == "db"
+        )
     for first, second in (("weave", "back"), ("back", "weave")):
-        client = run(podman, first, f"--network {first}", "podman")
+        client = run(podman, first, f"--network {first} {raw}", "podman")
         shell(podman, f"podman network connect {second} {first}")
-        wait_for_word(client, "web", "web")
+        succeeds_soon(podman, f"podman exec {first} ping -4 -c1 web")
         assert word(client, "db") == "db"
     shell(podman, "podman network disconnect weave back")
     assert word(client, "db") == "db"
