@@ -16,6 +16,7 @@ from weave_host.network import NAME
 from weave_host.podman.bridges import Bridges
 from weave_model.attachment import NODE_CONTAINER_ID, PODMAN
 from weave_model.errors import Conflict
+from weave_model.subnets import origin_of
 
 _HOST = Client(is_host=True)
 _NEWCOMER = Client(project=UNKNOWN_PROJECT)
@@ -95,7 +96,7 @@ class Clients:
             names = self._table.names_of(project).union(details.project_names)
             details.project_names[:] = sorted(names)
         networks = {NAME, *(self._containers.details[key].network.lower() for key in keys)}
-        engine = self._containers.attached[keys[0]].attachment.key.network
+        engine = origin_of(self._containers.attached[keys[0]].attachment.key).network
         is_untold = project == UNKNOWN_PROJECT and engine == PODMAN
         return Client(
             ends=ends,

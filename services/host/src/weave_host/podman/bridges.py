@@ -37,7 +37,8 @@ _RULES = """table inet weave-names {{
     }}
     chain refuse_ipv6 {{
         type filter hook output priority 0
-        ip6 daddr @servers6 meta l4proto {{ tcp, udp }} th dport 53 reject
+        ip6 daddr @servers6 meta l4proto {{ tcp, udp }} th dport 53 \
+            reject comment "weave-net answers for podman's name server only over IPv4"
     }}
 }}"""
 _RETRY_S = 2.0
