@@ -12,6 +12,16 @@ from weave_lab import Lab, LabSpec, cgroups, engines
 
 SECRET = 'it\'s "a" $ecret `of` 100%i \\n # ü\nin two lines'
 LIMIT_S = 180
+# All that the kernel and /run forget. The lab's own files and the address of eth0 stay.
+_FORGET = """
+cd /run
+rm -rf docker* containerd containers libpod runc crun user /dev/shm/* netns/* weave/*
+for link in $(ip -br link | grep -oE '^[^@ ]+' | grep -vxE 'lo|eth0'); do
+    ip link delete $link 2>/dev/null || true
+done
+nft flush ruleset
+sysctl -qw net.ipv4.ip_forward=0
+"""
 
 
 class Host:
@@ -69,12 +79,35 @@ class Host:
         wait_until(lambda: ended() is not None or text in self.log(), LIMIT_S, state=self.log)
         assert text in self.log(), self.log()
 
-    def boot(self):
-        """Starts systemd, or starts it anew. Later commands run in its namespaces."""
-        if self._init:
+    def cut_power(self):
+        """Ends all processes at once. What they wrote to files stays."""
+        self._end_systemd()
+        self.sh(_FORGET)
+
+    @contextlib.contextmanager
+    def without_addresses(self, families=(4, 6)):
+        """As while the DHCP server is down."""
+        for family in families:
+            ip = f"ip -{family}"
+            self.sh(f"{ip} address save eth0 scope global >/run/addresses{family}")
+            self.sh(f"{ip} route save default >/run/routes{family}")
+            self.sh(f"{ip} route flush default; {ip} address flush eth0 scope global")
+        try:
+            yield
+        finally:
+            for family in families:
+                self.sh(f"ip address restore </run/addresses{family}")
+                self.sh(f"ip route restore </run/routes{family}")
+
+    def _end_systemd(self):
+        if self._init and self._parent.poll() is None:
             os.kill(self._init, signal.SIGKILL)
             self._parent.wait()
         self._enter = self.node.enter()
+
+    def boot(self, until="systemctl is-active multi-user.target"):
+        """Starts systemd, or starts it anew. Later commands run in its namespaces."""
+        self._end_systemd()
         top = self.sh("findmnt -n -t cgroup2 -o TARGET").split()[0]
         group = f"{top}{cgroups.parent(self.node.layout.lab)}/{self.node.name}-{self._init or 0}"
         self._parent = self.spawn(
@@ -85,7 +118,7 @@ class Host:
         self.until(child)
         self._init = int(self.sh(child))
         self._enter = ["nsenter", f"--target={self._init}", "-m", "-n", "-u", "-p", "-i", "-C"]
-        self.until("systemctl is-active multi-user.target")
+        self.until(until)
 
 
 @contextlib.contextmanager

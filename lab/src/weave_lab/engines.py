@@ -47,6 +47,7 @@ _PODMAN = """
 [containers]
 cgroups = "no-conmon"
 default_ulimits = []
+pids_limit = 0
 [engine]
 cgroup_manager = "cgroupfs"
 events_logger = "none"
@@ -99,6 +100,19 @@ class Docker:
         if not images.stdout:
             _import_busybox(node, "docker")
 
+    def enable(self) -> None:
+        """Installs Debian's units, for the next start of systemd in the node. Raises LabError."""
+        isolate(self.node)
+        self._install()
+        root = _fetch("unpack-debian-packages", self.release, "docker.io")
+        units = f"$(find {root} -name 'docker.s*' -path '*/systemd/system/*')"
+        # systemd has its own cgroup namespace there, without controllers.
+        settings = {"storage-driver": "vfs", "exec-opts": ["native.cgroupdriver=cgroupfs"]}
+        shell(self.node, "cat >/etc/docker/daemon.json", json.dumps(settings))
+        shell(self.node, "install -D /etc/docker/containerd.toml /etc/containerd/config.toml")
+        shell(self.node, "groupadd -f docker")
+        _enable(self.node, f"{units} /lib/systemd/system/containerd.service", "docker")
+
     def stop(self, number: signal.Signals = signal.SIGTERM) -> None:
         """Ends the daemon. Idempotent."""
         process = ProcessRecord.load(self.node.record_path("dockerd"))
@@ -131,10 +145,11 @@ class Docker:
 
 
 def install_compose(node: Machine) -> None:
-    """Gives the node the command `docker-compose`. Raises LabError."""
+    """Gives the node `docker-compose` and `docker compose`. Raises LabError."""
     isolate(node)
     root = _fetch("download-podman")
-    shell(node, f"ln -sf {root}/bin/docker-compose /usr/local/sbin")
+    for folder in ("/usr/local/sbin", "/usr/local/lib/docker/cli-plugins"):
+        shell(node, f"mkdir -p {folder}; ln -sf {root}/bin/docker-compose {folder}")
 
 
 def install_podman(node: Machine) -> None:
@@ -154,12 +169,34 @@ def install_podman(node: Machine) -> None:
     _import_busybox(node, "podman")
 
 
-def _import_busybox(node: Machine, engine: str) -> None:
+def enable_podman(node: Machine) -> None:
+    """Installs Debian's unit that starts podman's containers at a boot. Raises LabError."""
+    root = _fetch("unpack-debian-packages", "bookworm", "podman")
+    _enable(node, f"{root}/lib/systemd/system/podman-restart.service", "podman-restart")
+
+
+def busybox_import(engine: str) -> str:
+    """A script that gives an engine the image `busybox`."""
     root = _fetch("unpack-debian-packages", "bookworm", "busybox-static")
-    script = f"""
+    return f"""
         mkdir -p {_OWN}/{engine}/bin && cd {_OWN}/{engine} && cp {root}/bin/busybox bin
         for name in $(bin/busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
         tar c . | {engine} import --change 'CMD ["/bin/sh"]' - busybox"""
+
+
+def _import_busybox(node: Machine, engine: str) -> None:
+    shell(node, busybox_import(engine))
+
+
+def _enable(node: Machine, files: str, service: str) -> None:
+    """Only the paths of the engines differ from Debian's."""
+    script = rf"""
+        cd /etc/systemd/system
+        for file in {files}; do
+            sed -E 's,/usr/s?bin/(dockerd|podman),/usr/local/sbin/\1,' $file >${{file##*/}}
+        done
+        mkdir -p multi-user.target.wants
+        ln -sf ../{service}.service multi-user.target.wants"""
     shell(node, script)
 
 
