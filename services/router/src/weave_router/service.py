@@ -211,6 +211,7 @@ class RouterService(RouterServicer):
         return pb.GetStatusResponse(
             ready=not reason,
             reason=reason,
+            attach_reason=node.no_attach(),
             overlay_addresses=map(str, node.own.overlay or ()),
             exposed=node.own.exposed,
             mtu=node.mtu,

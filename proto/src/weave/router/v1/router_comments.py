@@ -167,4 +167,5 @@ COMMENTS = {
     (4, 37, 2, 20): ' The pod CIDRs of the old network, until FinishMigration has left nothing: "10.32.0.0/12".\n',
     (4, 37, 2, 21): ' Other networks reach containers only through published ports (WEAVE_PUBLISHED_ONLY).\n',
     (4, 37, 2, 22): ' The networks that reach containers by a route all the same: "192.0.2.0/24".\n',
+    (4, 37, 2, 23): ' The reason why Prepare would fail. Empty: it would succeed, even if the node is not `ready`.\n',
 }
