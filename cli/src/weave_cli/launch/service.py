@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from weave_cli.launch import settings
-from weave_runtime import compiled
+from weave_runtime import compiled, systemd
 from weave_runtime.host_files import FORWARDING_NOTE
 
 # The services that have a socket, with its folder.
@@ -50,6 +50,10 @@ def _become(name: str) -> None:
         note = Path("/run/weave", FORWARDING_NOTE)
         note.parent.mkdir(exist_ok=True)
         note.touch()
+    # `host` reports its own start, for all services.
+    if name != "host":
+        systemd.notify(is_ready=True)
+        environment.pop("NOTIFY_SOCKET", None)
     if name == "sleeve":
         # The router opens it only if the kernel has no WireGuard.
         while not socket.exists():

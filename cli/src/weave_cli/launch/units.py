@@ -26,6 +26,9 @@ Before=docker.service podman-restart.service
 StartLimitIntervalSec=0
 
 [Service]
+# `host` reports its start when it can attach containers, or has tried for 20 s.
+Type=notify
+TimeoutStartSec=120
 ExecStart="{python}" {arguments} %i
 SyslogIdentifier=weave-%i
 Restart=always
@@ -63,11 +66,13 @@ def start(wait: Callable[[], None]) -> None:
     replace_file(_SLEEVE / "launch.conf", _OF_SLEEVE, 0o644)
     run("systemctl", "enable", *ours)
     applied, wanted = settings.load(_APPLIED), {"unit": text, "variables": settings.load()}
-    running, sleeve = in_state(), "weave@sleeve.service"
+    running, sleeve, host = in_state(), "weave@sleeve.service", "weave@host.service"
     if applied != wanted:
         _APPLIED.unlink(missing_ok=True)
-        run("systemctl", "restart", *{*ours, *running} - {sleeve})
-    run("systemctl", "start", *ours)
+        run("systemctl", "restart", *{*ours, *running} - {sleeve, host})
+        run("systemctl", "stop", host)
+    # The start of `host` waits for peers, which may be launched later.
+    run("systemctl", "start", "--no-block", *ours)
     wait()
     # sleeve and the router keep the devices for each other, so they restart one after the other.
     if sleeve in running and applied.get("unit") != text:

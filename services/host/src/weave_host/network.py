@@ -13,6 +13,7 @@ from weave.router.v1 import router_pb2, router_pb2_grpc
 from weave.types.v1.types_pb2 import AttachmentKey, Workload
 from weave_host.core import subnets as rules
 from weave_host.core.addresses import single
+from weave_host.readiness import Readiness
 from weave_model.attachment import DOCKER, PODMAN
 from weave_model.errors import DomainError, Invalid, NotReady, TimedOut
 from weave_model.prefix import Prefix
@@ -24,6 +25,7 @@ NAME, DRIVER = "weave", "weavemesh"
 # A service may just be starting.
 _TIMEOUT_S = 25.0
 _FIRST_TRY_S = 2.0
+_STATUS_S = 5.0
 # Longer than the quarantine of an address on another host.
 _CLAIM_S = 70.0
 
@@ -45,16 +47,17 @@ class Network:
     """All methods raise DomainError."""
 
     def __init__(self, ipam: grpc.aio.Channel, router: grpc.aio.Channel) -> None:
-        self._stubs = {
+        self._stubs: dict[str, Any] = {
             "ipam": ipam_pb2_grpc.IpamStub(ipam),
             "router": router_pb2_grpc.RouterStub(router),
         }
+        self.readiness = Readiness(self._why_no_attach)
 
     async def families(self) -> list[ipam_pb2.GetStatusResponse.Family]:
         """The range and the default subnet of each family."""
         status = await self._call("ipam", "GetStatus", ipam_pb2.GetStatusRequest())
         if not status.families:
-            raise NotReady(f"ipam: {status.reason}")
+            raise NotReady(self.readiness.passing(f"ipam: {status.reason}"))
         return list(status.families)
 
     async def defaults(self) -> dict[Prefix, Prefix]:
@@ -83,6 +86,7 @@ class Network:
     ) -> router_pb2.Attachment:
         """Allocates one address in each isolated subnet of the key, and among them those that are
         `wanted`. Without such subnets: one of each family, or only of this `version`."""
+        await self.readiness.wait()
         if subnets := list(subnets_of(key.network)):
             await self.check_isolated(subnets)
         elif version:
@@ -138,6 +142,7 @@ class Network:
         self, attachment: router_pb2.Attachment, subnets: Sequence[Prefix] = ()
     ) -> str:
         """Creates an interface with an open port. Returns its MAC address."""
+        await self.readiness.wait()
         request = router_pb2.PrepareRequest(
             attachment=attachment, activate=True, subnets=map(str, subnets)
         )
@@ -173,8 +178,33 @@ class Network:
         self, service: str, method: str, request: object, timeout_s: float = _TIMEOUT_S
     ) -> Any:
         call = getattr(self._stubs[service], method)
+        # dockerd also removes the endpoints of the last boot before it starts any container.
+        waits = not self.readiness.is_overdue
+        timeout_s = timeout_s if waits else _FIRST_TRY_S
         try:
             with domain_errors():
-                return await call(request, timeout=timeout_s, wait_for_ready=True)
-        except TimedOut as error:
-            raise TimedOut(f"{service}: {error}; see `weave status`") from error
+                return await call(request, timeout=timeout_s, wait_for_ready=waits)
+        except (NotReady, TimedOut) as error:
+            raise type(error)(self.readiness.passing(_of(service, error))) from error
+
+    async def _why_no_attach(self) -> str:
+        service = "router"
+        try:
+            with domain_errors():
+                router = await self._stubs[service].GetStatus(
+                    router_pb2.GetStatusRequest(brief=True), timeout=_STATUS_S
+                )
+                service = "ipam"
+                ipam = await self._stubs[service].GetStatus(
+                    ipam_pb2.GetStatusRequest(brief=True), timeout=_STATUS_S
+                )
+        except DomainError as error:
+            return _of(service, error)
+        if router.attach_reason:
+            return _of("router", router.attach_reason)
+        # A full default subnet leaves other subnets, and has an error of its own.
+        return "" if ipam.reason in ("", ipam.exhausted) else _of("ipam", ipam.reason)
+
+
+def _of(service: str, reason: object) -> str:
+    return f"{service}: {str(reason).removeprefix(f'{service}: ')}"

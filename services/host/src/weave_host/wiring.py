@@ -17,6 +17,7 @@ from weave_host.core.names import Table
 from weave_host.docker.daemon import Daemon
 from weave_host.docker.driver import Driver
 from weave_host.docker.forward_policy import ForwardPolicy
+from weave_host.docker.restarts import ContainerRestarts
 from weave_host.jobs import Jobs
 from weave_host.names.clients import Clients
 from weave_host.names.mesh import Mesh
@@ -28,6 +29,7 @@ from weave_host.network import Network
 from weave_host.podman.bridges import Bridges
 from weave_host.podman.driver import Podman
 from weave_host.podman.inspector import Inspector
+from weave_host.podman.restarts import UnitRestarts
 from weave_host.ports import Ports
 from weave_host.service import HostService
 from weave_runtime.background import BackgroundWork
@@ -72,12 +74,15 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         jobs.repeat("own names", mesh.publish, 0.1)
         jobs.repeat("podman's plugin", podman.serve)
         jobs.repeat("podman's network", podman.install, 30)
+        jobs.repeat("podman's units", UnitRestarts(network.readiness).arrange)
         policy = ForwardPolicy(config.run_dir / FORWARDING_NOTE)
         jobs.repeat("Docker's FORWARD policy", policy.arrange, 0.5)
         if config.docker:
             jobs.repeat("Docker's plugin", Driver(network, containers, collector).serve)
             jobs.repeat("Docker's events", docker.follow, 0.5)
             jobs.repeat("Docker's network", docker.arrange)
+            jobs.repeat("Docker's restarts", ContainerRestarts(network.readiness).arrange)
+        supervisor.start("readiness", network.readiness.follow())
         if domain:
             supervisor.start("peers", mesh.follow_peers())
             supervisor.start("names", mesh.follow_documents())

@@ -9,8 +9,11 @@ import http.client
 import json
 import socket
 import sys
+import time
 
 _TIMEOUT_S = 180
+# The service may be starting. podman sets up no other network meanwhile, so the wait is short.
+_SOCKET_S = 10
 
 
 def main(path: str, verb: str = "info", namespace: str = "") -> int:
@@ -20,7 +23,7 @@ def main(path: str, verb: str = "info", namespace: str = "") -> int:
         connection = http.client.HTTPConnection("weave")
         with socket.socket(socket.AF_UNIX) as connection.sock:
             connection.sock.settimeout(_TIMEOUT_S)
-            connection.sock.connect(path)
+            _connect(connection.sock, path, _SOCKET_S if verb == "setup" else 0)
             connection.request("POST", f"/{verb}", json.dumps({"netns": namespace, "input": asked}))
             answer = json.load(connection.getresponse())
     except ValueError as error:
@@ -38,6 +41,17 @@ def main(path: str, verb: str = "info", namespace: str = "") -> int:
     if answer:
         json.dump(answer, sys.stdout)
     return 0
+
+
+def _connect(line: socket.socket, path: str, patience_s: float) -> None:
+    deadline = time.monotonic() + patience_s
+    while True:
+        try:
+            return line.connect(path)
+        except (FileNotFoundError, ConnectionRefusedError):
+            if time.monotonic() >= deadline:
+                raise
+            time.sleep(0.2)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,87 @@
+"""Starts the systemd units again in which podman failed because of us.
+
+podman has no daemon. At a boot, `podman-restart.service` tries its containers once, and a unit of
+Quadlet ends at systemd's limit of starts.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import shutil
+from collections.abc import Collection
+from pathlib import Path
+
+from weave_host import programs
+from weave_host.network import DRIVER, NAME
+from weave_host.readiness import Readiness
+
+_AT_BOOT = "podman-restart.service"
+# podman's own statuses. Others are those of the container, which has run then.
+_NOT_STARTED = ("125", "126", "127")
+_STATUS = re.compile(r"\bstatus=(\d+)")
+_NETWORK = re.compile(r"--net(?:work)?[= ]([\w.-]+)")
+
+log = logging.getLogger(__name__)
+
+
+def is_due(unit: str, commands: str, networks: Collection[str], stopped: Collection[str]) -> bool:
+    """Whether podman failed in a unit that needs our `networks` or their `stopped` containers.
+
+    `commands` are the unit's `Exec` properties, as `systemctl show` prints them.
+    """
+    for line in commands.splitlines():
+        status = _STATUS.search(line)
+        if "podman " in line and status and status[1] in _NOT_STARTED:
+            if unit == _AT_BOOT:
+                return bool(stopped)
+            words = line.split()
+            return any(each in networks for each in _NETWORK.findall(line)) or (
+                "start" in words and any(each in stopped for each in words)
+            )
+    return False
+
+
+class UnitRestarts:
+    """Starts a unit once for each recovery, because it may fail for a reason of its own."""
+
+    def __init__(self, readiness: Readiness) -> None:
+        self._readiness = readiness
+        self._tried: set[str] = set()
+
+    async def arrange(self) -> None:
+        """Raises DomainError."""
+        if not self._readiness.has_recovered:
+            self._tried.clear()
+            return
+        if not (shutil.which("podman") and Path("/run/systemd/system").is_dir()):  # noqa: ASYNC240
+            return
+        listed = await _systemctl(
+            "list-units", "--failed", "--type=service", "--plain", "--no-legend"
+        )
+        for unit in {line.split()[0] for line in listed.splitlines()} - self._tried:
+            commands = await _systemctl("show", "--property=ExecStartPre,ExecStart", "--", unit)
+            if "podman " in commands and is_due(unit, commands, *await _ours()):
+                await _systemctl("reset-failed", "--", unit)
+                await _systemctl("start", "--no-block", "--", unit)
+                log.info("started a unit that had waited for the network", extra={"unit": unit})
+            self._tried.add(unit)
+
+
+async def _ours() -> tuple[set[str], set[str]]:
+    """Our networks, and the names and ids of their containers that do not run."""
+    listed = await programs.run("podman", "network", "ls", "--quiet", f"--filter=driver={DRIVER}")
+    # With the CNI back-end, the network has another driver.
+    networks = {NAME, *listed.split()}
+    containers = json.loads(await programs.run("podman", "ps", "--all", "--format=json"))
+    return networks, {
+        word
+        for each in containers
+        if each["State"] != "running" and networks.intersection(each["Networks"] or ())
+        for word in (each["Id"], *each["Names"])
+    }
+
+
+async def _systemctl(*words: str) -> str:
+    return await programs.run("systemctl", *words)
