@@ -131,6 +131,7 @@ demo: setup build ## Bring up a cluster on this machine and send packets through
 	$(BIN)/python -m weave_lab demo
 
 bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors
+	scripts/install-debian-packages loads
 	$(BIN)/python -m bench $(ARGS)
 
 soak: setup build ## Churn of pods, policies and nodes with random kills, as root; MINUTES=60 ARGS='--seed 1 --pod-source mesh'
