@@ -17,7 +17,7 @@ CREATE = "docker network create -d weavemesh --ipam-driver weavemesh"
 RUN, SLEEP = "docker run -d --stop-signal KILL", "busybox sleep 9999"
 COMPOSE = "docker-compose -p shop -f /run/old/shop.yml"
 API = {"image": "busybox", "command": "sleep 9999", "stop_signal": "KILL", "restart": "always"}
-OWN = {"driver": "weavemesh", "config": [{"subnet": "10.32.0.0/16"}]}
+OWN = {"driver": "weavemesh", "config": [{"subnet": "10.33.3.0/24"}]}
 PROJECT = {
     "services": {"api": API | {"container_name": "api", "networks": ["back", "own"]}},
     "networks": {"back": {}, "own": {"driver": "weavemesh", "ipam": OWN}},
@@ -132,7 +132,7 @@ def test_containers_of_docker_keep_addresses_names_and_subnets(release):
         host.sh(f"""
             ip netns del db
             {CREATE} --subnet 10.32.0.0/16 -o works.weave.multicast=true weave
-            {CREATE} --subnet 10.32.0.0/16 --label team=red red
+            {CREATE} --subnet 10.33.2.0/24 --label team=red red
             {CREATE} --subnet 10.32.0.0/16 further
             {RUN} --name web --network weave --network-alias www --dns 172.17.0.1 -p 8080:80 \
                 --restart always busybox httpd -f -h /bin
@@ -158,6 +158,7 @@ def test_containers_of_docker_keep_addresses_names_and_subnets(release):
             host.until("docker exec web ping -c1 -W1 printer.weave.local. | grep 192.0.2.7")
             host.until(f"docker exec fixed ping -c1 -W1 {addresses['web']}")
             host.until(f"docker exec web wget -qO/dev/null {host.address}:8080/sh")
+            host.refused(f"docker exec web ping -c1 -W1 {addresses['red']}")
 
         assert "ERROR: " not in host.log(), host.log()
         assert_all_answer()

@@ -179,10 +179,6 @@ def _subnet(network: Any, subnets: Subnets) -> str:
     subnet = subnets.isolating(IPv4Network(given, strict=False) if given else subnets.former)
     if subnet and network["Name"] == MAIN:
         raise ValueError(f"has {subnet}: give --ipalloc-default-subnet {subnet}")
-    if subnet:
-        raise ValueError(
-            f"has the subnet {subnet}, but only `weave attach` can isolate: use that, and remove it"
-        )
     return str(subnet or "")
 
 
