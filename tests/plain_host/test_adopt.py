@@ -141,7 +141,7 @@ def test_containers_of_docker_keep_addresses_names_and_subnets(release):
             {RUN} --name stopped --network weave --ip 10.32.0.8 --network-alias late {SLEEP}
             {RUN} --name floating --network weave {SLEEP}
             docker stop stopped floating
-            docker create --name new --network $(docker network inspect -f {{{{.Id}}}} red) {SLEEP}
+            docker create --name new --network red {SLEEP}
             echo {shlex.quote(json.dumps(PROJECT))} >/run/old/shop.yml; {COMPOSE} up -d""")
         running = {"web": "weave", "fixed": "further", "red": "red", "api": "shop_own"}
         addresses = {name: endpoint(host, name, net)["IPAddress"] for name, net in running.items()}
@@ -184,10 +184,11 @@ def assert_refusals_change_nothing(host):
     host.sh(f"""
         docker network create -d weavemesh --subnet 192.168.77.0/24 local
         {CREATE} --subnet 10.32.9.0/24 inside
+        docker create --name byid --network $(docker network inspect -f {{{{.Id}}}} red) {SLEEP}
         {RUN} --name anyport --network weave -p 80 {SLEEP}""")
     said = host.refused(launch)
-    assert all(name in said for name in ("network local", "network inside", "anyport")), said
-    host.sh("docker rm -f anyport; docker network rm local inside")
+    assert all(each in said for each in ("k local", "k inside", "anyport", "byid")), said
+    host.sh("docker rm -f anyport byid; docker network rm local inside")
     assert "--no-docker" in host.refused(f"{launch} --no-docker")
     assert "nothing was changed" in host.sh(f"{launch} --dry-run")
     host.sh("[ ! -e /var/lib/weave/launch ]; docker exec web ping -c1 -W1 10.32.0.7")

@@ -56,6 +56,7 @@ def read(subnets: Subnets, *, uses_docker: bool) -> tuple[list[Network], list[st
     old = [each for each in everything if _is_of_weave_net(each)]
     containers = dockerd.containers() if old else []
     networks, obstacles = list[Network](), list[str]()
+    names = {each["Name"] for each in everything}
     internal = {each["Name"] for each in everything if each["Internal"]}
     if uses_docker and any(each["Name"] == MAIN and each not in old for each in everything):
         obstacles.append(f"the network {MAIN} is not one of Weave Net: remove it")
@@ -72,6 +73,10 @@ def read(subnets: Subnets, *, uses_docker: bool) -> tuple[list[Network], list[st
         for container, endpoint in joined:
             network.members.append(member := _member(container, endpoint))
             faults = [*_address_faults(member, network, subnets)]
+            # The new network has another id, and Docker 28 would not start the container.
+            mode = container["HostConfig"]["NetworkMode"]
+            if mode not in names and mode and network.id.startswith(mode):
+                faults.append(f"names its network by id: create it with --network {network.name}")
             # docker_gwbridge has published its ports. Now the network with the first name does.
             outward = {*container["NetworkSettings"]["Networks"]} - internal
             if all(name >= network.name for name in outward):
