@@ -42,6 +42,21 @@ SURVEY = adoption.Survey(
     "172.17.0.1",
     is_removed=True,
 )
+REST = {
+    "networks": [
+        {
+            "name": "shop",
+            "id": "n1",
+            "subnet": "10.33.1.0/24",
+            "labels": {"team": "shop"},
+            "members": [
+                {"id": "c1", "name": "db", "address": "10.33.1.2", "settings": {"Aliases": ["sql"]}}
+            ],
+        }
+    ],
+    "names": [{"name": "printer.weave.local", "address": "192.0.2.7", "container": "weave:extern"}],
+    "default_subnet": "10.32.0.0/16",
+}
 MESSAGES = {
     passing.TOPIC_QUESTIONS: passing.Question("7f", "shop/web", "n2", "53/UDP"),
     passing.TOPIC_ANSWERS: passing.Answer("7f", 1, "STOP"),
@@ -87,6 +102,9 @@ def files(folder):
     cluster_ranges.write(folder, CLUSTER_RANGES)
     settings.save(VARIABLES, folder / settings.FILE.name)
     settings.save(msgspec.to_builtins(SURVEY), folder / adoption.FILE.name)
+    if hasattr(adoption, "REST_FILE"):
+        rest = msgspec.convert(REST, adoption.Rest)
+        settings.save(msgspec.to_builtins(rest), folder / adoption.REST_FILE.name)
     peer = node_addresses._Peer("b", "uid-b", ("10.99.0.2",), True, ("10.40.0.1",))
     (folder / node_addresses.CACHE).write_bytes(msgspec.json.encode({str(PEER): peer}))
     if importlib.util.find_spec("weave_npc.pod_space"):

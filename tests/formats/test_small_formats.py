@@ -59,6 +59,8 @@ def test_files_are_read(folder):
     assert cluster_ranges.read(folder) == given.CLUSTER_RANGES
     assert settings.load(folder / settings.FILE.name) == given.VARIABLES
     assert adoption.load(folder / adoption.FILE.name) == given.SURVEY
+    if (rest := folder / adoption.REST_FILE.name).exists():
+        assert msgspec.to_builtins(adoption._load(rest, adoption.Rest)) == given.REST
 
 
 @of_each_release
