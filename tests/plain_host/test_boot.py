@@ -9,8 +9,9 @@ from weave_lab import engines
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
-RUN = "run -d --pull never --stop-signal KILL"
+RUN = "run -d --pull never --stop-signal KILL --cap-add NET_RAW"
 SLEEP = "busybox sleep 1d"
+ENDS_AT_SIGTERM = "busybox sh -c 'trap exit TERM; sleep 1d & wait'"
 UNIT = f"""
 [Service]
 Type=forking
@@ -43,7 +44,7 @@ def host(request):
             host.sh(f"docker {RUN} --name {name} {options} {SLEEP}")
         host.sh("docker stop stopped")
         host.sh(f"podman {RUN} --name always --restart always --network weave {SLEEP}")
-        host.sh(f"podman {RUN} --name bridged --restart always {SLEEP}")
+        host.sh(f"podman {RUN} --name bridged --restart always {ENDS_AT_SIGTERM}")
         host.sh(f"echo '{UNIT}' >/etc/systemd/system/own.service; systemctl enable --now own")
         yield host
 
