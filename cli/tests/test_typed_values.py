@@ -154,4 +154,5 @@ def test_peer_without_addresses_does_not_block_rmpeer(node, weave):
 
     assert done.status == 0, done.err
     removed = [request.peer for _, rpc, request in node.requests if rpc == "Reclaim"]
-    assert sorted(removed) == ["1a:2b:3c:4d:5e:09", "n3"]
+    # It may be alive, and have got a block that this host does not know of.
+    assert removed == ["n3"]

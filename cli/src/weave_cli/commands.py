@@ -56,8 +56,8 @@ def rmpeer(node: Node, peers: Sequence[str], *, force: bool) -> str:
     """Takes over the addresses of peers that are gone permanently. Returns one line for each.
 
     All other peers have to say first which of these addresses they own. So this raises Failure
-    while an owner of addresses is unreachable. Unreachable peers without addresses are removed,
-    too, and with `force` all.
+    while an owner of addresses is unreachable. With `force` all unreachable peers are removed.
+    ipam itself waits for a peer without addresses, unless that has left.
     """
     others = _out_of_reach(node, peers)
     if others and not force and (owners := _owners_among(node, others)):
@@ -70,7 +70,7 @@ def rmpeer(node: Node, peers: Sequence[str], *, force: bool) -> str:
         # Peers that are removed together do not wait for each other.
         calls = [
             node.ipam.Reclaim.future(ipam_pb2.ReclaimRequest(peer=peer), timeout=CLUSTER_TIMEOUT_S)
-            for peer in (*peers, *others)
+            for peer in (*peers, *(others if force else ()))
         ]
         answers = [call.result() for call in calls]
     return "\n".join(f"{each.addresses} IPs taken over from {each.peer}" for each in answers)
@@ -86,11 +86,7 @@ def _out_of_reach(node: Node, but: Sequence[str]) -> dict[str, str]:
 
 
 def _owners_among(node: Node, peers: Mapping[str, str]) -> list[str]:
-    """The texts of the peers that may own addresses. Without a ring, any peer may.
-
-    Each host takes an address for itself as soon as it has joined. So a peer without a share has
-    left, has another range, or has not begun.
-    """
+    """The texts of the peers that have a share. Without a ring, any peer may have one."""
     with errors_of("ipam"):
         status = node.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=ANSWER_TIMEOUT_S)
     owners = {share.peer for family in status.families for share in family.shares}
