@@ -163,6 +163,7 @@ def _attach_all(node: Node, survey: Survey) -> Iterator[str]:
 def _connect_all(rest: Rest) -> Iterator[str]:
     """The same for Docker's networks. The others are copies of `weave`, so that comes first."""
     uses_docker = settings.is_on(settings.load(), "WEAVE_DOCKER")
+    connected: dict[str, Member] = {}
     for network in sorted(rest.networks, key=lambda each: each.name != old_networks.MAIN):
         try:
             old_networks.replace(network, uses_docker=uses_docker)
@@ -173,15 +174,20 @@ def _connect_all(rest: Rest) -> Iterator[str]:
             shown = f"{member.address or 'stopped'} {member.name} in {network.name}"
             try:
                 outcome = old_networks.connect(network, member)
-                # It can start only when all its networks are new.
-                if sum(m.id == member.id for n in rest.networks for m in n.members) == 1:
-                    old_networks.start_if_failed(member)
             except Failure as error:
                 yield f"{shown}: {error}"
                 continue
             terminal.say(f"{outcome}: {shown}")
             network.members.remove(member)
             _write(rest, REST_FILE)
+            connected[member.id] = member
+    # A start needs all networks of its container, and could take an address that another awaits.
+    waiting = {member.id for network in rest.networks for member in network.members}
+    for member in (each for each in connected.values() if each.id not in waiting):
+        try:
+            old_networks.start_if_failed(member)
+        except Failure as error:
+            terminal.warn(f"WARNING: {member.name} may need `docker start`: {error}")
 
 
 def _add_names(node: Node, names: list[Name], *, is_last_try: bool) -> None:

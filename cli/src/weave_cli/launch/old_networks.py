@@ -131,7 +131,7 @@ def connect(network: Network, member: Member) -> str:
     if network.name not in joined or (state["Running"] and not joined[network.name]["EndpointID"]):
         settings = dict(member.settings)
         # Docker cannot ask for an address without keeping it.
-        if member.address and state["Running"]:
+        if member.address:
             chosen = settings.get("IPAMConfig") or {}
             settings["IPAMConfig"] = chosen | {"IPv4Address": member.address}
         body = {"Container": member.id, "EndpointConfig": settings}
