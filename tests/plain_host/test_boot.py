@@ -69,6 +69,8 @@ def assert_others_run(host):
     for engine in ON_WEAVE:
         host.sh(runs(engine, "bridged"))
         assert host.run(runs(engine, "always")).returncode
+    assert host.sh("podman inspect -f '{{.RestartCount}}' bridged") == "0"
+    host.sh("kill -0 $(podman inspect -f '{{.State.ConmonPid}}' bridged)")
 
 
 @contextlib.contextmanager

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -14,6 +15,7 @@ from weave_runtime.files import replace_file
 FOLDER = Path("/etc/systemd/system")
 _UNIT = FOLDER / "weave@.service"
 _SLEEVE = FOLDER / "weave@sleeve.service.d"
+_PODMAN = FOLDER / "podman-restart.service.d/weave.conf"
 # What the units were last started with.
 _APPLIED = Path("/run/weave/launch/applied.json")
 _TEXT = """\
@@ -40,6 +42,12 @@ WantedBy=multi-user.target
 """
 # After SIGTERM, sleeve stays for as long as the router is down. Packets wait for its restart.
 _OF_SLEEVE = b"[Service]\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\nRestartSec=100ms\n"
+_OF_PODMAN = b"""\
+# Written by `weave launch`. This unit fails if a container has to wait for weave-net.
+# systemd must not end the other containers then.
+[Service]
+KillMode=process
+"""
 
 
 def has_systemd() -> bool:
@@ -64,6 +72,7 @@ def start(wait: Callable[[], None]) -> None:
     )
     replace_file(_UNIT, text.encode(), 0o644)
     replace_file(_SLEEVE / "launch.conf", _OF_SLEEVE, 0o644)
+    replace_file(_PODMAN, _OF_PODMAN, 0o644)
     run("systemctl", "enable", *ours)
     applied, wanted = settings.load(_APPLIED), {"unit": text, "variables": settings.load()}
     running, sleeve, host = in_state(), "weave@sleeve.service", "weave@host.service"
@@ -91,5 +100,8 @@ def remove() -> None:
     """Removes the files of the stopped units."""
     if has_systemd() and _UNIT.exists():
         shutil.rmtree(_SLEEVE, ignore_errors=True)
+        _PODMAN.unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            _PODMAN.parent.rmdir()
         _UNIT.unlink()
         run("systemctl", "daemon-reload")
