@@ -10,6 +10,7 @@ import json
 import logging
 import re
 import shutil
+import time
 from collections.abc import Collection
 from pathlib import Path
 
@@ -62,23 +63,27 @@ class UnitRestarts:
         )
         for unit in {line.split()[0] for line in listed.splitlines()} - self._tried:
             commands = await _systemctl("show", "--property=ExecStartPre,ExecStart", "--", unit)
-            if "podman " in commands and is_due(unit, commands, *await _ours()):
+            if "podman " in commands and is_due(unit, commands, *await _ours(unit)):
                 await _systemctl("reset-failed", "--", unit)
                 await _systemctl("start", "--no-block", "--", unit)
                 log.info("started a unit that had waited for the network", extra={"unit": unit})
             self._tried.add(unit)
 
 
-async def _ours() -> tuple[set[str], set[str]]:
-    """Our networks, and the names and ids of their containers that do not run."""
+async def _ours(unit: str) -> tuple[set[str], set[str]]:
+    """Our networks, and the names and ids of their containers that last ran before this boot."""
     listed = await programs.run("podman", "network", "ls", "--quiet", f"--filter=driver={DRIVER}")
     # With the CNI back-end, the network has another driver.
     networks = {NAME, *listed.split()}
-    containers = json.loads(await programs.run("podman", "ps", "--all", "--format=json"))
+    began = await _systemctl("show", "--value", "--property=UserspaceTimestampMonotonic")
+    boot = time.time() - time.monotonic() + int(began) / 1e6
+    policies = ("always", "unless-stopped") if unit == _AT_BOOT else ()
+    filters = (f"--filter=restart-policy={each}" for each in policies)
+    containers = json.loads(await programs.run("podman", "ps", "--all", "--format=json", *filters))
     return networks, {
         word
         for each in containers
-        if each["State"] != "running" and networks.intersection(each["Networks"] or ())
+        if each["StartedAt"] < boot and networks.intersection(each["Networks"] or ())
         for word in (each["Id"], *each["Names"])
     }
 
