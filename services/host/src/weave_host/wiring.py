@@ -86,7 +86,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         if domain:
             supervisor.start("peers", mesh.follow_peers())
             supervisor.start("names", mesh.follow_documents())
-            clients = Clients(containers, own, table, docker, bridges)
+            second = str(config.dns_second_address or "")
+            clients = Clients(containers, own, table, docker, bridges, second)
             inspector = Inspector(containers, domain)
             containers.listeners.append(clients.update)
             bridges.listeners += [clients.update, inspector.wake]

@@ -34,6 +34,8 @@ class Daemon:
     def __init__(self, network: Network, containers: Containers, domain: str) -> None:
         # The subnets of Docker's own bridges, each with whether it is internal.
         self.bridges: dict[IPv4Network, bool] = {}
+        # Those of the network `bridge`.
+        self.default_bridge: list[IPv4Network] = []
         # By id, with the stopped ones of Compose projects. They stay while dockerd is down.
         self.inspected: dict[str, Inspected] = {}
         self._is_listed = False
@@ -123,6 +125,13 @@ class Daemon:
             for pool in each["IPAM"]["Config"] or ()
             if pool.get("Subnet") and family(pool["Subnet"]) == 4
         }
+        self.default_bridge = [
+            IPv4Network(pool["Subnet"], strict=False)
+            for each in networks
+            if each["Name"] == "bridge"
+            for pool in each["IPAM"]["Config"] or ()
+            if pool.get("Subnet") and family(pool["Subnet"]) == 4
+        ]
         self._needs_network = all((n["Name"], n["Driver"]) != (NAME, DRIVER) for n in networks)
 
     async def _create_network(self) -> None:

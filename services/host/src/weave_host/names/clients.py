@@ -19,6 +19,7 @@ from weave_model.errors import Conflict
 from weave_model.subnets import origin_of
 
 _HOST = Client(is_host=True)
+_OUTSIDER = Client()
 _NEWCOMER = Client(project=UNKNOWN_PROJECT)
 
 
@@ -32,8 +33,10 @@ class Clients:
         table: Table,
         docker: Daemon,
         podman: Bridges,
+        second_address: str = "",
     ) -> None:
         self.version = 0
+        self._own_addresses = NAME_SERVER, second_address
         self._containers = containers
         self._own = own
         self._table = table
@@ -50,8 +53,11 @@ class Clients:
             # podman has just started it, perhaps also on a bridge.
             self._podman.read()
             return self._known.get(address)
-        if address == NAME_SERVER or address.startswith("127."):
+        if address in self._own_addresses or address.startswith("127."):
             return _HOST
+        # dockerd never lists the steps of a build, and Compose has networks of its own.
+        if any(ip_address(address) in each for each in self._docker.default_bridge):
+            return _OUTSIDER
         return _NEWCOMER if self._is_on_bridge(address, or_internal=False) else None
 
     def update(self) -> None:

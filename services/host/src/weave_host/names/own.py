@@ -79,7 +79,8 @@ class OwnNames:
 
     def _entries(self, key: str) -> Iterator[Entry]:
         ends, first = self.ends(key), self._names(key)[:1]
-        container, project = self.id_of(key)[:12], self.project(key)
+        # All projects accept an entry without a project, which only f2279f30 should write.
+        container, project = self.id_of(key)[:12], self.project(key) or NO_PROJECT
         for name, address in self._current(key):
             is_primary = name in first and address in ends
             yield Entry(name, address, container, project, ends.get(address, ""), is_primary)

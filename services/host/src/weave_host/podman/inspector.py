@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 import json
 import shutil
+from collections.abc import Iterable
 
 from weave_host import codec, programs
 from weave_host.containers import Containers
 from weave_host.core.inspected import PROJECT_LABEL, Inspected, claims_of
+from weave_host.core.names import NO_PROJECT
 from weave_host.network import DRIVER
 from weave_host.plugin_server import Json
 from weave_model.attachment import PODMAN
@@ -41,9 +43,9 @@ class Inspector:
             async with asyncio.timeout(_REPEAT_S):
                 await self._is_due.wait()
         self._is_due.clear()
-        details = self._containers.details
+        details, attached = self._containers.details, self._attached()
         try:
-            ours, found = await self._ask() if shutil.which("podman") else ([], [])
+            ours, found = await self._ask(attached.values()) if shutil.which("podman") else ([], [])
         except DomainError:
             # A container may have been removed between two calls.
             await asyncio.sleep(_RETRY_S)
@@ -54,14 +56,19 @@ class Inspector:
             if each := inspected.get(container):
                 details[key].project = each.project
                 details[key].name_servers[:] = each.name_servers
+            elif key in attached:
+                # podman does not list the container of a build.
+                details[key].project = NO_PROJECT
         del details[""].podman_claims[:]
         details[""].podman_claims.extend(codec.write_claims(claims_of(inspected.values())))
         await self._containers.refresh()
 
-    async def _ask(self) -> tuple[list[str], list[Json]]:
-        listed = ("ps", "--all", "--quiet", "--no-trunc", f"--filter=label={PROJECT_LABEL}")
-        of_projects = (await programs.run("podman", *listed)).split()
-        if not (ids := {*of_projects, *self._attached().values()}):
+    async def _ask(self, attached: Iterable[str]) -> tuple[list[str], list[Json]]:
+        ps = ("podman", "ps", "--all", "--quiet", "--no-trunc")
+        of_projects = (await programs.run(*ps, f"--filter=label={PROJECT_LABEL}")).split()
+        if others := set(attached).difference(of_projects):
+            others.intersection_update((await programs.run(*ps)).split())
+        if not (ids := {*of_projects, *others}):
             return [], []
         found = json.loads(await programs.run("podman", "container", "inspect", *ids))
         networks = ("network", "ls", "--quiet", f"--filter=driver={DRIVER}")
