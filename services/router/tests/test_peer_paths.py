@@ -8,6 +8,7 @@ from services.router.tests.played_paths import AT_B, OVERLAY, B, C, Rig, encrypt
 from services.router.tests.router_world import SECRET
 from services.router.tests.worlds import SELF, V4
 from weave.gossip.v1 import gossip_pb2
+from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_model.prefix import Prefix
 from weave_router.codec import read_peer
@@ -145,6 +146,16 @@ def test_direct_path_is_established_and_measured_while_the_tunnel_is_blocked():
 def status(rig, peer):
     found = write_path(rig.node, peer, rig[peer])
     return found.state, found.cause, found.last_error
+
+
+def test_mode_of_a_peer_without_a_document_is_unknown():
+    rig = Rig()
+    rig.tell(endpoints={B: NEAR[B]})
+    rig.run(1)
+
+    modes = [write_path(rig.node, peer, rig[peer]).peer_encryption for peer in (B, C)]
+
+    assert modes == [documents_pb2.ENCRYPTION_OFF, documents_pb2.ENCRYPTION_UNSPECIFIED]
 
 
 def test_path_fails_while_a_chain_of_this_host_refuses_its_packets():

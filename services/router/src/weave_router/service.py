@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterServicer
 from weave_model.attachment import AttachmentKey
@@ -305,6 +306,7 @@ def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusRespon
     facts, quality, vtep = snapshot.facts, node.paths.quality(peer), path.vtep(hop)
     kind, is_tunnel, offer = path.kind.name, path.kind is PathKind.VXLAN, facts.offer(peer)
     cause = health.cause.name if health.cause else "UNSPECIFIED"
+    unknown = documents_pb2.ENCRYPTION_UNSPECIFIED
     if is_tunnel and inside and health.is_encrypted:
         kind = "TCP" if inside.is_tcp else "SLEEVE" if inside.is_sleeve else kind
     return pb.GetStatusResponse.Path(
@@ -329,7 +331,7 @@ def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusRespon
         not_encrypted_reason=health.not_encrypted.value if health.not_encrypted else "",
         trusted=health.is_trusted,
         not_trusted_reason=path.trust.value if path.trust and not health.is_trusted else "",
-        peer_encryption=codec.write_mode(offer.mode),
+        peer_encryption=codec.write_mode(offer.mode) if peer in facts.endpoints else unknown,
         peer_sends_clear=facts.sends_clear(peer),
         peer_changes_keys=bool(offer.next_key),
         peer_trusts=offer.consent.is_used,
