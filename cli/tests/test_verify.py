@@ -12,10 +12,13 @@ from cli.tests.command import Weave
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
+from weave_cli.answers import ask
 from weave_cli.verify import command, kernel_reader
+from weave_cli.verify.beliefs import Beliefs
 from weave_cli.verify.firewall import ranges
 from weave_cli.verify.seen import Element, Hop, Seen
 from weave_cli.verify.ways import probe
+from weave_client import Node
 from weave_client.testing.answers import N2, key
 from weave_client.testing.node import FakeNode
 from weave_model.prefix import Family, Prefix
@@ -100,6 +103,23 @@ def test_verify_reads_the_tables_through_the_router(weave: Weave, look: Look) ->
     look(HEALTHY)
 
     assert weave("verify").out == f"{SUMMARY}\n"
+
+
+@pytest.mark.parametrize(
+    ("end", "rest"),
+    [("10.32.0.0/32", []), ("10.47.255.255/32", []), ("10.47.255.254/31", ["10.47.255.254/32"])],
+)
+def test_verify_needs_no_way_to_an_end_of_the_range(node, end, rest):
+    ring = node.answers["ipam", "GetStatus"].families[0].ring
+    del ring.blocks[:]
+    for prefix in (end, "10.32.0.4/32"):
+        ring.blocks.add(prefix=prefix, owner=N2)
+    node.answers["router", "GetStatus"].paths[0].transport = router_pb2.TRANSPORT_VXLAN
+
+    with Node(node.run_dir) as client:
+        peer = next(Beliefs(ask(client, "gossip", "ipam", "router"), (), ()).peers())
+
+    assert [*map(str, peer.blocks)] == ["10.32.0.4/32", *rest]
 
 
 def test_verify_ignores_changes_in_progress(weave: Weave, look: Look) -> None:

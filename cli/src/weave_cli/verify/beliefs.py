@@ -13,7 +13,7 @@ from weave_cli.failure import Unusable
 from weave_cli.verify.seen import Hop
 from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
 from weave_model.attachment import NODE_CONTAINER_ID
-from weave_model.prefix import Family, Prefix, coalesce
+from weave_model.prefix import Family, Prefix, coalesce, subtract
 
 Item = router_pb2.ListAttachmentsResponse.Item
 Allocation = ipam_pb2.Allocation
@@ -91,11 +91,23 @@ class Beliefs:
                 continue
             yield Peer(
                 known[path.peer].nickname or path.peer,
-                tuple(blocks.get(path.peer, ())),
+                tuple(self._routed(blocks.get(path.peer, ()))),
                 known[hop].nickname or hop,
                 frozenset(map(Prefix.parse, known[hop].underlay_addresses)),
                 _ways(path, paths.get(hop, path)),
             )
+
+    def _routed(self, blocks: Sequence[Prefix]) -> Iterator[Prefix]:
+        """Each router keeps the first and last address of the range for its own tests, whoever owns
+        them. That matters only in a block that is too small to have a middle."""
+        families = self.answers.ipam.families if self.answers.ipam else ()
+        ends = [
+            Prefix.host(whole.family, end)
+            for whole in (Prefix.parse(each.universe) for each in families)
+            for end in (whole.address, whole.address + whole.size - 1)
+        ]
+        for block in blocks:
+            yield from [block] if block.size > 2 else subtract([block], ends)
 
 
 def _ways(path: Path, first: Path) -> dict[Family, Hop]:
