@@ -15,6 +15,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 ADOPT = '--adopt --password "$SECRET"'
 CREATE = "docker network create -d weavemesh --ipam-driver weavemesh"
 RUN, SLEEP = "docker run -d --stop-signal KILL", "busybox sleep 9999"
+# The end of the first host's part of the old ring, where it looks for an address for itself.
+LAST = "10.32.1.255"
 COMPOSE = "docker-compose -p shop -f /run/old/shop.yml"
 API = {"image": "busybox", "command": "sleep 9999", "stop_signal": "KILL", "restart": "always"}
 OWN = {"driver": "weavemesh", "config": [{"subnet": "10.33.3.0/24"}]}
@@ -138,7 +140,7 @@ def test_containers_of_docker_keep_addresses_names_and_subnets(release):
                 --restart always busybox httpd -f -h /bin
             {RUN} --name fixed --network further --ip 10.32.0.7 --restart unless-stopped {SLEEP}
             {RUN} --name red --network red --restart always {SLEEP}
-            {RUN} --name stopped --network weave --ip 10.32.0.8 --network-alias late {SLEEP}
+            {RUN} --name stopped --network weave --ip {LAST} --network-alias late {SLEEP}
             {RUN} --name floating --network weave {SLEEP}
             docker stop stopped floating
             docker create --name new --network red {SLEEP}
@@ -170,7 +172,7 @@ def test_containers_of_docker_keep_addresses_names_and_subnets(release):
         assert host.sh("docker inspect -f {{.HostConfig.RestartPolicy.Name}} weave") == "no"
         assert not endpoint(host, "floating")["IPAMConfig"]
         host.sh(f"docker start stopped floating new; {COMPOSE} up -d")
-        host.until("docker exec floating ping -c1 -W1 late | grep 'from 10.32.0.8'")
+        host.until(f"docker exec floating ping -c1 -W1 late | grep 'from {LAST}'")
         host.until(f"docker exec new ping -c1 -W1 {addresses['red']}")
         assert host.sh("docker ps -aq") == ids
         assert host.sh("ls /var/lib/weave/launch") == "variables-1.json"

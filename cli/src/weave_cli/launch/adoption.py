@@ -74,8 +74,8 @@ def inspect(report: Any, variables: Mapping[str, str]) -> tuple[Survey, Rest]:
     networks += [each for each in earlier.networks if each.name not in names]
     survey = load()
     if report:
-        in_docker = {m.address for each in networks for m in each.members if m.address}
-        survey, more = old_host.survey(report, subnets, in_docker)
+        members = [member for each in networks for member in each.members]
+        survey, more = old_host.survey(report, subnets, members)
         obstacles += more
     if obstacles:
         lines = ["--adopt has changed nothing, because these could not be adopted:", *obstacles]

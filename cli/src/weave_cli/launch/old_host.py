@@ -16,6 +16,7 @@ import msgspec
 from weave_cli import sandboxes
 from weave_cli.failure import Failure
 from weave_cli.launch import dockerd
+from weave_cli.launch.old_networks import Member
 from weave_cli.launch.programs import listing
 from weave_cli.launch.subnets import Subnets
 from weave_model.attachment import NODE_CONTAINER_ID
@@ -99,13 +100,15 @@ def with_its_options(report: Any, variables: Mapping[str, str]) -> dict[str, str
     return wanted
 
 
-def survey(report: Any, subnets: Subnets, in_docker: Collection[str]) -> tuple[Survey, list[str]]:
+def survey(report: Any, subnets: Subnets, members: Collection[Member]) -> tuple[Survey, list[str]]:
     """The survey, and each reason why a container could not keep its address or its routes.
 
-    `in_docker` has the addresses in networks of the plugin. Raises Failure.
+    `members` are the containers in networks of the plugin. Raises Failure.
     """
     owners, default = _owners(), subnets.default
-    containers, obstacles, used = {}, [], {*owners, *map(IPv4Address, in_docker)}
+    in_docker = {each.address for each in members}
+    used = {*owners, *(IPv4Address(each.needed_address) for each in members if each.needed_address)}
+    containers, obstacles = {}, []
     for path, link in _on_the_bridge():
         try:
             address = _address(path, link)

@@ -36,6 +36,11 @@ class Member(msgspec.Struct):
     address: str = ""
     settings: dict[str, Any] = {}
 
+    @property
+    def needed_address(self) -> str:
+        """The address that it has, or asks for at its next start. Empty: any will do."""
+        return self.address or self.settings.get("IPAMConfig", {}).get("IPv4Address") or ""
+
 
 class Network(msgspec.Struct):
     """`id` is that of the old network. Only an isolated network has a `subnet`."""
@@ -193,7 +198,7 @@ def _member(container: Any, endpoint: Any) -> Member:
 
 
 def _address_faults(member: Member, network: Network, subnets: Subnets) -> Iterator[str]:
-    address = member.address or member.settings.get("IPAMConfig", {}).get("IPv4Address")
+    address = member.needed_address
     if address and not network.subnet and IPv4Address(address) not in subnets.default:
         yield f"has {address}, outside the default subnet {subnets.default}: choose a wider one"
 
