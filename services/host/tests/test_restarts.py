@@ -99,12 +99,13 @@ def test_container_starts_only_if_it_failed_for_us(status, policy, error, option
         ("podman-restart.service", "podman start --all", 125, ["web"], True),
         ("podman-restart.service", "podman start --all", 125, [], False),
         ("web.service", "podman run --network=weave:ip=10.32.0.9 nginx", 126, [], True),
-        ("web.service", "podman start web", 125, ["web"], True),
+        ("web.service", "podman start web", 0, ["web"], True),
         ("web.service", "podman run --network weave2 nginx", 126, ["web"], False),
         ("backup.service", "podman run --network weave backup", 1, [], False),
     ],
 )
 def test_unit_starts_only_if_podman_failed_on_our_network(unit, command, status, stopped, is_due):
-    shown = f"ExecStart={{ argv[]={command} ; ignore_errors=no ; code=exited ; status={status} }}"
+    main = f"ExecMainCode={int(bool(status))}\nExecMainStatus={status}"
+    shown = f"{main}\nExecStart={{ argv[]={command} ; code=(null) ; status=0/0 }}"
 
     assert podman.is_due(unit, shown, {"weave"}, stopped) == is_due

@@ -19,29 +19,28 @@ from weave_host.network import DRIVER, NAME
 from weave_host.readiness import Readiness
 
 _AT_BOOT = "podman-restart.service"
-# podman's own statuses. Others are those of the container, which has run then.
-_NOT_STARTED = ("125", "126", "127")
-_STATUS = re.compile(r"\bstatus=(\d+)")
+# The statuses of single commands do not outlast a reload of systemd.
+_PROPERTIES = "--property=ExecStartPre,ExecStart,ExecMainCode,ExecMainStatus"
+# There was no main process, or it ended with one of podman's own statuses.
+_NOT_STARTED = {"ExecMainCode=0", *(f"ExecMainStatus={each}" for each in (125, 126, 127))}
 _NETWORK = re.compile(r"--net(?:work)?[= ]([\w.-]+)")
 
 log = logging.getLogger(__name__)
 
 
-def is_due(unit: str, commands: str, networks: Collection[str], stopped: Collection[str]) -> bool:
+def is_due(unit: str, shown: str, networks: Collection[str], stopped: Collection[str]) -> bool:
     """Whether podman failed in a unit that needs our `networks` or their `stopped` containers.
 
-    `commands` are the unit's `Exec` properties, as `systemctl show` prints them.
+    `shown` has the unit's properties, as `systemctl show` prints them.
     """
-    for line in commands.splitlines():
-        status = _STATUS.search(line)
-        if "podman " in line and status and status[1] in _NOT_STARTED:
-            if unit == _AT_BOOT:
-                return bool(stopped)
-            words = line.split()
-            return any(each in networks for each in _NETWORK.findall(line)) or (
-                "start" in words and any(each in stopped for each in words)
-            )
-    return False
+    if _NOT_STARTED.isdisjoint(shown.splitlines()):
+        return False
+    if unit == _AT_BOOT:
+        return bool(stopped)
+    words = shown.split()
+    return any(each in networks for each in _NETWORK.findall(shown)) or (
+        "start" in words and any(each in stopped for each in words)
+    )
 
 
 class UnitRestarts:
@@ -62,8 +61,8 @@ class UnitRestarts:
             "list-units", "--failed", "--type=service", "--plain", "--no-legend"
         )
         for unit in {line.split()[0] for line in listed.splitlines()} - self._tried:
-            commands = await _systemctl("show", "--property=ExecStartPre,ExecStart", "--", unit)
-            if "podman " in commands and is_due(unit, commands, *await _ours(unit)):
+            shown = await _systemctl("show", _PROPERTIES, "--", unit)
+            if "podman " in shown and is_due(unit, shown, *await _ours(unit)):
                 await _systemctl("reset-failed", "--", unit)
                 await _systemctl("start", "--no-block", "--", unit)
                 log.info("started a unit that had waited for the network", extra={"unit": unit})
