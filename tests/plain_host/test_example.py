@@ -48,7 +48,8 @@ def type_block(number, one, two, how=Host.sh):
     """Runs a block of the walk-through, except its last line. Returns that."""
     text = (ROOT / "docs/containers.md").read_text().partition("## A Compose application")[2]
     block = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)[number]
-    *lines, (last, _) = re.findall(r"(.*?) +# on (\w+)", block)
+    # A node has its own /etc, but the machine's /root.
+    *lines, (last, _) = re.findall(r"(.*?) +# on (\w+)", block.replace("/root/", "/etc/"))
     for line, where in lines:
         chosen = {"both": (one, two), "host1": (one,), "host2": (two,)}[where]
         on_each(chosen, lambda host, line=line: how(host, f"cd {ROOT}/examples/two-hosts; {line}"))
@@ -102,8 +103,8 @@ def pair(tmp_path):
             engines.Docker(host.node, "bookworm" if host is one else "forky").enable()
             engines.install_compose(host.node)
             host.sh(f"printf '{one.address} host1\\n{two.address} host2\\n' >/run/hosts")
-            host.sh("mount --bind /run/hosts /etc/hosts; mount -t tmpfs tmpfs /root")
-            host.sh('echo "$SECRET" >/root/weave-secret')
+            host.sh("mount --bind /run/hosts /etc/hosts")
+            host.sh('echo "$SECRET" >/etc/weave-secret')
             host.boot()
             for image in IMAGES:
                 host.sh(IMAGE.format(*image))
