@@ -63,11 +63,11 @@ def test_read_takes_both_kinds_and_lists_and_names_other_objects() -> None:
 
 
 def test_read_names_valid_parts_without_an_effect() -> None:
-    rule = {"action": "Accept", "to": [{"domainNames": ["example.com"]}]}
+    rule = {"action": "Deny", "to": [{"domainNames": ["example.com"]}]}
 
     [parsed] = read(cluster(egress=[rule])).policies
 
-    assert "domain names are not supported" in parsed.problems[0]
+    assert "can accept domainNames" in parsed.problems[0]
 
 
 @pytest.mark.parametrize(

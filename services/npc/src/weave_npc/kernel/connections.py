@@ -172,7 +172,7 @@ def _is_cut(labels: bytes) -> bool:
 def _flow(ends: Ends) -> Flow:
     source, destination = map(_address, (ends.source, ends.destination))
     protocol = _PROTOCOL_NAMES.get(ends.protocol)
-    return Flow(source, destination, protocol, ends.port if protocol else 0)
+    return Flow(source, destination, protocol, ends.port if protocol else 0, is_running=True)
 
 
 def _address(address: bytes) -> Prefix:

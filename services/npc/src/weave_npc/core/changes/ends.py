@@ -13,7 +13,7 @@ from typing import NamedTuple
 from weave_model.prefix import Family, Prefix, cover
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import NamedPort, Pod, PodKey
-from weave_npc.core.policies.policy import Networks, Nodes, Peer, PodGroup
+from weave_npc.core.policies.policy import Names, Networks, Nodes, Peer, PodGroup
 
 # RFC 5737 and RFC 3849: no host has these.
 OUTSIDE = {Family.IPV4: Prefix.parse("198.51.100.1"), Family.IPV6: Prefix.parse("2001:db8::1")}
@@ -112,6 +112,8 @@ class Ends:
                     )
                     for end in self.listed
                 )
+            case Names():
+                return 0
             case Nodes(selector):
                 nodes = self._worlds[0].nodes
                 return _where(

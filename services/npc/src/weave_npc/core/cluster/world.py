@@ -9,6 +9,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.cluster.membership import Membership, Move
 from weave_npc.core.cluster.overlay_addresses import OverlayAddresses
 from weave_npc.core.facts import ISOLATED, OPEN, Labels, Namespace, Node, Pod, PodKey
+from weave_npc.core.names.lookups import Lookups
 from weave_npc.core.policies.policy import (
     Direction,
     Networks,
@@ -31,6 +32,9 @@ class World:
         self.pod_space = Networks(())
         # The policies with a Deny rule.
         self.denying: dict[PolicyRef, Policy] = {}
+        # The policies with domain names, also staged ones.
+        self.naming: dict[PolicyRef, Policy] = {}
+        self.lookups = Lookups()
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
         self._membership = Membership()
@@ -97,6 +101,8 @@ class World:
         self.policies[policy.ref] = policy
         if any(map(policy.denies, Direction)):
             self.denying[policy.ref] = policy
+        if policy.names:
+            self.naming[policy.ref] = policy
         self._by_subject[policy.subject] = (*self._having(policy.subject), policy.ref)
 
     def remove_policy(self, ref: PolicyRef) -> None:
@@ -105,6 +111,7 @@ class World:
         if policy is None:
             return
         self.denying.pop(ref, None)
+        self.naming.pop(ref, None)
         others = tuple(each for each in self._having(policy.subject) if each != ref)
         if others:
             self._by_subject[policy.subject] = others

@@ -52,6 +52,7 @@ from weave_npc.core.policies.policy import (
     ALL_PODS,
     Action,
     Direction,
+    Names,
     Networks,
     Nodes,
     Peer,
@@ -319,6 +320,8 @@ def _address(peer: Peer, direction: Direction, family: Family) -> Condition:
             return AddressIn(end, BlockSet(_of_family(blocks, family), family))
         case Nodes(selector):
             return AddressIn(end, NodeSet(selector, family))
+        case Names():
+            return AddressIn(end, BlockSet(Networks(()), family))
 
 
 def _families(peer: Peer | None, side: Side) -> Iterable[Family]:

@@ -6,6 +6,7 @@ and a Deny or Pass rule denies everything.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -14,6 +15,7 @@ from weave_npc.core.policies.network_policy import parse_block
 from weave_npc.core.policies.policy import (
     MALFORMED,
     Action,
+    Names,
     Networks,
     Nodes,
     Parsed,
@@ -34,6 +36,9 @@ KIND = "ClusterNetworkPolicy"
 API_VERSION = "policy.networking.k8s.io/v1alpha2"
 _TIERS = {"Admin": Tier.ADMIN, "Baseline": Tier.BASELINE}
 _PROTOCOLS = {"tcp": Protocol.TCP, "udp": Protocol.UDP, "sctp": Protocol.SCTP}
+# The pattern of the CRD, with its range `A-z`.
+_LABEL = "[a-zA-z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?"
+_DOMAIN_NAME = rf"(\*\.)?({_LABEL}\.)+{_LABEL}\.?"
 
 
 def parse_cluster_policy(raw: Mapping[str, Any]) -> Parsed:
@@ -50,8 +55,9 @@ def parse_cluster_policy(raw: Mapping[str, Any]) -> Parsed:
 def _parse(ref: PolicyRef, spec: Mapping[str, Any]) -> Parsed:
     problems = unknown_fields(spec, "tier", "priority", "subject")
     subject = _subject(spec, problems)
-    ingress = _rules(spec.get("ingress"), "from", problems)
-    egress = _rules(spec.get("egress"), "to", problems)
+    is_admin = spec.get("tier") == "Admin"
+    ingress = _rules(spec.get("ingress"), "from", problems, takes_names=False)
+    egress = _rules(spec.get("egress"), "to", problems, takes_names=is_admin)
     if subject is None:
         subject = PodGroup(EVERYTHING, EVERYTHING)
         ingress, egress = map(_denying, (ingress, egress))
@@ -93,14 +99,21 @@ def _denying(rules: tuple[Rule, ...] | None) -> tuple[Rule, ...] | None:
 
 
 def _rules(
-    listed: Iterable[Mapping[str, Any]] | None, field: str, problems: list[str]
+    listed: Iterable[Mapping[str, Any]] | None,
+    field: str,
+    problems: list[str],
+    *,
+    takes_names: bool,
 ) -> tuple[Rule, ...] | None:
     if not listed:
         return None
-    return tuple(_rule(raw, field, number, problems) for number, raw in enumerate(listed, 1))
+    return tuple(
+        _rule(raw, field, number, problems, takes_names=takes_names)
+        for number, raw in enumerate(listed, 1)
+    )
 
 
-def _rule(raw: Any, field: str, number: int, problems: list[str]) -> Rule:
+def _rule(raw: Any, field: str, number: int, problems: list[str], *, takes_names: bool) -> Rule:
     fields = raw if isinstance(raw, Mapping) else {}
     name, action = str(fields.get("name") or ""), fields.get("action")
     place = f"rule {name or number} ({field})"
@@ -112,6 +125,11 @@ def _rule(raw: Any, field: str, number: int, problems: list[str]) -> Rule:
         peers = tuple(_peer(each) for each in raw[field])
         protocols = raw.get("protocols")
         ports = tuple(map(_port, protocols)) if protocols else None
+        if any(isinstance(peer, Names) for peer in peers):
+            if not takes_names or action != Action.ACCEPT:
+                raise ValueError("only egress rules of the Admin tier can accept domainNames")
+            if any(isinstance(port, PortName) for port in ports or ()):
+                raise ValueError("domainNames have no named ports")
         return Rule(Action(action), peers, ports, name)
     except MALFORMED as error:
         if action == Action.ACCEPT:
@@ -127,10 +145,16 @@ def _peer(raw: Mapping[str, Any]) -> Peer:
             return Nodes(parse_selector(selector))
         case {"networks": blocks, **others} if not others:
             return Networks.of(list(map(parse_block, blocks)))
-        case {"domainNames": _, **others} if not others:
-            raise ValueError("domain names are not supported")
+        case {"domainNames": list(names), **others} if not others:
+            return Names.of(map(_domain_name, names))
         case _:
             return _pod_group(raw)
+
+
+def _domain_name(text: str) -> str:
+    if not re.fullmatch(_DOMAIN_NAME, text):
+        raise ValueError(f"{text!r} is not a domain name such as example.org or *.example.org")
+    return text
 
 
 def _pod_group(raw: Mapping[str, Any]) -> PodGroup:

@@ -88,7 +88,35 @@ class Nodes:
     selector: Selector
 
 
-Peer = PodGroup | Networks | Nodes
+@dataclass(frozen=True, slots=True)
+class Names:
+    """The addresses that pods look up for domain names. `patterns` are normal and sorted."""
+
+    patterns: tuple[str, ...]
+
+    @classmethod
+    def of(cls, listed: Iterable[str]) -> Self:
+        """The names as a policy lists them."""
+        return cls(tuple(sorted(set(map(normal_name, listed)))))
+
+    def matches(self, name: str) -> bool:
+        """Whether a name is one of these. A first label `*` stands for one or more labels."""
+        name = normal_name(name)
+        return any(
+            name[1:].endswith(each[1:]) if each.startswith("*.") else name == each
+            for each in self.patterns
+        )
+
+    def __str__(self) -> str:
+        return ", ".join(self.patterns)
+
+
+def normal_name(name: str) -> str:
+    """A domain name in lower case, without the final dot."""
+    return name.lower().removesuffix(".")
+
+
+Peer = PodGroup | Networks | Nodes | Names
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +212,12 @@ class Policy:
     def denies(self, direction: Direction) -> bool:
         """Whether it has a Deny rule for a direction."""
         return any(rule.action is Action.DENY for rule in self.rules(direction) or ())
+
+    @property
+    def names(self) -> frozenset[Names]:
+        """Its lists of domain names."""
+        peers = (peer for rule in self.egress or () for peer in rule.peers or ())
+        return frozenset(peer for peer in peers if isinstance(peer, Names))
 
     def presumed(self) -> Policy:
         """The policy for a pod that it might select: only Deny rules match. All keep their

@@ -10,6 +10,7 @@ from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Labels, Pod
 from weave_npc.core.policies.policy import (
     Direction,
+    Names,
     Networks,
     Nodes,
     Peer,
@@ -133,6 +134,8 @@ class _Question(NamedTuple):
                 return [f"it allows {', '.join(map(str, blocks))}"]
             case Nodes(selector):
                 return [f"it allows nodes with {selector}"]
+            case Names():
+                return [f"it allows {peer}"]
 
     def _reasons_against_pod(
         self, namespaces: str | Selector, pods: Selector, candidate: Pod

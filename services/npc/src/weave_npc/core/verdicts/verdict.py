@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
@@ -28,6 +28,7 @@ from weave_npc.core.facts import Pod, Protocol
 from weave_npc.core.policies.policy import (
     Action,
     Direction,
+    Names,
     Networks,
     Nodes,
     Peer,
@@ -51,6 +52,8 @@ class Flow:
     port: int = 0
     # The pod that gets a copy, if the destination is a multicast group.
     member: Prefix | None = None
+    # The kernel tracks the connection. Then domain names count also after their TTL.
+    is_running: bool = field(default=False, compare=False)
 
 
 class Reason(enum.Enum):
@@ -198,9 +201,16 @@ class _Matcher:
         # The kernel finds a named port by the packet's destination, and a group has none.
         destination = None if self.flow.member else destination
         return matches_port(rule, self.flow, destination) and (
-            rule.peers is None
-            or any(matches_peer(self.world, peer, self.far, candidate) for peer in rule.peers)
+            rule.peers is None or any(self._is_peer(peer, candidate) for peer in rule.peers)
         )
+
+    def _is_peer(self, peer: Peer, candidate: Pod | None) -> bool:
+        if isinstance(peer, Names):
+            flow = self.flow
+            return self.world.lookups.allows(
+                peer, flow.source, self.far, is_running=flow.is_running
+            )
+        return matches_peer(self.world, peer, self.far, candidate)
 
 
 def matches_peer(world: World, peer: Peer, address: Prefix, candidate: Pod | None) -> bool:
@@ -215,6 +225,8 @@ def matches_peer(world: World, peer: Peer, address: Prefix, candidate: Pod | Non
                 address in (*node.addresses, *node.overlay) and selector.matches(node.labels)
                 for node in world.nodes.values()
             )
+        case Names():
+            return address in world.lookups.addresses_of(peer)
 
 
 def matches_port(rule: Rule, flow: Flow, destination: Pod | None) -> bool:

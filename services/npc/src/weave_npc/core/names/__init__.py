@@ -1,0 +1,1 @@
+"""Domain names in policies: the answers of resolvers, and what they teach."""

@@ -1,0 +1,280 @@
+"""Remembers the addresses that the pods of this node got for domain names.
+
+A lookup is *allowed* if an enforced policy of its pod lists the name. Until it expires, it opens
+its address for all pods of the node whose policies list the name. Other lookups only give
+connections a name. An expired lookup opens nothing. It stays while a connection uses its address,
+so that the connection can be judged again.
+
+Each pod has limits of its own, one for allowed lookups and one for the others. At a limit, the pod
+loses its oldest lookup. At the limit of the node, the pod with the most lookups does.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter, OrderedDict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from weave_model.prefix import Family, Prefix
+from weave_npc.core.policies.policy import Names
+
+# Has the allowed lookups of pods that have left. Their neighbours may use the addresses.
+NOBODY = Prefix.host(Family.IPV4, 0)
+_EXPIRED = float("-inf")
+
+
+class Lookup(NamedTuple):
+    """One address of an answer. `pod` is the pod's first address, and `name` is its question."""
+
+    pod: Prefix
+    name: str
+    address: Prefix
+
+
+class Allowed(NamedTuple):
+    """An allowed lookup. It is open until it expires."""
+
+    lookup: Lookup
+    is_open: bool
+
+
+class Asker(NamedTuple):
+    """A pod whose answers are read, with the lists of its enforced policies."""
+
+    addresses: tuple[Prefix, ...]
+    lists: frozenset[Names] = frozenset()
+
+    def may_reach(self, name: str) -> bool:
+        """Whether one of the lists has the name."""
+        return any(each.matches(name) for each in self.lists)
+
+
+class Limit(enum.StrEnum):
+    """What there can be too many of."""
+
+    NAMES = "names"
+    ADDRESSES = "addresses"
+    NODE_ADDRESSES = "node-addresses"
+    ANSWERS = "answers"
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The most names and addresses of a pod, and of the node. An address counts for each name."""
+
+    names: int = 1000
+    addresses: int = 5000
+    node_addresses: int = 30_000
+
+
+class _Book:
+    """Lookups of one pod with the times when they expire, the oldest first."""
+
+    def __init__(self, *, is_allowed: bool) -> None:
+        self.is_allowed = is_allowed
+        self.until_s: OrderedDict[Lookup, float] = OrderedDict()
+        self.names: Counter[str] = Counter()
+
+
+class Lookups:
+    """All lookups of the node. A pod is named by any of its addresses."""
+
+    def __init__(self, limits: Limits | None = None) -> None:
+        self.limits = limits or Limits()
+        # Allowed addresses that a limit closed before their time.
+        self.evicted: Counter[Limit] = Counter()
+        self._askers: dict[Prefix, Asker] = {}
+        self._books: dict[tuple[Prefix, bool], _Book] = {}
+        # The newest comes last.
+        self._at: dict[Prefix, dict[Lookup, _Book]] = {}
+        self._count = 0
+        # For each changed lookup, what the last `take_changes` left.
+        self._before: dict[Lookup, Allowed | None] = {}
+
+    def __len__(self) -> int:
+        return self._count
+
+    def asker(self, pod: Prefix) -> Asker | None:
+        """The pod with this address, if its answers are read."""
+        return self._askers.get(pod)
+
+    @property
+    def askers(self) -> Mapping[Prefix, Asker]:
+        """All pods whose answers are read, by each of their addresses."""
+        return self._askers
+
+    def names_of(self, pod: Prefix, address: Prefix) -> list[str]:
+        """The names for which a pod got an address, the newest first. Expired ones are included."""
+        asker = self._askers.get(pod)
+        found = reversed(self._at.get(address, {}))
+        return [each.name for each in found if asker and each.pod == asker.addresses[0]]
+
+    def addresses_of(self, names: Names) -> set[Prefix]:
+        """The addresses that are open for a list of names."""
+        found = (lookup for lookup, is_open in self.allowed() if is_open)
+        return {each.address for each in found if names.matches(each.name)}
+
+    def allows(
+        self, names: Names, pod: Prefix, address: Prefix, *, is_running: bool = False
+    ) -> bool:
+        """Whether a rule with these names is about a connection from a pod to an address.
+
+        The pod's own lookups always count, so this also answers for a policy that is not enforced.
+        """
+        asker = self._askers.get(pod)
+        return any(
+            (book.is_allowed or (asker is not None and lookup.pod == asker.addresses[0]))
+            and (is_running or book.until_s[lookup] != _EXPIRED)
+            and names.matches(lookup.name)
+            for lookup, book in self._at.get(address, {}).items()
+        )
+
+    def allowed(self) -> Iterator[Allowed]:
+        """All allowed lookups."""
+        for book in self._books.values():
+            if book.is_allowed:
+                yield from (Allowed(each, s != _EXPIRED) for each, s in book.until_s.items())
+
+    def expired(self) -> set[Lookup]:
+        """The lookups that wait for `sweep`."""
+        books = self._books.values()
+        return {each for book in books for each, s in book.until_s.items() if s == _EXPIRED}
+
+    def put_asker(self, asker: Asker) -> None:
+        """Adds a pod, or replaces its lists. Its earlier lookups count for the new lists."""
+        self._askers |= dict.fromkeys(asker.addresses, asker)
+        for lookup, until_s in self._lookups_of(asker.addresses[0]):
+            if asker.may_reach(lookup.name) != self._at[lookup.address][lookup].is_allowed:
+                self._put(lookup, until_s, is_allowed=asker.may_reach(lookup.name))
+
+    def remove_asker(self, asker: Asker) -> None:
+        """Forgets a pod. What it opened stays open until it expires."""
+        for address in asker.addresses:
+            self._askers.pop(address, None)
+        for lookup, until_s in self._lookups_of(asker.addresses[0]):
+            is_allowed = self._at[lookup.address][lookup].is_allowed
+            self._remove(lookup)
+            if is_allowed:
+                self._put(lookup._replace(pod=NOBODY), until_s, is_allowed=True)
+
+    def learn(self, pod: Prefix, name: str, until_s: Mapping[Prefix, float]) -> None:
+        """Takes the addresses of an answer, each with the time when it expires.
+
+        `name` is in lower case and has no final dot. A pod that is not an asker learns nothing.
+        """
+        if (asker := self._askers.get(pod)) is not None:
+            is_allowed = asker.may_reach(name)
+            for address, each_s in until_s.items():
+                self._put(Lookup(asker.addresses[0], name, address), each_s, is_allowed=is_allowed)
+
+    def adopt(self, found: Iterable[Allowed], until_s: float) -> None:
+        """Takes the lookups of an earlier run. The open ones expire at this time."""
+        for lookup, is_open in found:
+            asker = self._askers.get(lookup.pod)
+            self._put(
+                lookup._replace(pod=asker.addresses[0] if asker else NOBODY),
+                until_s if is_open else _EXPIRED,
+                is_allowed=asker is None or asker.may_reach(lookup.name),
+            )
+
+    def expire(self, now_s: float) -> None:
+        """Closes the addresses whose time is over."""
+        for book in self._books.values():
+            for lookup in [each for each, s in book.until_s.items() if _EXPIRED < s <= now_s]:
+                self._note(lookup)
+                book.until_s[lookup] = _EXPIRED
+
+    def sweep(self, expired: Iterable[Lookup], in_use: Collection[Prefix]) -> None:
+        """Forgets those of these lookups that are still expired, unless their address is in use."""
+        for lookup in expired:
+            book = self._at.get(lookup.address, {}).get(lookup)
+            if book is not None and book.until_s[lookup] == _EXPIRED:
+                if lookup.address in in_use:
+                    book.until_s.move_to_end(lookup)
+                else:
+                    self._remove(lookup)
+
+    def clear(self) -> None:
+        """Forgets all lookups."""
+        for lookup in [each for book in self._books.values() for each in book.until_s]:
+            self._remove(lookup)
+
+    @property
+    def has_changes(self) -> bool:
+        """Whether `take_changes` may return something."""
+        return bool(self._before)
+
+    def take_changes(self) -> list[tuple[Allowed | None, Allowed | None]]:
+        """Each allowed lookup that has changed since the last call, as it was and as it is."""
+        before, self._before = self._before, {}
+        pairs = ((was, self._state(lookup)) for lookup, was in before.items())
+        return [(was, now) for was, now in pairs if was != now]
+
+    def _lookups_of(self, pod: Prefix) -> list[tuple[Lookup, float]]:
+        books = (self._books.get((pod, is_allowed)) for is_allowed in (True, False))
+        return [each for book in books if book is not None for each in book.until_s.items()]
+
+    def _put(self, lookup: Lookup, until_s: float, *, is_allowed: bool) -> None:
+        book = self._at.get(lookup.address, {}).get(lookup)
+        if book is not None and book.is_allowed is is_allowed:
+            if is_allowed and book.until_s[lookup] == _EXPIRED:
+                self._note(lookup)
+            # The pod may still use an earlier answer with a longer TTL.
+            book.until_s[lookup] = max(book.until_s[lookup], until_s)
+            book.until_s.move_to_end(lookup)
+            same = self._at[lookup.address]
+            same[lookup] = same.pop(lookup)
+            return
+        self._remove(lookup)
+        if is_allowed:
+            self._note(lookup)
+        book = self._books.get((lookup.pod, is_allowed))
+        if book is None:
+            book = self._books[lookup.pod, is_allowed] = _Book(is_allowed=is_allowed)
+        book.until_s[lookup] = until_s
+        book.names[lookup.name] += 1
+        self._at.setdefault(lookup.address, {})[lookup] = book
+        self._count += 1
+        while len(book.names) > self.limits.names:
+            self._evict(book, Limit.NAMES)
+        if len(book.until_s) > self.limits.addresses:
+            self._evict(book, Limit.ADDRESSES)
+        if self._count > self.limits.node_addresses:
+            largest = max(self._books.values(), key=lambda each: len(each.until_s))
+            self._evict(largest, Limit.NODE_ADDRESSES)
+
+    def _evict(self, book: _Book, limit: Limit) -> None:
+        lookup, until_s = next(iter(book.until_s.items()))
+        if book.is_allowed and until_s != _EXPIRED:
+            self.evicted[limit] += 1
+        self._remove(lookup)
+
+    def _remove(self, lookup: Lookup) -> None:
+        book = self._at.get(lookup.address, {}).get(lookup)
+        if book is None:
+            return
+        self._note(lookup)
+        del book.until_s[lookup], self._at[lookup.address][lookup]
+        self._count -= 1
+        book.names[lookup.name] -= 1
+        if not book.names[lookup.name]:
+            del book.names[lookup.name]
+        if not self._at[lookup.address]:
+            del self._at[lookup.address]
+        if not book.until_s:
+            del self._books[lookup.pod, book.is_allowed]
+
+    def _note(self, lookup: Lookup) -> None:
+        """Call it before a lookup changes."""
+        state = self._state(lookup)
+        is_other = state is None and lookup in self._at.get(lookup.address, ())
+        if not is_other:
+            self._before.setdefault(lookup, state)
+
+    def _state(self, lookup: Lookup) -> Allowed | None:
+        book = self._at.get(lookup.address, {}).get(lookup)
+        if book is None or not book.is_allowed:
+            return None
+        return Allowed(lookup, book.until_s[lookup] != _EXPIRED)
