@@ -41,6 +41,8 @@ PODS = "10.244.0.0/16"
 SERVICES = "10.43.0.0/16"
 # A test starts it on the first node. It has no TLS.
 REGISTRY = f"{UNDERLAY}.1:5000"
+# Pods of network-policy-api's suite listen at these ports of a node, which are ephemeral ones.
+HOST_NETWORK_PORTS = "34345-34352"
 TOKEN = "admin-of-a-test-cluster"
 
 
@@ -230,6 +232,7 @@ class Cluster:
         run("ip", "-n", netns, "link", "set", "eth0", "up")
         run("ip", "-n", netns, "route", "add", "default", "via", HOST)
         enter = ["nsenter", f"--net=/run/netns/{netns}"]
+        run(*enter, "sysctl", "-qw", f"net.ipv4.ip_local_reserved_ports={HOST_NETWORK_PORTS}")
         self.lead_to_api_server(enter)
         script = node.folder / "boot.sh"
         run(*enter, "sh", "-ec", ordinary_hosts.FIREWALL)
