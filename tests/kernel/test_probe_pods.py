@@ -10,6 +10,7 @@ import pytest
 
 from tests.descriptors import high_descriptors
 from tests.kernel.cluster import Cluster, Node, cluster
+from tests.waiting import wait_until
 from weave_model.prefix import Family, format_address
 from weave_router.core.attach import ports
 from weave_router.core.attach.probe_pods import ProbePod, probe_pods
@@ -116,7 +117,8 @@ def test_outdone_reports_a_host_network_that_covers_a_probe_pod(
         quick = ["nodad"] if family is Family.IPV6 else []
         netns.run("ip", "addr", "add", f"{near}/{length}", "dev", "taker", *quick)
 
-        assert netns.call(bench.kernel.outdone) == {family}
+        # The kernel adds the anycast route from a work queue.
+        wait_until(lambda: netns.call(bench.kernel.outdone) == {family})
         assert bench.exchange(SILENCE_S) == BOTH - {family}
     finally:
         netns.run("ip", "link", "delete", "taker")

@@ -95,6 +95,8 @@ def test_reference_plugin_works_behind_weave_net(
     try:
         own = [ip["address"].split("/")[0] for ip in result["ips"]]
         wait_until(lambda: are_connected(n1, own, peer))
+        # With a new MAC address the kernel forgets the neighbours, and the router adds them again.
+        wait_until(lambda: has_neighbours(n1))
         n1.runtime().check(checked, sandbox, result)
         assert repairs_and_leaves(n1, after)
         n1.runtime().check(checked, sandbox, result)
@@ -109,6 +111,11 @@ def are_connected(node: Node, own: list[str], peer: Pod) -> bool:
     return all(peer.exec([*ping, address]).returncode == 0 for address in own) and all(
         node.exec([*inside, address]).returncode == 0 for address in peer.addresses
     )
+
+
+def has_neighbours(node):
+    listed = node.exec(["ip", "-n", "chained", "neigh", "show", "nud", "permanent"]).stdout
+    return "169.254.1.1 " in listed and "fe80::1 " in listed
 
 
 def repairs_and_leaves(node: Node, before: str) -> bool:
