@@ -106,7 +106,7 @@ class Host:
         self._enter = self.node.enter()
 
     def boot(self, until="systemctl is-active multi-user.target"):
-        """Starts systemd, or starts it anew. Later commands run in its namespaces."""
+        """Starts or restarts systemd. Later commands run in its namespaces."""
         self._end_systemd()
         top = self.sh("findmnt -n -t cgroup2 -o TARGET").split()[0]
         group = f"{top}{cgroups.parent(self.node.layout.lab)}/{self.node.name}-{self._init or 0}"

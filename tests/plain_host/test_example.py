@@ -48,8 +48,7 @@ def type_block(number, one, two, how=Host.sh):
     """Runs a block of the walk-through, except its last line. Returns that."""
     text = (ROOT / "docs/containers.md").read_text().partition("## A Compose application")[2]
     block = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)[number]
-    # A node has its own /etc, but the machine's /root.
-    *lines, (last, _) = re.findall(r"(.*?) +# on (\w+)", block.replace("/root/", "/etc/"))
+    *lines, (last, _) = re.findall(r"(.*?) +# on (\w+)", block)
     for line, where in lines:
         chosen = {"both": (one, two), "host1": (one,), "host2": (two,)}[where]
         on_each(chosen, lambda host, line=line: how(host, f"cd {ROOT}/examples/two-hosts; {line}"))
