@@ -286,7 +286,7 @@ async def test_dead_server_costs_one_slow_lookup_and_comes_back(rig):
         first.delays = repeat(0)
 
         async with asyncio.timeout(10):
-            while await outside(rig) != "NOERROR 192.0.2.1":  # noqa: ASYNC110
+            while await outside(rig) != "NOERROR 192.0.2.1":  # noqa: ASYNC110 - no event for it
                 await asyncio.sleep(0.05)
 
 

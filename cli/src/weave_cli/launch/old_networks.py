@@ -1,4 +1,4 @@
-"""The Docker networks of Weave Net's plugin: reads and checks them, and creates them anew.
+"""The Docker networks of Weave Net's plugin: reads and checks them, and creates them again.
 
 They are replaced last, when our plugin serves and the ring exists. Until then Docker keeps the
 settings of their containers, and these keep their way out through docker_gwbridge. Each step looks

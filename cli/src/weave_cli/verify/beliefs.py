@@ -98,8 +98,8 @@ class Beliefs:
             )
 
     def _routed(self, blocks: Sequence[Prefix]) -> Iterator[Prefix]:
-        """Each router keeps the first and last address of the range for its own tests, whoever owns
-        them. That matters only in a block that is too small to have a middle."""
+        """Each router keeps the first and last address of the range for its own tests, also in a
+        peer's block. That matters only if the block is too small to have a middle."""
         families = self.answers.ipam.families if self.answers.ipam else ()
         ends = [
             Prefix.host(whole.family, end)

@@ -12,7 +12,7 @@ def notify(*, is_ready: bool, status: str = "") -> None:
     if not (path := os.environ.get("NOTIFY_SOCKET")):
         return
     text = "READY=1\n" * is_ready + f"STATUS={' '.join(status.split())}"
-    # systemd reads no messages while it executes itself anew.
+    # systemd reads no messages during a daemon-reexec.
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as line:
         line.settimeout(5)
         line.sendto(text.encode(), "\0" + path[1:] if path[0] == "@" else path)

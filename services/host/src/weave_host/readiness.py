@@ -1,6 +1,6 @@
 """Whether this host can attach containers, and how long their starts wait for that.
 
-dockerd starts the containers of one network one after the other, and answers nobody until it has
+dockerd starts the containers of one network one after the other, and answers no client until it has
 tried them all. So they share one time limit. What fails after it is started again later.
 """
 

@@ -62,7 +62,7 @@ class ContainerRestarts:
         if self._readiness.has_recovered:
             self._checked = ""
         with contextlib.suppress(ConnectionError, FileNotFoundError):
-            pid = _PID_FILE.read_text()  # noqa: ASYNC240
+            pid = _PID_FILE.read_text()  # noqa: ASYNC240 - /run is in memory
             if pid == self._checked or self._readiness.reason:
                 return
             attached = await _attached()

@@ -55,7 +55,8 @@ class UnitRestarts:
         if not self._readiness.has_recovered:
             self._tried.clear()
             return
-        if not (shutil.which("podman") and Path("/run/systemd/system").is_dir()):  # noqa: ASYNC240
+        has_systemd = Path("/run/systemd/system").is_dir()  # noqa: ASYNC240 - /run is in memory
+        if not (has_systemd and shutil.which("podman")):
             return
         listed = await _systemctl(
             "list-units", "--failed", "--type=service", "--plain", "--no-legend"
