@@ -37,6 +37,8 @@ noMasqLocal: true
 nonMasqueradeCidrs: []
 # Pods that may send from further networks: a list of `namespace`, `name` (`*` matches any text) and `networks`. See docs/network-policy.md.
 gatewayPods: []
+# Fixed source addresses of pods outside the cluster: a list of `namespace`, `addresses`, and optionally `name` (`*` matches any text) and `to` (networks). The first entry that fits applies. See docs/egress.md.
+egress: []
 # Sends packets between nodes in the same layer 2 network without a tunnel if probes pass. Sets rp_filter to loose on the uplinks.
 direct: false
 # eBPF flow cache for established connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Experimental.

@@ -62,21 +62,25 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- ternary "yes" "" $isAlike }}
 {{- end }}
 
+{{/* The blocks that no host on a network can have an address of, as YAML. */}}
+{{- define "weave-net.specialBlocks" -}}
+"0.0.0.0/8": "addresses that mean this host"
+"127.0.0.0/8": "loopback addresses"
+"169.254.0.0/16": "link-local addresses"
+"224.0.0.0/4": "multicast addresses"
+"240.0.0.0/4": "reserved addresses"
+"::/8": "loopback and other special addresses"
+"fe80::/10": "link-local addresses"
+"ff00::/8": "multicast addresses"
+{{- end }}
+
 {{/* Stops the rendering if pods cannot use a range. The argument is a list: the name of the value, and the range. */}}
 {{- define "weave-net.usable" -}}
 {{- $name := index . 0 }}
 {{- $text := index . 1 }}
 {{- $range := include "weave-net.range" . | fromJson }}
 {{- if gt (int $range.length) (ternary 126 30 (contains ":" $text)) }}{{ fail (printf "%s: %s is too small: at least 4 addresses are needed." $name $text) }}{{ end }}
-{{- range $block, $what := dict
-  "0.0.0.0/8" "addresses that mean this host"
-  "127.0.0.0/8" "loopback addresses"
-  "169.254.0.0/16" "link-local addresses"
-  "224.0.0.0/4" "multicast addresses"
-  "240.0.0.0/4" "reserved addresses"
-  "::/8" "loopback and other special addresses"
-  "fe80::/10" "link-local addresses"
-  "ff00::/8" "multicast addresses" }}
+{{- range $block, $what := include "weave-net.specialBlocks" . | fromYaml }}
 {{- $special := include "weave-net.range" (list $name $block) | fromJson }}
 {{- if include "weave-net.beginAlike" (list $range $special (min (int $range.length) (int $special.length))) }}
 {{- fail (printf "%s: pods cannot use %s: %s holds %s." $name $text $block $what) }}

@@ -22,6 +22,7 @@
 {{- include "weave-net.validateFootprint" . }}
 {{- include (empty .Values.migration.from | ternary "weave-net.validateFinish" "weave-net.validateMigration") . }}
 {{- include "weave-net.subnetsInside" . }}
+{{- include "weave-net.validateEgress" . }}
 {{- include "weave-net.rangesStay" . }}
 {{- include "weave-net.agentsStay" . }}
 {{- if eq (int .Values.mesh.connLimit) 1 }}

@@ -238,6 +238,9 @@ spec:
             {{- with $gateways }}
             - {name: WEAVE_GATEWAY_PODS, value: {{ join "," . | quote }}}
             {{- end }}
+            {{- with include "weave-net.egress" . }}
+            - {name: WEAVE_EGRESS, value: {{ quote . }}}
+            {{- end }}
             - {name: WEAVE_DIRECT, value: {{ .Values.direct | quote }}}
             - {name: WEAVE_MULTICAST, value: {{ .Values.multicast.enabled | quote }}}
             # YAML reads an unquoted `off` as false.

@@ -13,7 +13,7 @@ from weave.gossip.v1.gossip_pb2_grpc import GossipStub
 from weave.gossip.v1.secrets_pb2_grpc import SecretsStub
 from weave.ipam.v1.ipam_pb2_grpc import IpamStub
 from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
-from weave_model.errors import Conflict
+from weave_model.errors import Conflict, Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_router import codec, documents, inputs, new_peer
@@ -23,6 +23,7 @@ from weave_router.answers.translator import Translator
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
+from weave_router.core import egress
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint
@@ -62,6 +63,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     name = await new_peer.decided_name(config)
     if config.asks_gossip(config.ipalloc_range):
         config = replace(config, ipalloc_range=await cluster_ranges.pod_ranges(config.run_dir))
+    try:
+        # Only now are the ranges certain.
+        egress.check_ranges(config.egress, (*config.ipalloc_range, *config.migration_from))
+    except ValueError as error:
+        raise Invalid(f"option egress: {error}") from error
     async with AsyncExitStack() as stack:
         kernel = _open_kernel(config)
         stack.callback(kernel.close)

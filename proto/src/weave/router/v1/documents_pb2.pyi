@@ -292,3 +292,114 @@ class Groups(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Groups: _TypeAlias = Groups  # noqa: Y015
+
+@_typing.final
+class Egress(_message.Message):
+    """Topic "egress", key "": this node's part in the option `egress` (docs/adr/0028). A node without the
+    option writes none.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Claim(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ADDRESS_FIELD_NUMBER: _builtins.int
+        RANK_FIELD_NUMBER: _builtins.int
+        address: _builtins.bytes
+        """4 or 16 bytes: an egress address on a device of the node."""
+        rank: _builtins.int
+        """Of two claims to one address, the higher one is the later one."""
+        def __init__(
+            self,
+            *,
+            address: _builtins.bytes = ...,
+            rank: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "rank", b"rank"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Selection(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SELECTOR_FIELD_NUMBER: _builtins.int
+        ADDRESSES_FIELD_NUMBER: _builtins.int
+        selector: _builtins.str
+        """Namespace and name of an entry: "payments/*"."""
+        @_builtins.property
+        def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+            """4 or 16 bytes each. One counts only if the ring gives it to the writer."""
+
+        def __init__(
+            self,
+            *,
+            selector: _builtins.str = ...,
+            addresses: _abc.Iterable[_builtins.bytes] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "selector", b"selector"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    CLAIMS_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
+    RELAYS_FIELD_NUMBER: _builtins.int
+    SERIAL_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """1. A document with another version is quarantined."""
+    serial: _builtins.int
+    """It grows with each change of `pods` or `relays`."""
+    @_builtins.property
+    def claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___Egress.Claim]: ...
+    @_builtins.property
+    def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___Egress.Selection]:
+        """The selected pods of the node."""
+
+    @_builtins.property
+    def relays(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """6 bytes each: the peers through which the node reaches its gateways."""
+
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        claims: _abc.Iterable[Global___Egress.Claim] | None = ...,
+        pods: _abc.Iterable[Global___Egress.Selection] | None = ...,
+        relays: _abc.Iterable[_builtins.bytes] | None = ...,
+        serial: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "pods", b"pods", "relays", b"relays", "serial", b"serial", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Egress: _TypeAlias = Egress  # noqa: Y015
+
+@_typing.final
+class EgressReceipt(_message.Message):
+    """Unicast on topic "egress-receipts": the rules of the sender have the pods of the receiver's document."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERIAL_FIELD_NUMBER: _builtins.int
+    serial: _builtins.int
+    def __init__(
+        self,
+        *,
+        serial: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["serial", b"serial"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EgressReceipt: _TypeAlias = EgressReceipt  # noqa: Y015

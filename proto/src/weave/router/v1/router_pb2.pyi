@@ -695,6 +695,7 @@ class InspectResponse(_message.Message):
     TRACKING_LIMIT_FIELD_NUMBER: _builtins.int
     ANSWER_FIELD_NUMBER: _builtins.int
     REFUSED_GATEWAY_FIELD_NUMBER: _builtins.int
+    EGRESS_FIELD_NUMBER: _builtins.int
     incomplete: _builtins.bool
     """There are more listeners than the router reads."""
     tracked_connections: _builtins.int
@@ -724,6 +725,13 @@ class InspectResponse(_message.Message):
         `second`.
         """
 
+    @_builtins.property
+    def egress(self) -> Global___EgressChoice:
+        """The entry of the option `egress` that decides about a new connection of the attachment to the
+        destination. Absent: none does. It does not apply if a rule translates the destination, as for a
+        Service.
+        """
+
     def __init__(
         self,
         *,
@@ -736,14 +744,218 @@ class InspectResponse(_message.Message):
         tracking_limit: _builtins.int = ...,
         answer: Global___InspectResponse.Hop | None = ...,
         refused_gateway: _builtins.str = ...,
+        egress: Global___EgressChoice | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "first", b"first", "second", b"second"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "egress", b"egress", "first", b"first", "second", b"second"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "chains", b"chains", "first", b"first", "incomplete", b"incomplete", "listeners", b"listeners", "refused_gateway", b"refused_gateway", "second", b"second", "tracked_connections", b"tracked_connections", "tracking_limit", b"tracking_limit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "chains", b"chains", "egress", b"egress", "first", b"first", "incomplete", b"incomplete", "listeners", b"listeners", "refused_gateway", b"refused_gateway", "second", b"second", "tracked_connections", b"tracked_connections", "tracking_limit", b"tracking_limit"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___InspectResponse: _TypeAlias = InspectResponse  # noqa: Y015
+
+@_typing.final
+class EgressEntry(_message.Message):
+    """An entry of the option `egress`, as this node sees it (docs/egress.md)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Address(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ADDRESS_FIELD_NUMBER: _builtins.int
+        HOLDERS_FIELD_NUMBER: _builtins.int
+        address: _builtins.str
+        """"192.0.2.10"."""
+        @_builtins.property
+        def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___EgressPeer]:
+            """The peers that say they have it on a device, the latest claim first."""
+
+        def __init__(
+            self,
+            *,
+            address: _builtins.str = ...,
+            holders: _abc.Iterable[Global___EgressPeer] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "holders", b"holders"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Pod(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        ADDRESSES_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        """"payments/web-0", or the key of the attachment if the router has lost the name."""
+        @_builtins.property
+        def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """"10.32.0.5"."""
+
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            addresses: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "name", b"name"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    TO_FIELD_NUMBER: _builtins.int
+    ADDRESSES_FIELD_NUMBER: _builtins.int
+    GATEWAYS_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
+    REMOTE_ADDRESSES_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    """The names of the pods. `*` is any text."""
+    remote_addresses: _builtins.int
+    """The selected pods of other nodes that may leave through this node, counted by their addresses."""
+    @_builtins.property
+    def to(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"198.51.100.0/24". Empty: all outside the cluster."""
+
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___EgressEntry.Address]:
+        """The preferred one comes first."""
+
+    @_builtins.property
+    def gateways(self) -> _containers.RepeatedCompositeFieldContainer[Global___EgressGateway]:
+        """One for each family of the pod network that `to` has, even if the node has no such pod."""
+
+    @_builtins.property
+    def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___EgressEntry.Pod]:
+        """The selected pods of this node."""
+
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        to: _abc.Iterable[_builtins.str] | None = ...,
+        addresses: _abc.Iterable[Global___EgressEntry.Address] | None = ...,
+        gateways: _abc.Iterable[Global___EgressGateway] | None = ...,
+        pods: _abc.Iterable[Global___EgressEntry.Pod] | None = ...,
+        remote_addresses: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "gateways", b"gateways", "name", b"name", "namespace", b"namespace", "pods", b"pods", "remote_addresses", b"remote_addresses", "to", b"to"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EgressEntry: _TypeAlias = EgressEntry  # noqa: Y015
+
+@_typing.final
+class EgressPeer(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    NICKNAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """"7a:9f:c0:d4:b8:39"."""
+    nickname: _builtins.str
+    """May be empty."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        nickname: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "nickname", b"nickname"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EgressPeer: _TypeAlias = EgressPeer  # noqa: Y015
+
+@_typing.final
+class EgressGateway(_message.Message):
+    """Where the packets of one entry and one family leave the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FAMILY_FIELD_NUMBER: _builtins.int
+    PEER_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    LOCAL_FIELD_NUMBER: _builtins.int
+    VIA_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    NO_ADDRESS_FIELD_NUMBER: _builtins.int
+    family: _builtins.int
+    """4 or 6."""
+    address: _builtins.str
+    """The source address that servers see: "192.0.2.10". Empty without a gateway."""
+    local: _builtins.bool
+    """The gateway is this node."""
+    reason: _builtins.str
+    """Why there is no gateway, for people: "no node has 192.0.2.10 on a device"."""
+    no_address: _builtins.bool
+    """There is no gateway because the entry has no address of this family. That is no fault."""
+    @_builtins.property
+    def peer(self) -> Global___EgressPeer:
+        """Absent: there is no gateway, so the packets are refused."""
+
+    @_builtins.property
+    def via(self) -> Global___EgressPeer:
+        """The relay on the way to the gateway. Absent: there is none."""
+
+    def __init__(
+        self,
+        *,
+        family: _builtins.int = ...,
+        peer: Global___EgressPeer | None = ...,
+        address: _builtins.str = ...,
+        local: _builtins.bool = ...,
+        via: Global___EgressPeer | None = ...,
+        reason: _builtins.str = ...,
+        no_address: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["peer", b"peer", "via", b"via"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "family", b"family", "local", b"local", "no_address", b"no_address", "peer", b"peer", "reason", b"reason", "via", b"via"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EgressGateway: _TypeAlias = EgressGateway  # noqa: Y015
+
+@_typing.final
+class EgressChoice(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENTRY_FIELD_NUMBER: _builtins.int
+    SELECTOR_FIELD_NUMBER: _builtins.int
+    GATEWAY_FIELD_NUMBER: _builtins.int
+    entry: _builtins.int
+    """The place in `GetStatusResponse.egress`, from 0."""
+    selector: _builtins.str
+    """"payments/*"."""
+    @_builtins.property
+    def gateway(self) -> Global___EgressGateway: ...
+    def __init__(
+        self,
+        *,
+        entry: _builtins.int = ...,
+        selector: _builtins.str = ...,
+        gateway: Global___EgressGateway | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["gateway", b"gateway"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entry", b"entry", "gateway", b"gateway", "selector", b"selector"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EgressChoice: _TypeAlias = EgressChoice  # noqa: Y015
 
 @_typing.final
 class TranslateRequest(_message.Message):
@@ -1660,6 +1872,7 @@ class GetStatusResponse(_message.Message):
     PUBLISHED_ONLY_FIELD_NUMBER: _builtins.int
     NON_MASQUERADE_CIDRS_FIELD_NUMBER: _builtins.int
     ATTACH_REASON_FIELD_NUMBER: _builtins.int
+    EGRESS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """True while Prepare would succeed and no problem stops the packets of pods."""
     reason: _builtins.str
@@ -1721,6 +1934,10 @@ class GetStatusResponse(_message.Message):
     def non_masquerade_cidrs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The networks that reach containers by a route all the same: "192.0.2.0/24"."""
 
+    @_builtins.property
+    def egress(self) -> _containers.RepeatedCompositeFieldContainer[Global___EgressEntry]:
+        """The entries of the option `egress`, in its order."""
+
     def __init__(
         self,
         *,
@@ -1748,10 +1965,11 @@ class GetStatusResponse(_message.Message):
         published_only: _builtins.bool = ...,
         non_masquerade_cidrs: _abc.Iterable[_builtins.str] | None = ...,
         attach_reason: _builtins.str = ...,
+        egress: _abc.Iterable[Global___EgressEntry] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

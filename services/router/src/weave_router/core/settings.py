@@ -14,6 +14,7 @@ from datetime import timedelta
 from weave_model.options import option, parse_count, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE, parse_range
+from weave_router.core.egress import Entry, check_entries, parse_entry
 from weave_router.core.encryption import Mode
 from weave_router.core.gateways import Gateway, parse_gateway
 from weave_router.core.trust import MAX_SUBNETS
@@ -149,6 +150,15 @@ class Settings:
         help="NAMESPACE/POD=NETWORK: the pod may send with source addresses of the network; "
         "* in POD is any text",
     )
+    egress: tuple[Entry, ...] = option(
+        (),
+        parse=parse_entry,
+        chart="egress",
+        harmless=True,
+        help="NAMESPACE[/POD]=ADDRESS[+ADDRESS][@NETWORK[+NETWORK]]: the pods reach the networks, "
+        "or all outside the cluster, only from one of the addresses; the first entry that fits "
+        "applies",
+    )
     reserve_mtu: bool = option(
         False,
         chart="reserveMtu",
@@ -260,6 +270,10 @@ class Settings:
             raise ValueError(
                 f"option trusted-subnets: {count} subnets, at most {MAX_SUBNETS} are allowed"
             )
+        try:
+            check_entries(self.egress)
+        except ValueError as error:
+            raise ValueError(f"option egress: {error}") from error
         families = [prefix.family for prefix in self.ipalloc_range]
         if len(families) != len(set(families)):
             ranges = ", ".join(map(str, self.ipalloc_range))

@@ -1,0 +1,56 @@
+{{/* The value `egress` in the form of the router's option. */}}
+{{- define "weave-net.egress" -}}
+{{- $entries := list }}
+{{- range .Values.egress }}
+{{- $to := empty .to | ternary "" (print "@" (join "+" .to)) }}
+{{- $entries = append $entries (printf "%s/%s=%s%s" .namespace (.name | default "*") (join "+" .addresses) $to) }}
+{{- end }}
+{{- join "," $entries }}
+{{- end }}
+
+{{/* Stops the rendering if the router would refuse the value `egress`. */}}
+{{- define "weave-net.validateEgress" -}}
+{{- $earlier := list }}
+{{- range $entry := .Values.egress }}
+{{- $pods := $.Values.ipam.ranges | default (include "weave-net.recordedRanges" $ | splitList "," | compact) }}
+{{- $name := $entry.name | default "*" }}
+{{- $seen := list }}
+{{- range $text := $entry.addresses }}
+{{- $host := printf "%s/%d" $text (ternary 128 32 (contains ":" $text)) }}
+{{- $address := include "weave-net.range" (list "egress" $host) }}
+{{- if has $address $seen }}{{ fail (printf "egress: %s is there twice; give it once." $text) }}{{ end }}
+{{- $seen = append $seen $address }}
+{{- range $block, $what := include "weave-net.specialBlocks" . | fromYaml }}
+{{- if include "weave-net.isInside" (list $host $block) }}{{ fail (printf "egress: %s cannot be a source address: %s holds %s." $text $block $what) }}{{ end }}
+{{- end }}
+{{- range $pods }}
+{{- if include "weave-net.isInside" (list $host .) }}{{ fail (printf "egress: %s is inside the address range of pods, %s; take an address of the nodes' network." $text .) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- range $network := $entry.to }}
+{{- $_ := include "weave-net.range" (list "egress" $network) }}
+{{- range $pods }}
+{{- if include "weave-net.isInside" (list $network .) }}{{ fail (printf "egress: %s is inside the address range of pods, %s; `to` takes networks outside the cluster." $network .) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- range $first := $earlier }}
+{{- if and (eq $first.namespace $entry.namespace) (has ($first.name | default "*") (list "*" $name)) }}
+{{- $covered := list }}
+{{- range $network := $entry.to }}
+{{- range $first.to }}{{ if include "weave-net.isInside" (list $network .) }}{{ $covered = append $covered $network }}{{ end }}{{ end }}
+{{- end }}
+{{- if or (empty $first.to) (and $entry.to (eq (len (uniq $covered)) (len (uniq $entry.to)))) }}
+{{- fail (printf "egress: the entry for %s/%s with %s would never apply, because that with %s comes first; put the narrower entry first, or join them." $entry.namespace $name (first $entry.addresses) (first $first.addresses)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $earlier = append $earlier $entry }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the first range of the list is inside the second one. */}}
+{{- define "weave-net.isInside" -}}
+{{- $inner := include "weave-net.range" (list "egress" (index . 0)) | fromJson }}
+{{- $outer := include "weave-net.range" (list "egress" (index . 1)) | fromJson }}
+{{- if ge (int $inner.length) (int $outer.length) }}{{ include "weave-net.beginAlike" (list $inner $outer $outer.length) }}{{ end }}
+{{- end }}

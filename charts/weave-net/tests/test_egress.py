@@ -1,0 +1,53 @@
+"""The value `egress`: Helm and the router accept and refuse the same entries."""
+
+import pytest
+
+from tests.k8s.rendering import Refused, containers, environment, render
+from weave_router.core.egress import check_entries, parse_entry
+
+PAYMENTS = {"namespace": "payments", "addresses": ["192.0.2.10"]}
+
+
+def test_router_gets_the_entries_in_their_order():
+    narrow = {
+        "namespace": "payments",
+        "name": "web-*",
+        "addresses": ["192.0.2.11", "2001:db8::11"],
+        "to": ["198.51.100.0/24", "2001:db8:1::/48"],
+    }
+
+    value = environment(containers({"egress": [narrow, PAYMENTS]})["router"])["WEAVE_EGRESS"]
+
+    entries = [parse_entry(each) for each in value.split(",")]
+    check_entries(entries)
+    assert list(map(str, entries)) == [
+        "payments/web-*=192.0.2.11+2001:db8::11@198.51.100.0/24+2001:db8:1::/48",
+        "payments/*=192.0.2.10",
+    ]
+
+
+def test_router_gets_no_variable_without_the_value():
+    assert "WEAVE_EGRESS" not in environment(containers({})["router"])
+
+
+@pytest.mark.parametrize(
+    ("entries", "cause"),
+    [
+        ([{"namespace": "payments"}], "addresses"),
+        ([{**PAYMENTS, "addresses": ["192.0.2.0/24"]}], "addresses"),
+        ([{**PAYMENTS, "addresses": ["192.0.2.300"]}], 'has no part "300"'),
+        ([{**PAYMENTS, "addresses": ["fd00::1", "fd00:0::1"]}], "is there twice"),
+        ([{**PAYMENTS, "addresses": ["127.0.0.1"]}], "holds loopback addresses"),
+        ([{**PAYMENTS, "addresses": ["10.32.0.9"]}], "inside the address range of pods"),
+        ([{**PAYMENTS, "to": ["10.33.0.0/16"]}], "inside the address range of pods"),
+        ([{**PAYMENTS, "to": ["198.51.100.1/24"]}], "has host bits"),
+        ([PAYMENTS, {**PAYMENTS, "name": "web"}], "would never apply"),
+        (
+            [{**PAYMENTS, "to": ["198.51.0.0/16"]}, {**PAYMENTS, "to": ["198.51.100.0/24"]}],
+            "would never apply",
+        ),
+    ],
+)
+def test_wrong_entry_is_refused_with_its_cause(entries, cause):
+    with pytest.raises(Refused, match=cause):
+        render({"egress": entries, "ipam": {"ranges": ["10.32.0.0/12"]}})
