@@ -45,6 +45,7 @@ spec:
     to: [{networks: [10.0.0.0/8]}]
     protocols: [{tcp: {destinationPort: {number: 80}}}]
 """
+NAMES = CLUSTER.replace("Deny", "Accept").replace("networks: [10.0.0.0/8]", "domainNames: [a.b]")
 AS_JSON = json.dumps(yaml.safe_load(PLAIN), indent="\t")
 OTHER = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {separator: =}\n"
 ALIASES = "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n},' * 10}]\n" for n in range(9))
@@ -126,6 +127,23 @@ FILES = {
     ),
     **changed(CLUSTER, "10.0.0.0/8", "", "10.0.0.1/8", "10.0.0.1", "10.0.0.0/8," * 2),
     **changed(CLUSTER, "networks: [10.0.0.0/8]", "domainNames: [a]", "domainNames: ['*.a.b']"),
+    "names": NAMES,
+    **changed(
+        NAMES,
+        "[a.b]",
+        *each('["@"]', "A.b", "a.b.", "a.b..", ".a.b", "a..b", "a_b.c", "_a.b", "a-.b", "1.2.3.4"),
+        *each('["@"]', "*", "*.a", "*.a.", "*.*.a.b", "*a.b", "a.*.b", "**.a.b", "bü.de", ""),
+        *each('["@"]', r"a.b\n", r"\na.b", "a.b ", "a.b:80", "https://a.b", f"{'a' * 300}.b"),
+        *("[]", "", "a.b", "[1.2]", "[null]", "[a.b, a.b]", "[a.b, A.b, a.b.]"),
+        *("[a.b], networks: [10.0.0.0/8]", "[a.b], networks: ", "[a.b]}, {domainNames: [a.b]"),
+    ),
+    **{f"{n} names": NAMES.replace("a.b", "".join(f"a.b{i}," for i in range(n))) for n in (25, 26)},
+    **changed(NAMES, "Accept", "Deny", "Pass"),
+    **changed(NAMES, "Admin", "Baseline"),
+    "names in ingress": NAMES.replace("egress", "ingress").replace("to:", "from:"),
+    "names and a named port": NAMES.replace(
+        "tcp: {destinationPort: {number: 80}}", "destinationNamedPort: a"
+    ),
     **changed(CLUSTER, "number: 80", *each("range: {start: 80, end: @}", "80", "81")),
     **changed(
         CLUSTER,

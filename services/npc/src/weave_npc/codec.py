@@ -7,7 +7,10 @@ from weave_kubernetes.freshness import Lapse
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
+from weave_npc.connection_ends import Answer
+from weave_npc.core.policies.policy import Policy
 from weave_npc.core.verdicts.observation import End, Observed, State
+from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.drops import Blocked
 from weave_runtime.messages import (
     read_all,
@@ -42,6 +45,13 @@ def stale_message(lapse: Lapse | None) -> pb.GetStatusResponse.Stale | None:
     )
 
 
+def direction_message(answer: Answer) -> pb.ExplainResponse.Direction:
+    """What the policies of one end say."""
+    return pb.ExplainResponse.Direction(
+        name=answer.direction, allowed=answer.allowed, text=answer.text, nearest=answer.nearest
+    )
+
+
 def drop_message(drop: Blocked) -> pb.WatchDropsResponse:
     """A blocked connection."""
     return pb.WatchDropsResponse(
@@ -52,6 +62,28 @@ def drop_message(drop: Blocked) -> pb.WatchDropsResponse:
         reason=drop.reason,
         nearest=drop.nearest,
         staged=drop.is_staged,
+        domain=drop.domain,
+    )
+
+
+def staged_message(
+    policy: Policy, connections: int, seen: StagedDestinations | None
+) -> pb.ListDropsResponse.Staged:
+    """What a staged policy would have blocked."""
+    return pb.ListDropsResponse.Staged(
+        policy=str(policy.ref),
+        connections=connections,
+        destinations=[
+            pb.ListDropsResponse.Destination(
+                domain=each.domain,
+                other=each.other,
+                protocol=each.protocol or "",
+                port=each.port,
+                connections=count,
+            )
+            for each, count in (seen.listed(policy) if seen else ())
+        ],
+        left_out=seen.left_out if seen else 0,
     )
 
 
@@ -73,4 +105,5 @@ def flow_message(flow: Observed) -> pb.Flow:
 
 
 def _end_message(end: End) -> pb.Flow.End:
-    return pb.Flow.End(name=end.name, address=write_address(end.address), port=end.port)
+    address = write_address(end.address)
+    return pb.Flow.End(name=end.name, address=address, port=end.port, domain=end.domain)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from weave_model.domain import as_domain
 from weave_model.errors import Absent, Invalid
 from weave_model.prefix import Family, Prefix, parse_address
 from weave_npc.core.cluster.world import World
@@ -28,18 +29,28 @@ class Answer:
 
 def read_flow(world: World, source: str, destination: str, protocol: str, port: int) -> Flow:
     """The connection that is meant. Raises Invalid and Absent with the text at fault."""
-    ends = [_addresses(world, each) for each in (source, destination)]
+    ends = [addresses_of(world, each) for each in (source, destination)]
+    traffic = read_traffic(protocol, port)
+    for family in Family:
+        if family in ends[0] and family in ends[1]:
+            return Flow(ends[0][family], ends[1][family], *traffic)
+    raise Invalid(f"{source} and {destination} have no address family in common")
+
+
+def is_domain(world: World, text: str) -> bool:
+    """Whether a destination is a domain name. The name of a node can look like one."""
+    return text not in world.nodes and bool(as_domain(text))
+
+
+def read_traffic(protocol: str, port: int) -> tuple[Protocol | None, int]:
+    """Raises Invalid."""
     if protocol.upper() not in ("", *Protocol):
         raise Invalid(f"{protocol!r} is not a protocol: use TCP, UDP, SCTP, or none for ICMP")
     if port and not protocol:
         protocol = Protocol.TCP
     if not 0 <= port <= 0xFFFF:
         raise Invalid(f"{port} is not a port")
-    for family in Family:
-        if family in ends[0] and family in ends[1]:
-            known = Protocol(protocol.upper()) if protocol else None
-            return Flow(ends[0][family], ends[1][family], known, port)
-    raise Invalid(f"{source} and {destination} have no address family in common")
+    return Protocol(protocol.upper()) if protocol else None, port
 
 
 def answers(world: World, flow: Flow) -> list[Answer]:
@@ -60,8 +71,8 @@ def _sent_from(world: World, address: Prefix) -> Prefix:
     return next(overlay, address)
 
 
-def _addresses(world: World, text: str) -> dict[Family, Prefix]:
-    """The addresses of an end by family."""
+def addresses_of(world: World, text: str) -> dict[Family, Prefix]:
+    """The addresses of an end by family. Raises Invalid and Absent."""
     if text == OUTSIDE:
         return _OUTSIDE
     namespace, slash, name = text.partition("/")
@@ -77,7 +88,10 @@ def _addresses(world: World, text: str) -> dict[Family, Prefix]:
     except ValueError:
         if node := world.nodes.get(text):
             return {each.family: each for each in reversed((*node.addresses, *node.overlay))}
-        raise Invalid(f"{text!r} is neither namespace/pod nor an address nor {OUTSIDE!r}") from None
+        others = f"an address nor {OUTSIDE!r}"
+        if "." in text and ":" not in text:
+            others += ". Only the destination can be a domain name, which has no '*'"
+        raise Invalid(f"{text!r} is neither namespace/pod nor {others}") from None
     return {address.family: address}
 
 

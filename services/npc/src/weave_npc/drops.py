@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -19,6 +19,7 @@ from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.policy import Direction, PolicyRef
 from weave_npc.core.verdicts import explain
 from weave_npc.core.verdicts.namespace_pairs import NamespacePairs
+from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.core.verdicts.staging import would_block
 from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
 from weave_npc.kernel.drop_log import Drop, DropLog
@@ -44,6 +45,8 @@ class Blocked:
     reason: str
     nearest: str
     is_staged: bool = False
+    # The name that the source has looked up for the destination.
+    domain: str = ""
 
     def __str__(self) -> str:
         near = f"; nearest: {self.nearest}" if self.nearest else ""
@@ -64,6 +67,8 @@ class Drops:
         # What staged policies would have blocked, and the text of the latest connection for each.
         self.staged_counts: Counter[PolicyRef] = Counter()
         self.latest_staged: dict[PolicyRef, str] = {}
+        self.destinations: defaultdict[PolicyRef, StagedDestinations]
+        self.destinations = defaultdict(StagedDestinations)
 
     async def run(self) -> None:
         """Reads until it is cancelled. Policies are enforced even without the log."""
@@ -123,6 +128,8 @@ class Drops:
         for ref in found.policies:
             self.staged_counts[ref] += 1
             self.latest_staged[ref] = str(blocked)
+            if found.judgement.direction is Direction.EGRESS:
+                self.destinations[ref].add(self._world, flow, self._world.policies[ref])
         self._tell(blocked)
 
     def _tell(self, blocked: Blocked) -> None:
@@ -141,7 +148,8 @@ class Drops:
         reason = f"{drop.direction} denied before a policy changed or a pod became known"
         if drop.direction is Direction.INGRESS and is_group(drop.flow.destination):
             reason = "ingress denied for a member of the group; `weave why` names it"
-        return Blocked(time.time(), drop.flow, str(drop.direction), connection, reason, "")
+        direction, domain = str(drop.direction), explain.looked_up(self._world, drop.flow)
+        return Blocked(time.time(), drop.flow, direction, connection, reason, "", domain=domain)
 
     def _in_words(self, flow: Flow, judgement: Judgement, *, is_staged: bool = False) -> Blocked:
         near = explain.nearest(self._world, flow, judgement)
@@ -153,4 +161,5 @@ class Drops:
             explain.judgement_text(judgement),
             str(near) if near else "",
             is_staged,
+            explain.looked_up(self._world, flow),
         )

@@ -53,6 +53,8 @@ def _fields(flow: Observed) -> dict[str, str | int]:
         "weave.connections": flow.amount.connections,
         "weave.policies": "; ".join(flow.reasons),
     }
+    if flow.destination.domain:
+        fields["weave.domain"] = flow.destination.domain
     if flow.service:
         fields["weave.service"] = f"{_name(flow.service)}:{flow.service.port}"
     return fields

@@ -155,7 +155,7 @@ def _seen(connections: Alike) -> Seen:
 
 def _blocked(observer: Observer, drops: Iterable[Blocked], question: Question) -> list[Observed]:
     found = (
-        observer.blocked(each.flow, each.reason, each.time_s)
+        observer.blocked(each.flow, each.reason, each.time_s, each.domain)
         for each in drops
         if not each.is_staged
     )

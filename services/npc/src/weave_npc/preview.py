@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from weave_model.errors import Absent
@@ -14,13 +14,17 @@ from weave_npc.core.changes.sides import Turn, Worlds
 from weave_npc.core.cluster.world import World
 from weave_npc.core.policies.policy import Parsed, Policy, PolicyRef
 from weave_npc.core.verdicts.explain import flow_text, judgement_text
-from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide
+from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide, domains_of
 from weave_npc.kernel.connections import Alike
 from weave_npc.manifests import Manifests
 from weave_runtime.cancelling import in_thread
 
 # About 10 s on one CPU. A change for 5,000 pods and 1,000 policies takes a tenth.
 _STEPS = 500_000
+_UNREAD = (
+    "a name keeps a running connection only if npc has seen its lookup, and it reads none of some "
+    "of these pods yet: stage the policy first"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +70,9 @@ async def preview(
     live: Counter[Flow] = Counter()
     for each in running:
         if each.group.is_open:
-            live[each.flow] += each.count
+            # The copies of the world have no lookups.
+            live[replace(each.flow, names=tuple(domains_of(world, each.flow)))] += each.count
+    unread = {flow.source for flow in live if world.lookups.asker(flow.source) is None}
 
     def work() -> tuple[Outcome, list[Running]]:
         made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
@@ -80,6 +86,8 @@ async def preview(
         # Only running connections have ends whose pods are unknown.
         for each in worlds:
             each.pod_space = pod_space
+        if any(_lacks_lookup(worlds, flow) for flow in live if flow.source in unread):
+            notes.append(_UNREAD)
         return outcome, _running(worlds, live)
 
     # New pods must not wait for it.
@@ -106,6 +114,18 @@ def _change(policies: dict[PolicyRef, Policy], parsed: Parsed, *, delete: bool) 
     if present is None:
         return f"{policy.ref}: new"
     return f"{policy.ref}: {'unchanged' if present == policy else 'changed'}"
+
+
+def _lacks_lookup(worlds: Worlds, flow: Flow) -> bool:
+    """Whether a connection would end that a domain name of the new policies might allow."""
+    after = worlds[1]
+    policies = (each for pod in after.pods_at(flow.source) for each in after.selecting(pod.key))
+    return (
+        any(policy.names for policy in policies)
+        and not after.pods_at(flow.destination)
+        and decide(worlds[0], flow).allowed
+        and not decide(after, flow).allowed
+    )
 
 
 def _running(worlds: Worlds, flows: Mapping[Flow, int]) -> list[Running]:

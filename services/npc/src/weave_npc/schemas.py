@@ -20,7 +20,7 @@ _Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
 _SOME = msgspec.Meta(min_length=1, max_length=25)
 _FEW = msgspec.Meta(max_length=25)
 _DOMAIN_LABEL = "[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?"
-_Domain = Annotated[str, msgspec.Meta(pattern=rf"^(\*\.)?({_DOMAIN_LABEL}\.)+{_DOMAIN_LABEL}\.?$")]
+_DOMAIN = re.compile(rf"(\*\.)?({_DOMAIN_LABEL}\.)+{_DOMAIN_LABEL}\.?")
 _MAX_ANNOTATIONS = 256 << 10
 
 
@@ -163,7 +163,7 @@ class _PodsPeer(_Object):
 class _EgressPeer(_PodsPeer):
     nodes: _Selector | None = None
     networks: Annotated[list[str], _SOME] | None = None
-    domain_names: Annotated[list[_Domain], _SOME] | None = None
+    domain_names: Annotated[list[str], _SOME] | None = None
 
     def __post_init__(self) -> None:
         _require_one(self)
@@ -171,6 +171,10 @@ class _EgressPeer(_PodsPeer):
             parse_block(block)
             if _network(block).network_address != ipaddress.ip_interface(block).ip:
                 raise ValueError(f"{block!r} has host bits: write {_network(block)}")
+        for name in self.domain_names or ():
+            if not _DOMAIN.fullmatch(name):
+                forms = "example.org or *.example.org, with two or more labels in ASCII"
+                raise ValueError(f"{name!r:.80} is not a domain name such as {forms}")
         listed = self.networks or self.domain_names or []
         if twice := [each for each in listed if listed.count(each) > 1]:
             raise ValueError(f"{twice[0]!r} is listed twice")

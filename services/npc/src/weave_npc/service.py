@@ -71,6 +71,11 @@ class NpcService(NpcServicer):
     async def Explain(self, request: pb.ExplainRequest, context: Any) -> pb.ExplainResponse:
         self._node.require_policies()
         world = self._node.enforcement.world
+        if connection_ends.is_domain(world, request.destination):
+            # A cluster without domain names needs no memory for this.
+            from weave_npc.domain_questions import explain_domain
+
+            return await explain_domain(self._node, request)
         ends = request.source, request.destination
         flow = connection_ends.read_flow(world, *ends, request.protocol, request.port)
         if request.member:
@@ -79,15 +84,7 @@ class NpcService(NpcServicer):
         return pb.ExplainResponse(
             allowed=all(answer.allowed for answer in answers),
             connection=flow_text(world, flow),
-            directions=[
-                pb.ExplainResponse.Direction(
-                    name=answer.direction,
-                    allowed=answer.allowed,
-                    text=answer.text,
-                    nearest=answer.nearest,
-                )
-                for answer in answers
-            ],
+            directions=map(codec.direction_message, answers),
             source_address=write_address(flow.source),
             destination_address=write_address(flow.destination),
         )
@@ -109,11 +106,12 @@ class NpcService(NpcServicer):
         return preview_message(found, request.limit or _LISTED, self._node.name)
 
     async def ListDrops(self, request: pb.ListDropsRequest, context: Any) -> pb.ListDropsResponse:
-        drops = self._node.drops
+        drops, policies = self._node.drops, self._node.enforcement.world.policies
+        seen = drops.destinations if request.destinations else {}
         return pb.ListDropsResponse(
             latest=map(codec.drop_message, drops.latest),
             staged=[
-                pb.ListDropsResponse.Staged(policy=str(ref), connections=drops.staged_counts[ref])
+                codec.staged_message(policies[ref], drops.staged_counts[ref], seen.get(ref))
                 for ref in sorted(self._node.cluster.policies.staged)
             ],
         )

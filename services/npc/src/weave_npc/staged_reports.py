@@ -24,6 +24,7 @@ async def tell_staged(policies: Policies, drops: Drops, events: EventWriter, nod
         period = int(time.time()) // _PERIOD_S
         for ref in drops.staged_counts.keys() - policies.staged.keys():
             del drops.staged_counts[ref], drops.latest_staged[ref]
+            drops.destinations.pop(ref, None)
             told.pop(ref, None)
         for ref, count in drops.staged_counts.items():
             last_period, last_count = told.get(ref, (0, 0))

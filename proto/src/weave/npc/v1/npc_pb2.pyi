@@ -255,6 +255,7 @@ class ExplainRequest(_message.Message):
     source: _builtins.str
     """"namespace/pod", an address, or "outside" for an address that no pod or node has."""
     destination: _builtins.str
+    """The same, or a domain name that is not the name of a node. npc does not resolve it."""
     protocol: _builtins.str
     """"TCP", "UDP", "SCTP". Empty: TCP with a port, and ICMP without one."""
     port: _builtins.int
@@ -310,21 +311,57 @@ class ExplainResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Note(_message.Message):
+        """What else matters for a connection to a domain name."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        TEXT_FIELD_NUMBER: _builtins.int
+        ADVICE_FIELD_NUMBER: _builtins.int
+        STOPS_FIELD_NUMBER: _builtins.int
+        text: _builtins.str
+        """One sentence, without a full stop."""
+        advice: _builtins.str
+        """What to do about it. Empty: nothing."""
+        stops: _builtins.bool
+        """It keeps the source from using the name, although a rule may allow it."""
+        def __init__(
+            self,
+            *,
+            text: _builtins.str = ...,
+            advice: _builtins.str = ...,
+            stops: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["advice", b"advice", "stops", b"stops", "text", b"text"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ALLOWED_FIELD_NUMBER: _builtins.int
     CONNECTION_FIELD_NUMBER: _builtins.int
     DIRECTIONS_FIELD_NUMBER: _builtins.int
     SOURCE_ADDRESS_FIELD_NUMBER: _builtins.int
     DESTINATION_ADDRESS_FIELD_NUMBER: _builtins.int
+    DOMAIN_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     allowed: _builtins.bool
     connection: _builtins.str
     """The connection with the names of both ends."""
     source_address: _builtins.str
-    """The addresses of both ends: "10.32.0.2"."""
+    """The addresses of both ends: "10.32.0.2". For a domain name, the destination is an address that
+    the source has looked up, or empty if npc knows none.
+    """
     destination_address: _builtins.str
+    domain: _builtins.str
+    """The destination, if the request has a domain name: in lower case, without a final dot."""
     @_builtins.property
     def directions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExplainResponse.Direction]:
         """An end that is not a pod has no policies."""
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExplainResponse.Note]: ...
     def __init__(
         self,
         *,
@@ -333,10 +370,12 @@ class ExplainResponse(_message.Message):
         directions: _abc.Iterable[Global___ExplainResponse.Direction] | None = ...,
         source_address: _builtins.str = ...,
         destination_address: _builtins.str = ...,
+        domain: _builtins.str = ...,
+        notes: _abc.Iterable[Global___ExplainResponse.Note] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "connection", b"connection", "destination_address", b"destination_address", "directions", b"directions", "source_address", b"source_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "connection", b"connection", "destination_address", b"destination_address", "directions", b"directions", "domain", b"domain", "notes", b"notes", "source_address", b"source_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -570,12 +609,17 @@ Global___VerifyResponse: _TypeAlias = VerifyResponse  # noqa: Y015
 class ListDropsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    DESTINATIONS_FIELD_NUMBER: _builtins.int
+    destinations: _builtins.bool
+    """Also list where the connections go that each staged policy would block."""
     def __init__(
         self,
+        *,
+        destinations: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -586,24 +630,68 @@ class ListDropsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
+    class Destination(_message.Message):
+        """Where pods of this node have connected to."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        DOMAIN_FIELD_NUMBER: _builtins.int
+        OTHER_FIELD_NUMBER: _builtins.int
+        PROTOCOL_FIELD_NUMBER: _builtins.int
+        PORT_FIELD_NUMBER: _builtins.int
+        CONNECTIONS_FIELD_NUMBER: _builtins.int
+        domain: _builtins.str
+        """A name that the pod has looked up for the address. Empty: npc knows none."""
+        other: _builtins.str
+        """Without a name: the address, "node n1" or "pods of shop"."""
+        protocol: _builtins.str
+        """As in Flow."""
+        port: _builtins.int
+        connections: _builtins.int
+        def __init__(
+            self,
+            *,
+            domain: _builtins.str = ...,
+            other: _builtins.str = ...,
+            protocol: _builtins.str = ...,
+            port: _builtins.int = ...,
+            connections: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["connections", b"connections", "domain", b"domain", "other", b"other", "port", b"port", "protocol", b"protocol"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class Staged(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
         POLICY_FIELD_NUMBER: _builtins.int
         CONNECTIONS_FIELD_NUMBER: _builtins.int
+        DESTINATIONS_FIELD_NUMBER: _builtins.int
+        LEFT_OUT_FIELD_NUMBER: _builtins.int
         policy: _builtins.str
         """"NetworkPolicy shop/db"."""
         connections: _builtins.int
         """New connections that it would have blocked since the service started."""
+        left_out: _builtins.int
+        """Connections to further destinations."""
+        @_builtins.property
+        def destinations(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListDropsResponse.Destination]:
+            """Of its egress rules, on request: at most 1,000 with a name, and as many others."""
+
         def __init__(
             self,
             *,
             policy: _builtins.str = ...,
             connections: _builtins.int = ...,
+            destinations: _abc.Iterable[Global___ListDropsResponse.Destination] | None = ...,
+            left_out: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["connections", b"connections", "policy", b"policy"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["connections", b"connections", "destinations", b"destinations", "left_out", b"left_out", "policy", b"policy"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -657,6 +745,7 @@ class WatchDropsResponse(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     NEAREST_FIELD_NUMBER: _builtins.int
     STAGED_FIELD_NUMBER: _builtins.int
+    DOMAIN_FIELD_NUMBER: _builtins.int
     time_unix_s: _builtins.float
     time: _builtins.str
     """The same as RFC 3339 text, or empty."""
@@ -669,6 +758,8 @@ class WatchDropsResponse(_message.Message):
     nearest: _builtins.str
     staged: _builtins.bool
     """The connection was not blocked. It would be if the staged policies were enforced."""
+    domain: _builtins.str
+    """As in Flow.End, for the destination."""
     def __init__(
         self,
         *,
@@ -679,10 +770,11 @@ class WatchDropsResponse(_message.Message):
         reason: _builtins.str = ...,
         nearest: _builtins.str = ...,
         staged: _builtins.bool = ...,
+        domain: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["connection", b"connection", "direction", b"direction", "nearest", b"nearest", "reason", b"reason", "staged", b"staged", "time", b"time", "time_unix_s", b"time_unix_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["connection", b"connection", "direction", b"direction", "domain", b"domain", "nearest", b"nearest", "reason", b"reason", "staged", b"staged", "time", b"time", "time_unix_s", b"time_unix_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -701,21 +793,27 @@ class Flow(_message.Message):
         NAME_FIELD_NUMBER: _builtins.int
         ADDRESS_FIELD_NUMBER: _builtins.int
         PORT_FIELD_NUMBER: _builtins.int
+        DOMAIN_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         """"shop/web" for a pod or a Service, "node n1" for a node. Empty: unknown."""
         address: _builtins.str
         port: _builtins.int
         """0 for the source, because the connections differ by it."""
+        domain: _builtins.str
+        """The name that the source has looked up for this address. Empty: npc knows none. The pod
+        chooses it. It has only a-z, 0-9, "-", "_" and ".", after "~" if its start is cut off.
+        """
         def __init__(
             self,
             *,
             name: _builtins.str = ...,
             address: _builtins.str = ...,
             port: _builtins.int = ...,
+            domain: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "name", b"name", "port", b"port"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "domain", b"domain", "name", b"name", "port", b"port"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

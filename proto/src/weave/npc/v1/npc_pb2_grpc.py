@@ -117,8 +117,8 @@ class NpcServicer:
 
     def Explain(self, request, context):
         """Returns whether a connection may begin, and which policy decides. Changes nothing. Errors:
-        INVALID_ARGUMENT (an end that is not an address, a pod or "outside"; a port without a
-        protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
+        INVALID_ARGUMENT (an end that is not an address, a pod, "outside" or a domain name; a port
+        without a protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -46,8 +46,8 @@ class NpcStub:
     """
     Explain: _grpc.UnaryUnaryMultiCallable[_npc_pb2.ExplainRequest, _npc_pb2.ExplainResponse]
     """Returns whether a connection may begin, and which policy decides. Changes nothing. Errors:
-    INVALID_ARGUMENT (an end that is not an address, a pod or "outside"; a port without a
-    protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
+    INVALID_ARGUMENT (an end that is not an address, a pod, "outside" or a domain name; a port
+    without a protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
     """
     Verify: _grpc.UnaryUnaryMultiCallable[_npc_pb2.VerifyRequest, _npc_pb2.VerifyResponse]
     """Compares the table in the kernel with the policies, and repairs it. A caller may repeat it.
@@ -92,8 +92,8 @@ class NpcAsyncStub(NpcStub):
     """
     Explain: _aio.UnaryUnaryMultiCallable[_npc_pb2.ExplainRequest, _npc_pb2.ExplainResponse]  # type: ignore[assignment]
     """Returns whether a connection may begin, and which policy decides. Changes nothing. Errors:
-    INVALID_ARGUMENT (an end that is not an address, a pod or "outside"; a port without a
-    protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
+    INVALID_ARGUMENT (an end that is not an address, a pod, "outside" or a domain name; a port
+    without a protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
     """
     Verify: _aio.UnaryUnaryMultiCallable[_npc_pb2.VerifyRequest, _npc_pb2.VerifyResponse]  # type: ignore[assignment]
     """Compares the table in the kernel with the policies, and repairs it. A caller may repeat it.
@@ -159,8 +159,8 @@ class NpcServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_npc_pb2.ExplainResponse, _abc.Awaitable[_npc_pb2.ExplainResponse]]:
         """Returns whether a connection may begin, and which policy decides. Changes nothing. Errors:
-        INVALID_ARGUMENT (an end that is not an address, a pod or "outside"; a port without a
-        protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
+        INVALID_ARGUMENT (an end that is not an address, a pod, "outside" or a domain name; a port
+        without a protocol), NOT_FOUND (unknown pod), UNAVAILABLE (policies not known yet).
         """
 
     @_abc_1.abstractmethod

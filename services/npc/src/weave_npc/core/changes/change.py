@@ -12,7 +12,7 @@ from weave_model.prefix import Family
 from weave_npc.core.changes.ends import End, Ends
 from weave_npc.core.changes.sides import Answers, Side, Turn, View, Worlds, rules, sides
 from weave_npc.core.changes.traffic import Span, joined, spans
-from weave_npc.core.policies.policy import Direction, Networks
+from weave_npc.core.policies.policy import Direction, Peer
 
 # Sets of `Ends`: the connections from each source to each destination.
 _Rectangle = tuple[int, int]
@@ -59,7 +59,7 @@ def compare(worlds: Worlds, steps: int) -> Outcome:
     """The differences between two worlds with the same pods and nodes. It ends after `steps`."""
     ends = Ends(worlds)
     egress, ingress = (sides(each, worlds, ends) for each in (Direction.EGRESS, Direction.INGRESS))
-    ends.tell_apart_outside(_networks([*egress, *ingress]))
+    ends.tell_apart_outside(_peers([*egress, *ingress]))
     for listed, direction in ((egress, Direction.EGRESS), (ingress, Direction.INGRESS)):
         listed.append(Side(direction, ends.others, ((), ()), {}))
     comparison = _Comparison(ends, Answers(worlds, ends), steps)
@@ -141,15 +141,14 @@ def _allows(turn: Turn, moment: int) -> bool:
     return judged is None or judged.allowed
 
 
-def _networks(listed: Collection[Side]) -> set[Networks]:
-    """The address blocks that the change can be about."""
+def _peers(listed: Collection[Side]) -> set[Peer]:
+    """The peers that the change can be about."""
     return {
         peer
         for side in listed
         if side.is_changed
         for rule in rules(side.policies, side.direction)
         for peer in rule.peers or ()
-        if isinstance(peer, Networks)
     }
 
 

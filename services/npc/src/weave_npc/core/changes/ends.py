@@ -7,18 +7,21 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
+from functools import reduce
+from operator import or_
 from typing import NamedTuple
 
-from weave_model.prefix import Family, Prefix, cover
+from weave_model.prefix import Family, Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import NamedPort, Pod, PodKey
 from weave_npc.core.policies.policy import Names, Networks, Nodes, Peer, PodGroup
+from weave_npc.core.verdicts.regions import blocks_text, free_address, regions
 
 # RFC 5737 and RFC 3849: no host has these.
 OUTSIDE = {Family.IPV4: Prefix.parse("198.51.100.1"), Family.IPV6: Prefix.parse("2001:db8::1")}
-_NAMED_BLOCKS = 3
+_NAMED_DOMAINS = 5
 _NAMED_PODS = 2
+_REST = "outside"
 
 
 class End(NamedTuple):
@@ -33,6 +36,11 @@ class End(NamedTuple):
     blocks: tuple[Prefix, ...] = ()
     # For a node: the sources of its packets to pods.
     overlay: tuple[Prefix, ...] = ()
+    # The addresses of the blocks that a pod gets for this name. A wildcard stands for the names
+    # that no other end has.
+    domain: str = ""
+    # For blocks without a domain: the names that have ends of their own.
+    other_domains: tuple[str, ...] = ()
 
     def address(self, family: Family, *, is_source: bool) -> Prefix:
         """The address that packets have at this end."""
@@ -49,6 +57,8 @@ class Ends:
         self._known: dict[Hashable, int] = {}
         self.listed: list[End] = []
         self._bits: dict[PodKey, int] = {}
+        # The ends that each name of a rule means.
+        self._named: defaultdict[str, int] = defaultdict(int)
         self._on_node: defaultdict[str, int] = defaultdict(int)
         for pod in worlds[0].pods.values():
             if pod.addresses:
@@ -62,12 +72,20 @@ class Ends:
                 addresses = _by_family((*node.addresses, *node.overlay))
                 self.listed.append(End(node.name, addresses, node=node.name, overlay=node.overlay))
 
-    def tell_apart_outside(self, networks: Collection[Networks]) -> None:
+    def tell_apart_outside(self, peers: Collection[Peer]) -> None:
         """Adds the addresses that no pod or node has. There is one end for all that
-        are in the same networks."""
+        are in the same networks, and one more for each domain name."""
+        networks = [each for each in peers if isinstance(each, Networks)]
+        domains = tuple(sorted({n for p in peers if isinstance(p, Names) for n in p.patterns}))
         taken = {address for each in self.listed for address in each.addresses.values()}
         taken.update(address for each in self.listed for address in each.overlay)
-        self.listed += _outside(networks, taken)
+        for end in _outside(networks, taken):
+            self.listed.append(end._replace(other_domains=domains))
+            for domain in domains:
+                for pattern in _patterns_of(domain):
+                    self._named[pattern] |= 1 << len(self.listed)
+                name = domain if end.name == _REST else f"{domain} in {end.name}"
+                self.listed.append(end._replace(name=name, domain=domain))
         self._known.clear()
 
     @property
@@ -112,8 +130,8 @@ class Ends:
                     )
                     for end in self.listed
                 )
-            case Names():
-                return 0
+            case Names(patterns):
+                return reduce(or_, (self._named.get(each, 0) for each in patterns), 0)
             case Nodes(selector):
                 nodes = self._worlds[0].nodes
                 return _where(
@@ -150,7 +168,31 @@ def ends_text(ends: Collection[End]) -> str:
     parts = [_pods_text(pods)] if pods else []
     if nodes:
         parts.append(f"node {nodes[0]}" if len(nodes) == 1 else f"{len(nodes)} nodes")
-    return ", ".join([*parts, *(end.name for end in ends if end.blocks)])
+    return ", ".join([*parts, *_outside_texts(ends)])
+
+
+def _outside_texts(ends: Collection[End]) -> Iterator[str]:
+    """`example.org`, or `outside (except example.org)`."""
+    domains: defaultdict[tuple[Prefix, ...], dict[str, str]] = defaultdict(dict)
+    for end in (each for each in ends if each.domain):
+        domains[end.blocks][end.domain] = end.name
+    for end in (each for each in ends if each.blocks and not each.domain):
+        included = domains.pop(end.blocks, {})
+        missing = [each for each in end.other_domains if each not in included]
+        yield f"{end.name} (except {_few(missing)})" if missing else end.name
+    if domains:
+        yield _few([name for each in domains.values() for name in each.values()])
+
+
+def _few(names: Sequence[str]) -> str:
+    more = len(names) - _NAMED_DOMAINS
+    return ", ".join(names[:_NAMED_DOMAINS]) + (f" and {more} more" if more > 0 else "")
+
+
+def _patterns_of(domain: str) -> set[str]:
+    """All that a rule can list to mean this name."""
+    labels = domain.split(".")
+    return {domain, *(".".join(["*", *labels[at:]]) for at in range(1, len(labels)))}
 
 
 def _pods_text(pods: Sequence[PodKey]) -> str:
@@ -177,42 +219,10 @@ def _outside(networks: Collection[Networks], taken: Collection[Prefix]) -> Itera
     rest: dict[Family, Prefix] = {}
     blocks_of_rest: list[Prefix] = []
     for family in Family:
-        for blocks in _regions(networks, family):
+        for blocks in regions(networks, family):
             if any(block.contains(OUTSIDE[family]) for block in blocks):
                 rest[family] = OUTSIDE[family]
                 blocks_of_rest += blocks
-            elif free := _free(blocks, taken):
-                yield End(_blocks_text(blocks), {family: free}, blocks=tuple(blocks))
-    yield End("outside", rest, blocks=tuple(blocks_of_rest))
-
-
-def _regions(networks: Collection[Networks], family: Family) -> Collection[list[Prefix]]:
-    """All addresses of a family, divided at the edges of the networks."""
-    listed = [
-        (block, number)
-        for number, each in enumerate(networks)
-        for block in each.blocks
-        if block.family is family
-    ]
-    edges = {0, 1 << family.bits}.union(*((block.address, block.end) for block, _ in listed))
-    regions: defaultdict[frozenset[int], list[Prefix]] = defaultdict(list)
-    for start, end in pairwise(sorted(edges)):
-        having = (number for block, number in listed if block.address <= start < block.end)
-        regions[frozenset(having)] += cover(family, start, end)
-    return regions.values()
-
-
-def _free(blocks: Iterable[Prefix], taken: Collection[Prefix]) -> Prefix | None:
-    """An address of these blocks that no pod or node has."""
-    for block in blocks:
-        for number in range(block.address, min(block.end, block.address + len(taken) + 1)):
-            address = Prefix.host(block.family, number)
-            if address not in taken:
-                return address
-    return None
-
-
-def _blocks_text(blocks: Collection[Prefix]) -> str:
-    largest = sorted(blocks, key=lambda block: (block.length, block.address))[:_NAMED_BLOCKS]
-    more = " and others" if len(blocks) > _NAMED_BLOCKS else ""
-    return f"{', '.join(map(str, largest))}{more}"
+            elif free := free_address(blocks, taken):
+                yield End(blocks_text(blocks), {family: free}, blocks=tuple(blocks))
+    yield End(_REST, rest, blocks=tuple(blocks_of_rest))

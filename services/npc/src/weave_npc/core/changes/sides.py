@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from weave_model.prefix import Family
@@ -109,7 +110,9 @@ class Answers:
                 near = next(self._ends.of(others)).pod
                 assert near is not None
                 address = far.address(family, is_source=is_source)
-                return self._turn(side, near, Flow(address, address, span.protocol, span.first))
+                names = (far.domain,) if far.domain else ()
+                flow = Flow(address, address, span.protocol, span.first, names=names)
+                return self._turn(side, near, flow)
         return None
 
     def _turn(self, side: Side, near: Pod, flow: Flow) -> Turn:
@@ -120,7 +123,8 @@ class Answers:
             index.completed(judge_by(index.about(span), world, *asked)) if policies else None
             for world, index, policies in moments
         )
-        return before, after
+        # Otherwise each name of a rule would be a difference of its own.
+        return before and replace(before, domain=""), after and replace(after, domain="")
 
 
 def sides(direction: Direction, worlds: Worlds, ends: Ends) -> list[Side]:

@@ -123,13 +123,23 @@ class Lookups:
 
         The pod's own lookups always count, so this also answers for a policy that is not enforced.
         """
+        return any(map(names.matches, self.names_for(pod, address, is_running=is_running)))
+
+    def names_for(self, pod: Prefix, address: Prefix, *, is_running: bool = False) -> Iterator[str]:
+        """The names by which a rule can allow such a connection, the newest first."""
         asker = self._askers.get(pod)
-        return any(
-            (book.is_allowed or (asker is not None and lookup.pod == asker.addresses[0]))
+        return (
+            lookup.name
+            for lookup, book in reversed(self._at.get(address, {}).items())
+            if (book.is_allowed or (asker is not None and lookup.pod == asker.addresses[0]))
             and (is_running or book.until_s[lookup] != _EXPIRED)
-            and names.matches(lookup.name)
-            for lookup, book in self._at.get(address, {}).items()
         )
+
+    def answers_of(self, pod: Prefix, name: str) -> list[Prefix]:
+        """The addresses that a pod got for a name, without the expired ones."""
+        asker = self._askers.get(pod)
+        found = self._lookups_of(asker.addresses[0]) if asker else ()
+        return [each.address for each, s in found if each.name == name and s != _EXPIRED]
 
     def allowed(self) -> Iterator[Allowed]:
         """All allowed lookups."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
@@ -19,7 +19,14 @@ from weave_npc.core.policies.policy import (
     Rule,
 )
 from weave_npc.core.selector import Selector
-from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, matches_peer, matches_port
+from weave_npc.core.verdicts.verdict import (
+    Flow,
+    Judgement,
+    Reason,
+    domains_of,
+    matches_peer,
+    matches_port,
+)
 
 _SELECTS = {Direction.INGRESS: "destination", Direction.EGRESS: "source"}
 _FAR_END = {Direction.INGRESS: "source", Direction.EGRESS: "destination"}
@@ -36,18 +43,23 @@ class NearMiss(NamedTuple):
         return f"rule {self.rule} of {self.policy}: {'; '.join(self.reasons)}"
 
 
-def flow_text(world: World, flow: Flow) -> str:
-    """`TCP shop/web (10.32.0.2) -> shop/db (10.40.0.1) port 5432`."""
+def flow_text(world: World, flow: Flow, destination: str = "") -> str:
+    """`TCP shop/web (10.32.0.2) -> shop/db (10.40.0.1) port 5432`, or with this `destination`."""
     kind = str(flow.protocol) if flow.protocol else "ICMP"
     port = f" port {flow.port}" if flow.protocol else ""
-    ends = f"{end_text(world, flow.source)} -> {end_text(world, flow.destination)}"
-    return f"{kind} {ends}{port}"
+    destination = destination or end_text(world, flow.destination, looked_up(world, flow))
+    return f"{kind} {end_text(world, flow.source)} -> {destination}{port}"
 
 
-def end_text(world: World, address: Prefix) -> str:
-    """An address with the name of the pod or node that has it."""
+def looked_up(world: World, flow: Flow) -> str:
+    """The name that the source has looked up last for the destination. Empty: unknown."""
+    return next(iter(flow.names or world.lookups.names_of(flow.source, flow.destination)), "")
+
+
+def end_text(world: World, address: Prefix, domain: str = "") -> str:
+    """An address with the name of the pod or node that has it, or else with `domain`."""
     text = format_address(address.family, address.address)
-    name = end_name(world, address)
+    name = end_name(world, address) or domain
     return f"{name} ({text})" if name else text
 
 
@@ -65,6 +77,8 @@ def judgement_text(judgement: Judgement) -> str:
     where = f"{judgement.direction} {verdict}"
     listed = ", ".join(map(str, judgement.policies))
     match judgement.reason:
+        case Reason.RULE if judgement.domain:
+            return f"{where} by rule {judgement.rule} of {listed}, for the name {judgement.domain}"
         case Reason.RULE:
             return f"{where} by rule {judgement.rule} of {listed}"
         case Reason.UNKNOWN_POD:
@@ -78,7 +92,13 @@ def judgement_text(judgement: Judgement) -> str:
 
 
 def nearest(world: World, flow: Flow, judgement: Judgement) -> NearMiss | None:
-    """The rule that comes closest, if policies isolate a pod. None: there is no rule."""
+    """The rule that comes closest, if policies isolate a pod or list the name of the destination.
+
+    None: there is no rule.
+    """
+    is_refused = judgement.direction is Direction.EGRESS and not judgement.allowed
+    if is_refused and (named := min(_listing(world, flow, judgement), key=_distance, default=None)):
+        return named
     if judgement.reason is not Reason.DEFAULT_DENY:
         return None
     question = _Question.of(world, flow, judgement.direction)
@@ -87,7 +107,30 @@ def nearest(world: World, flow: Flow, judgement: Judgement) -> NearMiss | None:
         for ref in judgement.policies
         for number, rule in enumerate(world.policies[ref].rules(judgement.direction) or (), 1)
     ]
-    return min(misses, key=lambda miss: (len(miss.reasons), miss.policy, miss.rule), default=None)
+    return min(misses, key=_distance, default=None)
+
+
+def _distance(miss: NearMiss) -> tuple[int, PolicyRef, int]:
+    return len(miss.reasons), miss.policy, miss.rule
+
+
+def _listing(world: World, flow: Flow, judgement: Judgement) -> Iterator[NearMiss]:
+    """The rules that list the name of the destination, and still do not allow the flow."""
+    name = looked_up(world, flow)
+    if not name or not (pods := world.pods_at(flow.source)):
+        return
+    staged = any(world.policies[ref].is_staged for ref in judgement.policies)
+    for policy in world.selecting(pods[0].key, staged=staged):
+        for number, rule in enumerate(policy.egress or (), 1):
+            if not any(isinstance(peer, Names) and peer.matches(name) for peer in rule.peers or ()):
+                continue
+            if not matches_port(rule, flow, None):
+                reason = f"allows only {', '.join(map(str, rule.ports or ()))}"
+            elif name in domains_of(world, flow):
+                reason = "an earlier rule decides"
+            else:
+                reason = "the answer of the resolver has expired"
+            yield NearMiss(policy.ref, number, (f"it lists {name}, but {reason}",))
 
 
 class _Question(NamedTuple):

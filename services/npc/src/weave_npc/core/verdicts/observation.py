@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.verdicts.explain import end_name, judgement_text
+from weave_npc.core.verdicts.explain import end_name, judgement_text, looked_up
 from weave_npc.core.verdicts.verdict import Flow, decide
 
 
@@ -52,6 +52,8 @@ class End(NamedTuple):
     name: str
     address: Prefix
     port: int
+    # The name that the source has looked up for the address.
+    domain: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,9 +100,10 @@ class Observer:
         now = state if decision.allowed else State.BLOCKED
         return self._observed(seen, now, amount, reasons, time_s)
 
-    def blocked(self, flow: Flow, reason: str, time_s: float) -> Observed:
-        """A connection whose first packet was dropped."""
-        return self._observed(Seen(flow), State.BLOCKED, Amount(1), (reason,), time_s)
+    def blocked(self, flow: Flow, reason: str, time_s: float, domain: str = "") -> Observed:
+        """A connection whose first packet was dropped. Its destination had this name then."""
+        found = self._observed(Seen(flow), State.BLOCKED, Amount(1), (reason,), time_s)
+        return replace(found, destination=found.destination._replace(domain=domain))
 
     def _deciding(self, flow: Flow) -> Mapping[Prefix, Pod]:
         """The pods whose policies count. A source on another node has passed its policies there."""
@@ -125,14 +128,14 @@ class Observer:
             direction,
             flow.protocol,
             self._end(flow.source, 0),
-            self._end(flow.destination, flow.port),
+            self._end(flow.destination, flow.port, looked_up(self._world, flow)),
             self._service_end(service) if service else None,
             reasons,
             time_s,
         )
 
-    def _end(self, address: Prefix, port: int) -> End:
-        return End(end_name(self._world, address), address, port)
+    def _end(self, address: Prefix, port: int, domain: str = "") -> End:
+        return End(end_name(self._world, address), address, port, domain)
 
     def _service_end(self, place: Place) -> End:
         # A host port is at the address of a node.

@@ -19,8 +19,9 @@ a Pass rule, and the pod has Deny rules, later Accept rules of the tier count as
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
@@ -54,6 +55,8 @@ class Flow:
     member: Prefix | None = None
     # The kernel tracks the connection. Then domain names count also after their TTL.
     is_running: bool = field(default=False, compare=False)
+    # Domain names that count for the destination, as if the source had looked them up.
+    names: tuple[str, ...] = ()
 
 
 class Reason(enum.Enum):
@@ -76,6 +79,8 @@ class Judgement:
     reason: Reason
     policies: tuple[PolicyRef, ...] = ()
     rule: int = 0
+    # The domain name by which the rule matches.
+    domain: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,11 +211,20 @@ class _Matcher:
 
     def _is_peer(self, peer: Peer, candidate: Pod | None) -> bool:
         if isinstance(peer, Names):
-            flow = self.flow
-            return self.world.lookups.allows(
-                peer, flow.source, self.far, is_running=flow.is_running
-            )
+            return any(map(peer.matches, domains_of(self.world, self.flow)))
         return matches_peer(self.world, peer, self.far, candidate)
+
+    def domain(self, rule: Rule) -> str:
+        """A name of the destination that the rule lists. Empty: there is none."""
+        lists = (peer for peer in rule.peers or () if isinstance(peer, Names))
+        found = (filter(peer.matches, domains_of(self.world, self.flow)) for peer in lists)
+        return next(chain.from_iterable(found), "")
+
+
+def domains_of(world: World, flow: Flow) -> Iterator[str]:
+    """The names by which a rule can allow a flow."""
+    yield from flow.names
+    yield from world.lookups.names_for(flow.source, flow.destination, is_running=flow.is_running)
 
 
 def matches_peer(world: World, peer: Peer, address: Prefix, candidate: Pod | None) -> bool:
@@ -258,7 +272,8 @@ def _first_match(policies: Sequence[Policy], matches: _Matcher) -> Judgement | N
             if rule.action is Action.PASS or (might_have_passed and rule.action is Action.ACCEPT):
                 return None
             allowed = rule.action is Action.ACCEPT
-            return Judgement(direction, allowed, Reason.RULE, (policy.ref,), number)
+            domain = matches.domain(rule)
+            return Judgement(direction, allowed, Reason.RULE, (policy.ref,), number, domain)
     return None
 
 

@@ -1,0 +1,45 @@
+"""Divides addresses into regions in which the `networks` of some rules give the same answers."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from itertools import pairwise
+
+from weave_model.prefix import Family, Prefix, cover
+from weave_npc.core.policies.policy import Networks
+
+_NAMED_BLOCKS = 3
+
+
+def regions(networks: Collection[Networks], family: Family) -> Collection[list[Prefix]]:
+    """All addresses of a family, divided at the edges of the networks."""
+    listed = [
+        (block, number)
+        for number, each in enumerate(networks)
+        for block in each.blocks
+        if block.family is family
+    ]
+    edges = {0, 1 << family.bits}.union(*((block.address, block.end) for block, _ in listed))
+    found: defaultdict[frozenset[int], list[Prefix]] = defaultdict(list)
+    for start, end in pairwise(sorted(edges)):
+        having = (number for block, number in listed if block.address <= start < block.end)
+        found[frozenset(having)] += cover(family, start, end)
+    return found.values()
+
+
+def free_address(blocks: Iterable[Prefix], taken: Collection[Prefix]) -> Prefix | None:
+    """An address of these blocks that no pod or node has."""
+    for block in blocks:
+        for number in range(block.address, min(block.end, block.address + len(taken) + 1)):
+            address = Prefix.host(block.family, number)
+            if address not in taken:
+                return address
+    return None
+
+
+def blocks_text(blocks: Collection[Prefix]) -> str:
+    """The largest blocks."""
+    largest = sorted(blocks, key=lambda block: (block.length, block.address))[:_NAMED_BLOCKS]
+    more = " and others" if len(blocks) > _NAMED_BLOCKS else ""
+    return f"{', '.join(map(str, largest))}{more}"
