@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, replace
 
 from weave_cli import reader, terminal, text
@@ -71,7 +71,11 @@ def _print(parts: Iterator[Flows], output: str) -> None:
 
 def _json(flow: Flow) -> str:
     time = flow.time.isoformat() if flow.time else None
-    return json.dumps(asdict(flow) | {"time": time})
+    return json.dumps(asdict(flow, dict_factory=_known) | {"time": time})
+
+
+def _known(fields: Iterable[tuple[str, object]]) -> dict[str, object]:
+    return {name: value for name, value in fields if value or name != "domain"}
 
 
 def row(flow: Flow) -> Sequence[str]:
@@ -91,8 +95,10 @@ def row(flow: Flow) -> Sequence[str]:
 
 
 def place(end: End) -> str:
-    """`shop/db:5432`, or the address if it has no name."""
+    """`shop/db:5432`, `example.org (192.0.2.7):443`, or the address if it has no name."""
+    # The pod chooses the domain name, so the address stays beside it.
+    name = end.name or (end.domain and f"{end.domain} ({end.address})")
     if not end.port:
-        return end.name or end.address
+        return name or end.address
     address = f"[{end.address}]" if ":" in end.address else end.address
-    return f"{end.name or address}:{end.port}"
+    return f"{name or address}:{end.port}"

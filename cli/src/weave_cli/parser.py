@@ -148,7 +148,9 @@ def _add_why(verbs: Any) -> None:
     )
     ends = "namespace/pod, a container, an address, a node, or outside"
     asked.add_argument("source", metavar="FROM", help=ends)
-    asked.add_argument("destination", metavar="TO", help=f"{ends}; or a multicast group")
+    asked.add_argument(
+        "destination", metavar="TO", help=f"{ends}; or a domain name or multicast group"
+    )
     asked.add_argument(
         "port", metavar="PORT[/PROTOCOL]", nargs="?", default="", help="TCP by default; none: ICMP"
     )

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from weave.npc.v1 import npc_pb2
 from weave_cli import reader, terminal, traffic
+from weave_cli.text import printable
 from weave_client import ANSWER_TIMEOUT_S, Drop, Node, calls, errors_of
 
 # Reading a large table back takes seconds on a busy machine.
@@ -13,7 +14,8 @@ _VERIFY_TIMEOUT_S = 60.0
 
 
 def explain(node: Node, source: str, destination: str, port: str) -> tuple[str, int]:
-    """Returns the verdict for each end, and the exit status: 1 if the connection is denied.
+    """Returns the verdict for each end, and the exit status: 1 if the connection is denied, or
+    if the source cannot use the domain name.
 
     `port` is `5432`, `5432/UDP` or empty for ICMP.
     """
@@ -28,7 +30,11 @@ def explain(node: Node, source: str, destination: str, port: str) -> tuple[str, 
         lines.append(f"  {direction.text}")
         if direction.nearest:
             lines.append(f"    nearest: {direction.nearest}")
-    return "\n".join(lines), int(not answer.allowed)
+    for note in answer.notes:
+        advice = f". {note.advice}" if note.advice else ""
+        lines.append(f"  {'BUT' if note.stops else 'note'}: {note.text}{advice}")
+    is_stopped = not answer.allowed or any(note.stops for note in answer.notes)
+    return "\n".join(map(printable, lines)), int(is_stopped)
 
 
 def verify(node: Node) -> tuple[str, int]:
@@ -62,7 +68,7 @@ def drops(node: Node, *, follow: bool) -> tuple[str, int]:
 
 def _drop_lines(drop: Drop) -> Iterator[str]:
     would = "would drop: " if drop.is_staged else ""
-    yield f"{drop.time.astimezone():%H:%M:%S} {would}{drop.connection}"
-    yield f"  {drop.reason}"
+    yield f"{drop.time.astimezone():%H:%M:%S} {would}{printable(drop.connection)}"
+    yield f"  {printable(drop.reason)}"
     if drop.nearest:
         yield f"    nearest: {drop.nearest}"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from weave_cli import dry_run, policy
+from weave_cli import dry_run, policy, staged
 from weave_cli.completion import offer_files
+from weave_cli.flows import FORMATS
 from weave_cli.verbs import add_verb
 
 
@@ -21,7 +22,7 @@ def add_policy(verbs: Any) -> None:
     )
     explained.add_argument("source", metavar="FROM", help="namespace/pod, an address, or outside")
     explained.add_argument(
-        "destination", metavar="TO", help="namespace/pod, an address, or outside"
+        "destination", metavar="TO", help="namespace/pod, an address, a domain name, or outside"
     )
     explained.add_argument(
         "port", metavar="PORT[/PROTOCOL]", nargs="?", default="", help="TCP by default; none: ICMP"
@@ -33,6 +34,15 @@ def add_policy(verbs: Any) -> None:
         "show the latest blocked connections, and what staged policies would block",
     )
     dropped.add_argument("-f", "--follow", action="store_true", help="also print new ones")
+    listed = add_verb(
+        questions,
+        "staged",
+        staged.staged,
+        "list the domain names and other destinations that staged policies would block",
+    )
+    listed.add_argument(
+        "-o", "--output", choices=FORMATS, default="text", help="text (default), or json"
+    )
     add_verb(
         questions,
         "verify",

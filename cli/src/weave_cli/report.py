@@ -1,19 +1,21 @@
 """`weave report`: the state of all services as JSON, with the field names of Weave Net's report.
 
-New fields are `Router.Paths`, `Router.DataPath`, `CNI`, `NPC` and `Problems`. The report holds no
-secret, because the services put none into their answers.
+New fields are `Router.Paths`, `Router.DataPath`, `Egress`, `CNI`, `NPC` and `Problems`. The report
+holds no secret, because the services put none into their answers.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+import msgspec
+
 from weave.cni.v1 import cni_pb2
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
-from weave_cli import text
+from weave_cli import egress, text
 from weave_cli.answers import Answers, stale_policies
 from weave_cli.states import LIVE, link_state, path_kind, path_state
 from weave_client import Path, read_path
@@ -34,6 +36,8 @@ def report(answers: Answers) -> Json:
     }
     if answers.ipam and len(families) > 1:
         result["IPAM6"] = _ipam(answers.ipam, families[1])
+    if entries := egress.entries(answers):
+        result["Egress"] = msgspec.to_builtins(entries)
     result["CNI"] = _cni(answers.cni)
     result["NPC"] = _npc(answers.npc)
     result["Problems"] = dict(answers.problems)

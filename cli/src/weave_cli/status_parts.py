@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from weave_cli import encryption, fast_path, host, lists, multicast, retired, status
+from weave_cli import egress, encryption, fast_path, host, lists, multicast, retired, status
 from weave_cli.answers import ask
 from weave_client import Node
 
@@ -18,6 +18,7 @@ PARTS = {
     "paths": (lists.paths, ("router", "gossip")),
     "encryption": (encryption.encryption, ("router", "gossip")),
     "fastpath": (fast_path.fast_path, ("router",)),
+    "egress": (egress.status, ("router", "gossip")),
     # They have questions of their own.
     "multicast": (None, ("gossip",)),
     "dns": (None, ("gossip",)),

@@ -318,3 +318,20 @@ async def test_long_names_are_short_and_distinct(browser: Browser) -> None:
         found = {names: await page.browser.evaluate(call.format([*names])) for names in expected}
 
         assert found == expected
+
+
+async def test_a_domain_name_is_examined_and_stays_text(browser: Browser) -> None:
+    name = "<img src=x>.example.org"
+    async with opened(browser, 3) as page:
+        await page.browser.evaluate(
+            f"""{{
+                const form = document.querySelector('[aria-label="One connection"]');
+                form.elements.from.value = 'ci/job';
+                form.elements.to.value = {name!r};
+                form.requestSubmit();
+            }}"""
+        )
+        await page.browser.until("document.querySelector('.answer pre')")
+
+        assert f"ci/job -> {name} port 443" in await page.browser.evaluate(text_of(".answer pre"))
+        assert not await page.browser.evaluate("document.images.length")

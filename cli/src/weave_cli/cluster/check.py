@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from weave_cli.cluster import probe, verdicts
+from weave_cli.cluster import egress, probe, verdicts
 from weave_cli.cluster.agents import Agents, addresses, host_addresses, place, place_of_agent
 from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
 from weave_cli.cluster.status import NO_ANSWER, summaries
@@ -21,7 +21,7 @@ from weave_kubernetes.survey import prefixes
 
 OPTIONAL = (
     *("mtu", "service", "node-to-pod", "pod-to-node", "api-server", "nodeport"),
-    *("dns", "multicast", "policy", "encryption", "addresses"),
+    *("dns", "multicast", "policy", "encryption", "addresses", "egress"),
 )
 _NEVER_TRIED = (
     "host ports, connections from and to the outside, a pod's connection to itself through a"
@@ -109,6 +109,9 @@ class _Run:
                 self._nodes, self._agents.kubectl.objects("pods")
             ),
         }
+        is_wanted = egress.is_wanted(self._agents.daemonset)
+        if is_wanted or any(each.egress for each in self._nodes.values()):
+            checks["egress"] = lambda: verdicts.egress_addresses(self._nodes, is_wanted=is_wanted)
         for name, run in checks.items():
             try:
                 yield name, Verdict(Result.SKIPPED, "--skip") if name in self._skipped else run()

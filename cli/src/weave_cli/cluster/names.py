@@ -11,6 +11,7 @@ from weave_cli.failure import Unusable
 from weave_cli.migration.objects import full_name
 from weave_cli.terminal import warn
 from weave_kubernetes.answers import Object
+from weave_model.domain import as_domain
 
 _SHORT = {
     "pod": "po",
@@ -28,17 +29,40 @@ class End(NamedTuple):
     word: str
     node: str = ""
     port: str = ""
+    is_domain: bool = False
+
+
+class _Missing(Unusable):
+    """No object has the name."""
 
 
 def resolve(
-    agents: Agents, word: str, namespace: str, port: str = "", *, services: bool = False
+    agents: Agents,
+    word: str,
+    namespace: str,
+    port: str = "",
+    *,
+    services: bool = False,
+    domains: bool = False,
 ) -> End:
-    """`[NAMESPACE/][KIND/]NAME`, a node, an address or `outside`. Raises Unusable."""
+    """`[NAMESPACE/][KIND/]NAME`, a node, an address or `outside`. Raises Unusable.
+
+    With `domains`, a word that names none of these may be a domain name.
+    """
     if word == "outside" or word in agents.known:
         return End(word, word, port)
     with contextlib.suppress(ValueError):
         return End(str(ipaddress.ip_address(word)), "", port)
-    found = _find(agents, word, namespace, services=services)
+    is_domain = domains and bool(as_domain(word))
+    # No object has such a name, so this needs no right to list objects.
+    if is_domain and word.endswith("."):
+        return End(word, "", port, is_domain=True)
+    try:
+        found = _find(agents, word, namespace, services=services)
+    except _Missing:
+        if not is_domain:
+            raise
+        return End(word, "", port, is_domain=True)
     title = f"{found['kind']} {full_name(found)}"
     if found["kind"] == "Service":
         address = found["spec"].get("clusterIP")
@@ -81,7 +105,7 @@ def _find(agents: Agents, word: str, namespace: str, *, services: bool) -> Objec
     for kind in kinds:
         if found := agents.kubectl.objects(kind, namespace, name):
             return found[0]
-    raise Unusable(f"found no {name} among the {', '.join(kinds)} of the namespace {namespace}")
+    raise _Missing(f"found no {name} among the {', '.join(kinds)} of the namespace {namespace}")
 
 
 def _port(service: Object, given: str) -> str:

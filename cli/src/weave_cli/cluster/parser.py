@@ -107,6 +107,9 @@ def _add_policy(verbs: Any) -> None:
     _connection(verbs, "explain", "show whether a connection is allowed, and which policy decides")
     add = _verb(verbs, "drops", questions.drops, "show the latest blocked connections")
     add("-f", "--follow", action="store_true", help="also print new ones")
+    text = "list the domain names and other destinations that staged policies would block"
+    add = _verb(verbs, "staged", questions.staged, text)
+    add("-o", "--output", choices=FORMATS, default="text")
     text = "check that each kernel has all policy rules, and repair it"
     _verb(verbs, "verify", lambda agents, _: questions.on_all(agents, "policy", "verify"), text)
     add = _verb(verbs, "dry-run", questions.dry_run, "show what policies would change")
@@ -120,7 +123,7 @@ def _add_policy(verbs: Any) -> None:
 def _connection(verbs: Any, name: str, text: str) -> Any:
     add = _verb(verbs, name, questions.connection, text)
     add("source", metavar="FROM", help=_END)
-    add("destination", metavar="TO", help="the same")
+    add("destination", metavar="TO", help="the same, or a domain name")
     add("port", metavar="PORT[/PROTOCOL]", nargs="?", default="", help="TCP by default; none: ICMP")
     return add
 

@@ -12,6 +12,7 @@ import msgspec
 
 from weave_cli import flows as node_flows
 from weave_cli import policy_files, text, traffic
+from weave_cli import staged as node_staged
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.names import own_namespace, resolve
 from weave_cli.failure import Unusable
@@ -27,14 +28,17 @@ def connection(agents: Agents, options: argparse.Namespace) -> int:
     """`why` and `policy explain`, on the node of the source if that answers."""
     is_why = options.command == "why"
     source = resolve(agents, options.source, options.namespace)
-    target = resolve(agents, options.destination, options.namespace, options.port, services=is_why)
+    target = resolve(
+        agents, options.destination, options.namespace, options.port, services=is_why, domains=True
+    )
     traffic.parse(target.port)
     verb = ["why", *["--live"] * options.live] if is_why else ["policy", "explain"]
     for node in agents.candidates(source.node, target.node):
         try:
             done = agents.answer(node, *verb, source.word, target.word, target.port)
         except Unusable as error:
-            warn(f"{node}: {error}")
+            is_old = target.is_domain and f"{target.word!r} is neither" in str(error)
+            warn(f"{node}: {'its agent is too old for domain names' if is_old else error}")
         else:
             warn(f"{node} answers:")
             say(done.out.rstrip())
@@ -54,6 +58,22 @@ def drops(agents: Agents, options: argparse.Namespace) -> int:
             agents, ["policy", "drops"], lambda node, line: say(f"{node}  {line.rstrip()}")
         )
     return on_all(agents, "policy", "drops")
+
+
+def staged(agents: Agents, options: argparse.Namespace) -> int:
+    """The sums of all nodes."""
+    found: list[node_staged.Staged] = []
+
+    def add(_: str, out: str) -> None:
+        try:
+            found.extend(msgspec.json.decode(out, type=list[node_staged.Staged]))
+        except msgspec.DecodeError as error:
+            raise Unusable(f"this command cannot read its list: {error!r}") from error
+
+    status = _gather(agents, ["policy", "staged", "--output=json"], add)
+    if found or not status:
+        say(node_staged.render(found, options.output))
+    return status
 
 
 def dry_run(agents: Agents, options: argparse.Namespace) -> int:
@@ -119,6 +139,8 @@ def _gather(
             show(node, done.out)
         except Unusable as error:
             cause = _DOCUMENT.sub(lambda found: documents[int(found[1]) - 1].place, str(error))
+            if "invalid choice: 'staged'" in cause:
+                cause = "the agent is too old for this question"
             missing.setdefault(cause, []).append(node)
             continue
         status = max(status, done.status)

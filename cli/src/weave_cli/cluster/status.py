@@ -5,11 +5,14 @@ from __future__ import annotations
 import argparse
 import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 
-from weave_cli import text
+import msgspec
+
+from weave_cli import egress, text
 from weave_cli.cluster import api_status
+from weave_cli.cluster import egress as egress_faults
 from weave_cli.cluster.agents import Agents, is_ready, obstacle
 from weave_cli.cluster.questions import on_all
 from weave_cli.cluster.viewer import NoAccess
@@ -39,14 +42,18 @@ class Summary:
     conflicts: Sequence[str] = ()
     # Who has told it: the agent, or only the API server.
     source: str = "agent"
+    # As in the report. None: the router has not answered.
+    egress: Sequence[Object] | None = None
 
 
 def status(agents: Agents, options: argparse.Namespace) -> int:
     """Returns 1 if a node has a problem or does not answer, and 2 if none answers, or if the
     API server knows of no problem and no agent could be asked."""
+    if options.part == "egress":
+        return _egress(agents, options.output)
     if options.part:
         if options.output == "json":
-            raise Unusable("-o json is for the summary: leave the part out")
+            raise Unusable("-o json is for the summary and for egress: leave the part out")
         return on_all(agents, "status", options.part)
     found = summaries(agents, asks_api_server=True)
     if options.output == "json":
@@ -58,6 +65,30 @@ def status(agents: Agents, options: argparse.Namespace) -> int:
     if any(each.problems for each in found.values()):
         return 1
     return 2 if _is_from_api_server(found) else 0
+
+
+def egress_entries(found: Mapping[str, Summary]) -> dict[str, list[egress.Entry]]:
+    """Those of each node whose router has answered. Raises Unusable."""
+    told = {node: each.egress for node, each in found.items() if each.egress is not None}
+    try:
+        return msgspec.convert(told, dict[str, list[egress.Entry]])
+    except msgspec.ValidationError as error:
+        raise Unusable(f"this command cannot read the egress of a node: {error}") from error
+
+
+def _egress(agents: Agents, output: str) -> int:
+    """Returns 1 for a fault, or else 2 if a router does not answer."""
+    found = summaries(agents)
+    nodes = egress_entries(found)
+    faults = egress_faults.faults(nodes, is_wanted=egress_faults.is_wanted(agents.daemonset))
+    if output == "json":
+        say(json.dumps({"nodes": msgspec.to_builtins(nodes), "problems": faults}, indent=2))
+    elif nodes:
+        parts = egress.render(nodes), "\n".join(map(text.printable, faults))
+        say("\n\n".join(filter(None, parts)) or "No pod has an egress address.")
+    if silent := found.keys() - nodes.keys():
+        warn(f"no answer from the router of {egress.few(silent)}: see `kubectl weave status`")
+    return 1 if faults else 2 if silent else 0
 
 
 def table(found: dict[str, Summary]) -> str:
@@ -131,6 +162,7 @@ def _summary(report: Object, pod: Object) -> Summary:
         sum(each["Trusted"] for each in paths),
         [each["Range"] for each in families],
         conflicts,
+        egress=report.get("Egress", []) if "DataPath" in router else None,
     )
 
 

@@ -7,8 +7,10 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from weave_cli.cluster import egress
 from weave_cli.cluster.agents import addresses
-from weave_cli.cluster.status import Summary
+from weave_cli.cluster.status import Summary, egress_entries
+from weave_cli.egress import by_title
 from weave_cli.migration.objects import names
 from weave_kubernetes.answers import Object
 
@@ -54,6 +56,14 @@ def encryption(nodes: Mapping[str, Summary], mode: str) -> Verdict:
         return Verdict(Result.SKIPPED, "no path leads to a node outside the trusted subnets")
     text = f"the routers report {encrypted} encrypted paths, and {trusted} in trusted subnets"
     return judge(text, faults, gaps)
+
+
+def egress_addresses(nodes: Mapping[str, Summary], *, is_wanted: bool) -> Verdict:
+    """Whether each node has a gateway for each entry. `is_wanted`: the chart has entries."""
+    told = egress_entries(nodes)
+    text = f"the gateways of {len(by_title(told))} entries, as {len(told)} routers report them"
+    gaps = [f"the router of {node}" for node in nodes if node not in told]
+    return judge(text, egress.faults(told, is_wanted=is_wanted), gaps)
 
 
 def duplicates(nodes: Mapping[str, Summary], pods: Sequence[Object]) -> Verdict:

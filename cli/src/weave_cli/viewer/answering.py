@@ -20,7 +20,7 @@ from weave_model.prefix import Prefix
 # The nodes refuse every change. Other commands are left out because they use local files.
 _COMMANDS = (
     *("status", "report", "why", "flows"),
-    *("policy explain", "policy drops", "policy dry-run"),
+    *("policy explain", "policy drops", "policy staged", "policy dry-run"),
 )
 
 

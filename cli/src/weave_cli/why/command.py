@@ -11,6 +11,8 @@ from weave_cli.failure import Unusable
 from weave_cli.text import printable
 from weave_cli.why import (
     connection,
+    domains,
+    egress,
     group,
     listener,
     offline,
@@ -132,6 +134,7 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[st
 
 def steps(case: Case, question: str) -> Iterator[Step]:
     """All steps in the order of the packet's way."""
+    yield from domains.steps(case)
     yield from services.steps(case)
     yield from outdated.steps(case)
     yield from way.addresses(case)
@@ -142,6 +145,7 @@ def steps(case: Case, question: str) -> Iterator[Step]:
     yield from tunnel.steps(case)
     yield from way.this_node(case)
     yield from way.policies(case)
+    yield from egress.steps(case)
     yield from way.path(case)
     if case.destination_sandbox:
         yield from pod.steps(case, case.destination_sandbox, case.source)

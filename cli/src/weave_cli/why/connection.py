@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 from weave.router.v1 import inspection_pb2
 from weave.router.v1 import router_pb2 as pb
+from weave_cli.egress import name_of
+from weave_cli.why import egress
 from weave_cli.why.facts import Case, Place, Trace, nickname
 from weave_cli.why.listener import receiving
 from weave_cli.why.steps import Step, passes, stops, unclear
@@ -244,6 +246,10 @@ def _silence(case: Case, trace: Trace) -> Step:
 
 
 def _beyond(case: Case, text: str) -> Step:
+    if found := egress.choice(case):
+        gateway = found.gateway
+        advice = f"Check that {name_of(gateway.peer)} reaches it, and that {gateway.address} may"
+        return stops(PART, text, f"{advice} connect there and gets the answers")
     return far_router(case, text) if case.is_far_router_down else stops(PART, text, _ROUTES)
 
 

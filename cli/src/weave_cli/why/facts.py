@@ -56,7 +56,7 @@ class End:
 
     @property
     def is_example(self) -> bool:
-        """Whether the user named no address outside, but only `outside`."""
+        """Whether the user named no address outside, but only `outside` or an unknown domain."""
         return self.address in OUTSIDE.values()
 
     def __str__(self) -> str:
@@ -156,6 +156,8 @@ class Case:
     is_offline: bool = False
     # Then: where the kernel sends packets to the other node.
     hop: Hop | None = None
+    # What npc says about the domain name that the user gave as the destination.
+    domain: npc_pb2.ExplainResponse | None = None
 
     @property
     def remote(self) -> End | None:

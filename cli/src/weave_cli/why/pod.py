@@ -148,6 +148,9 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
     if path is not None and path.transport == pb.TRANSPORT_BLOCKED:
         # The router itself holds these packets back. The step about the path says why.
         return [unclear("routes", f"the router of {node} has no route for {there}")]
+    if view.HasField("egress") and not view.egress.gateway.HasField("peer"):
+        # The router refuses these packets on purpose. The step about egress says why.
+        return []
     if hop.refusal:
         advice = remedies.of_refusal(case, hop.refusal, pod)
         return [stops("routes", f"{node} does not forward {there}: {hop.refusal}", advice)]
@@ -178,7 +181,7 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
 
 def _way(item: Item, view: pb.InspectResponse, other: End) -> str:
     interface = item.attachment.key.interface
-    if other.place is Place.NODE:
+    if other.place is Place.NODE or not view.second.interface:
         return f"{interface} is complete"
     device = view.second.interface
     return f"{interface} is complete, and packets to {other.bare} leave through {device}"

@@ -9,13 +9,14 @@ from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli.answers import Answers, ask
 from weave_cli.failure import Unusable
-from weave_cli.why import far, masquerade, outdated, tracing, trial
+from weave_cli.why import domains, far, masquerade, outdated, tracing, trial
 from weave_cli.why.ends import Ends, pair
-from weave_cli.why.facts import Case, End, Place, Sandbox, nickname
+from weave_cli.why.facts import OUTSIDE, Case, End, Place, Sandbox, nickname
 from weave_cli.why.listener import receiving
 from weave_cli.why.services import translate
 from weave_cli.why.trial import Trial
 from weave_client import ANSWER_TIMEOUT_S, Node, NotFound, ServiceError, errors_of
+from weave_model.domain import as_domain
 from weave_model.prefix import Prefix
 
 
@@ -36,12 +37,16 @@ def read(
     ends = Ends(answers, items)
     # npc knows pods by name, but no containers.
     known = [
-        ends.addresses(w) or ([] if "/" in w else on_other_nodes(node, answers, w)) for w in words
+        ends.addresses(w) or ([] if "/" in w else on_other_nodes(node, answers, w, is_target=is_to))
+        for w, is_to in zip(words, (False, True), strict=True)
     ]
     policies, problem = _policies(node, answers, _asked(words, known), protocol, port)
     if policies is not None:
         told = policies.source_address, policies.destination_address
-        known = [[Prefix.parse(address)] for address in told]
+        known = [[Prefix.parse(each)] if each else list(OUTSIDE.values()) for each in told]
+    elif not known[1] and as_domain(words[1]):
+        raise Unusable(f"npc does not answer for the domain name {words[1]}: {problem}")
+    domain = policies if policies is not None and policies.domain else None
     known = [
         found or on_other_nodes(node, answers, word)
         for word, found in zip(words, known, strict=True)
@@ -50,6 +55,8 @@ def read(
         _named(ends.find(address), word)
         for address, word in zip(pair(known, words), words, strict=True)
     )
+    if domain:
+        destination = domains.named(destination, domain)
     translation = translate(node, ends, destination, protocol, port)
     old: tuple[str, ...] = ()
     if translation and protocol == "UDP":
@@ -71,6 +78,7 @@ def read(
         policy_problem=problem,
         gateway_mac=ends.gateway_mac,
         outdated=old,
+        domain=domain,
     )
     if not case.is_here:
         return case
@@ -83,8 +91,13 @@ def read(
     return replace(case, trial=_trial(case))
 
 
-def on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
-    """The addresses of a pod, from the routers of all peers. Raises Unusable."""
+def on_other_nodes(
+    node: Node, answers: Answers, pod: str, *, is_target: bool = False
+) -> list[Prefix]:
+    """The addresses of a pod, from the routers of all peers. Raises Unusable.
+
+    Empty: the target of a connection is a domain name, about which npc can be asked.
+    """
     gossip = answers.gossip
     if gossip is None:
         raise Unusable(f"{pod} is not on this node: use its address. {answers.problems['gossip']}")
@@ -94,6 +107,11 @@ def on_other_nodes(node: Node, answers: Answers, pod: str) -> list[Prefix]:
         return addresses
     names = ", ".join(sorted(nickname(answers, peer) for peer in silent))
     reason = f"; no answer came from the router of {names}" if silent else ""
+    if is_target and as_domain(pod):
+        if answers.npc is not None:
+            return []
+        lack = answers.problems.get("npc") or "this node has no npc"
+        reason += f". For a domain name, give its address, because {lack}"
     if "/" not in pod:
         others = "an address, a container, a node or 'outside'"
         raise Unusable(f"{pod!r} is neither namespace/pod nor {others}{reason}")
@@ -123,7 +141,8 @@ def _asked(words: Sequence[str], known: Sequence[Sequence[Prefix]]) -> list[str]
     """Both ends for npc, which knows the pods of all nodes by name."""
     if all(known):
         return [_bare(address) for address in pair(known, words)]
-    return [w if "/" in w else _bare(found[0]) for w, found in zip(words, known, strict=True)]
+    pairs = zip(words, known, strict=True)
+    return [w if "/" in w or not found else _bare(found[0]) for w, found in pairs]
 
 
 def _policies(

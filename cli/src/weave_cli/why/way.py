@@ -231,7 +231,7 @@ def elsewhere(case: Case, question: str) -> Iterator[Step]:
 def _may_be_service(case: Case) -> bool:
     """Whether the destination is outside, and the router has not tried to reach it."""
     is_tried = case.translation is not None and not case.translation.problem
-    return case.destination.place is Place.OUTSIDE and not is_tried
+    return case.destination.place is Place.OUTSIDE and not is_tried and not case.domain
 
 
 def _last_error(case: Case, peer: str) -> str:

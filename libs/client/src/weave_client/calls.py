@@ -224,6 +224,7 @@ def _drop(found: npc_pb2.WatchDropsResponse) -> Drop:
         reason=found.reason,
         nearest=found.nearest,
         is_staged=found.staged,
+        domain=found.domain,
     )
 
 
@@ -247,7 +248,7 @@ def _flow(found: npc_pb2.Flow) -> Flow:
 
 
 def _end(found: npc_pb2.Flow.End) -> End:
-    return End(found.name, found.address, found.port)
+    return End(found.name, found.address, found.port, found.domain)
 
 
 def _verdict(answer: npc_pb2.ExplainResponse) -> Verdict:
@@ -255,7 +256,8 @@ def _verdict(answer: npc_pb2.ExplainResponse) -> Verdict:
         Decision(direction=e.name, is_allowed=e.allowed, reason=e.text, nearest=e.nearest)
         for e in answer.directions
     )
-    return Verdict(answer.allowed, answer.connection, tuple(decisions))
+    notes = tuple(note.text for note in answer.notes)
+    return Verdict(answer.allowed, answer.connection, tuple(decisions), notes)
 
 
 def _sorted(found: Iterable[Peer]) -> tuple[Peer, ...]:

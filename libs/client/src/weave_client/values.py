@@ -113,6 +113,8 @@ class Drop:
     nearest: str
     # The policy is only staged, so the connection was not blocked.
     is_staged: bool
+    # The name that the source has looked up for the destination. Empty if it is unknown.
+    domain: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +139,8 @@ class Verdict:
     connection: str
     # An end that is not a pod has no policies, so there are up to two.
     decisions: tuple[Decision, ...]
+    # What else matters for a connection to a domain name, one sentence each.
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +152,8 @@ class End:
     address: str
     # 0 for the source of a flow.
     port: int
+    # The name that the source has looked up for the address. Empty if it is unknown.
+    domain: str = ""
 
 
 @dataclass(frozen=True, slots=True)

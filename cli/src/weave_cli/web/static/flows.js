@@ -23,7 +23,7 @@ export function flows(view, { filter: change, travel }) {
         </select>
       </label>
       <label><input type="checkbox" .checked=${filter.blocked} @change=${(event) => change({ blocked: event.target.checked })}> only blocked</label>
-      <label>Pod, port or policy <input type="search" .value=${filter.text} @input=${(event) => change({ text: event.target.value })}></label>
+      <label>Pod, domain, port or policy <input type="search" .value=${filter.text} @input=${(event) => change({ text: event.target.value })}></label>
       <fieldset ?hidden=${!names.length}>
         <legend>Namespaces</legend>
         ${names.map((name) => html`

@@ -28,6 +28,7 @@ const view = {
   finding: { text: "", found: null },
   filter: { minutes: MINUTES[0], blocked: false, text: "", namespaces: new Set() },
   policies: { ...NO_ANSWER, ...NO_QUESTION },
+  question: { words: null, why: "" },
   isNarrow: narrow.matches,
 };
 
@@ -76,6 +77,13 @@ const actions = {
     asked.why = await answerTo(() => view.policies === asked, "why", chosen.from.example, chosen.to.example, asked.port);
     draw();
   },
+  async examine(words) {
+    const asked = { words, why: "" };
+    view.question = asked;
+    draw();
+    asked.why = await answerTo(() => view.question === asked, "why", ...words);
+    draw();
+  },
 };
 
 // An event handler has no caller that could show its error.
@@ -88,6 +96,7 @@ const safe = Object.fromEntries(
       } catch (error) {
         if (!(error instanceof Refused || error instanceof Lost)) throw error;
         if (name === "compare" || name === "choose") view.policies.fault = error.message;
+        if (name === "examine") view.question.why = error.message;
         draw();
       }
     },

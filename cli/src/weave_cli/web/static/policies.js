@@ -23,8 +23,26 @@ export function policies(view, actions) {
     </form>
     ${view.past ? html`<p class="empty">Policies are shown as they are now.</p>` : nothing}
     ${fault ? html`<p class="bad">${fault}</p>` : nothing}
-    ${isAsking ? html`<p class="empty" role="status">npc compares the workloads …</p>` : answer(view.policies, actions)}`;
+    ${isAsking ? html`<p class="empty" role="status">npc compares the workloads …</p>` : answer(view.policies, actions)}
+    ${question(view.question, actions)}`;
 }
+
+const question = ({ words, why }, actions) => html`
+  <form class="filter" aria-label="One connection" @submit=${(event) => {
+    event.preventDefault();
+    const asked = new FormData(event.target);
+    actions.examine(["from", "to", "number"].map((name) => asked.get(name).trim()));
+  }}>
+    <label>From <input name="from" required placeholder="namespace/pod"></label>
+    <label>to <input name="to" required placeholder="domain name, pod or address"></label>
+    <label>on TCP <input name="number" type="number" min="1" max="65535" required value="443"></label>
+    <button>Examine</button>
+  </form>
+  ${words ? html`
+    <div class="answer" role="region" aria-label="Examination" aria-live="polite">
+      <h3>weave why ${words.join(" ")}</h3>
+      ${why ? html`<pre tabindex="0">${why}</pre>` : html`<p class="empty">The nodes examine the connection …</p>`}
+    </div>` : nothing}`;
 
 const choice = (none, names, chosen) => html`
   <select name="namespace" @change=${(event) => event.target.form.requestSubmit()}>
