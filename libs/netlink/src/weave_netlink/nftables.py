@@ -64,6 +64,7 @@ class Type(enum.IntEnum):
     IPV6 = 8
     PROTOCOL = 12
     PORT = 13
+    MARK = 19
 
 
 class SetFlag(enum.IntFlag):
@@ -76,7 +77,7 @@ class SetFlag(enum.IntFlag):
 
 
 _VERDICT_TYPE = 0xFFFFFF00
-_WIDTH = {Type.IPV4: 4, Type.IPV6: 16, Type.PROTOCOL: 4, Type.PORT: 4}
+_WIDTH = {Type.IPV4: 4, Type.IPV6: 16, Type.PROTOCOL: 4, Type.PORT: 4, Type.MARK: 4}
 _COUNTER = 1
 _INTERVAL_END = 1
 
@@ -186,7 +187,9 @@ class Messages:
         kind = 0
         for field in key:
             kind = kind << 6 | field
-        parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, sum(map(_WIDTH.get, key)))]  # type: ignore[arg-type]
+        # Only the fields of a concatenation are padded. nft aborts at a longer port.
+        width = 2 if list(key) == [Type.PORT] else sum(_WIDTH[field] for field in key)
+        parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, width)]
         if flags & SetFlag.MAP:
             parts += [big(6, _VERDICT_TYPE), big(7, 16)]
         if size:
@@ -240,11 +243,15 @@ class Messages:
         return Request(SUBSYSTEM << 8 | kind, flags, payload, f"{subject} in {self.name}")
 
 
-def element(key: bytes, data: bytes = b"", *, ends_interval: bool = False) -> bytes:
+def element(
+    key: bytes, data: bytes = b"", *, ends_interval: bool = False, comment: str = ""
+) -> bytes:
     """An element with a key of packed fields. `data` is the verdict of a map."""
     parts = [nest(1, wire.attribute(1, key))]
     if data:
         parts.append(nest(2, data))
     if ends_interval:
         parts.append(big(3, _INTERVAL_END))
+    if comment:
+        parts.append(wire.attribute(6, notes(comment)))
     return nest(1, *parts)

@@ -36,6 +36,7 @@ from weave_runtime.boot import current_boot_id
 from weave_runtime.store import Store
 
 if TYPE_CHECKING:
+    from weave_npc.domain_names import DomainNames
     from weave_npc.manifests import Document
     from weave_npc.preview import Preview
 
@@ -70,20 +71,27 @@ class PolicyNode:
         self.admission = Admission(self.enforcement, store, config.kube_node, current_boot_id())
         interval_s = config.verify_interval.total_seconds()
         self.cutter = Cutter(self.enforcement, kernel.connections)
-        self.writer = Writer(self.enforcement, kernel.table, interval_s, rng, self.cutter.request)
+        self.writer = Writer(
+            self.enforcement, kernel.table, interval_s, rng, self.cutter.request, self._start_names
+        )
         self.cluster = Cluster(api, self.enforcement, self.admission, self._request, rng, config)
         self._unknown_pods = UnknownPods(
             self.cluster, self.admission, self.enforcement.world, config.unknown_pods
         )
         self.exchange = PodExchange(config, self.enforcement, self.cluster, self.writer.request)
         self.drops = Drops(self.enforcement, kernel.drop_log)
+        self._config = config
+        self._events = EventWriter(api, self.name)
+        self._tasks = asyncio.TaskGroup()
+        # None until a policy names a domain.
+        self.names: DomainNames | None = None
         self._is_loaded = False
         # One at a time: each needs memory for two copies of the cluster's facts.
         self._previewing = asyncio.Lock()
 
     async def run(self) -> None:
         """Enforces until it is cancelled. Until all objects are known the table stays as found."""
-        async with asyncio.TaskGroup() as tasks:
+        async with self._tasks as tasks:
             self.cluster.nodes.load()
             tasks.create_task(self.cluster.nodes.follow())
             tasks.create_task(self.cluster.follow())
@@ -96,7 +104,7 @@ class PolicyNode:
             tasks.create_task(self.writer.run())
             tasks.create_task(self.drops.run())
             tasks.create_task(self.cutter.run())
-            events = EventWriter(self.api, self.name)
+            events = self._events
             tasks.create_task(events.run())
             policies, world = self.cluster.policies, self.enforcement.world
             tasks.create_task(tell_problems(policies, world, events, self.name))
@@ -168,6 +176,17 @@ class PolicyNode:
             self._request()
         # Also for an unknown one: the store may not be read yet, or an earlier removal has failed.
         await self.admission.keep(key)
+
+    async def _start_names(self) -> None:
+        """Listens for DNS answers before the first rule with a domain name is in the kernel."""
+        if not self.enforcement.world.naming or (self.names and self.names.is_active):
+            return
+        from weave_npc.domain_names import DomainNames
+
+        parts = self.enforcement, self.cluster.policies, self.writer, self.cutter, self._events
+        self.names = self.names or DomainNames(self._config, self.api, *parts)
+        await self.names.start()
+        self._tasks.create_task(self.names.run())
 
     def _request(self) -> None:
         """Something has changed that the kernel or other nodes have to know."""

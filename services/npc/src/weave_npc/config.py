@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import enum
+import ipaddress
+import re
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
 from weave_model.footprint import FOOTPRINT
-from weave_model.options import option, parse_interval
+from weave_model.options import option, parse_duration, parse_int, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
+from weave_npc.core.names.lookups import Limits
+from weave_npc.core.policies.policy import normal_name
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.option_values import parse_folder
@@ -30,6 +36,34 @@ class PodSource(enum.Enum):
 
     API = "api"
     MESH = "mesh"
+
+
+_LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+_LIMITS = Limits()
+
+
+def _parse_name_server(text: str) -> str:
+    if re.fullmatch(f"{_LABEL}/{_LABEL}", text):
+        return text
+    with suppress(ValueError):
+        if "%" not in text:
+            return str(ipaddress.ip_address(text))
+    raise ValueError("expected an IP address, or a Service as namespace/name")
+
+
+def _parse_domain(text: str) -> str:
+    if not re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", normal_name(text)):
+        raise ValueError("expected a domain such as cluster.local")
+    return normal_name(text)
+
+
+def _between(least: int, most: int) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        if not least <= (number := parse_int(text)) <= most:
+            raise ValueError(f"expected a whole number from {least} to {most}")
+        return number
+
+    return parse
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,6 +120,58 @@ class Config(StoreOptions):
         chart="networkPolicy.strictNodeEgress",
         harmless=True,
         help="NetworkPolicies also judge the connections of a pod to its own node",
+    )
+    name_servers: tuple[str, ...] = option(
+        ("kube-system/kube-dns", "169.254.20.10"),
+        parse=_parse_name_server,
+        chart="networkPolicy.nameServers",
+        harmless=True,
+        help="the resolvers whose answers open the domain names of policies: "
+        "addresses, and Services as namespace/name",
+    )
+    cluster_domain: str = option(
+        "cluster.local",
+        parse=_parse_domain,
+        chart="networkPolicy.clusterDomain",
+        harmless=True,
+        help="only names below this domain open addresses of pods and nodes",
+    )
+    name_grace: timedelta = option(
+        timedelta(seconds=60),
+        parse=parse_duration,
+        chart="networkPolicy.nameGrace",
+        harmless=True,
+        help="how long the address of a domain name stays open after its TTL",
+    )
+    names_per_pod: int = option(
+        _LIMITS.names,
+        parse=_between(1, 1_000_000),
+        harmless=True,
+        help="the most domain names that are open for the lookups of one pod",
+    )
+    name_addresses_per_pod: int = option(
+        _LIMITS.addresses,
+        parse=_between(1, 1_000_000),
+        harmless=True,
+        help="the most addresses of domain names that are open for the lookups of one pod",
+    )
+    name_addresses_per_node: int = option(
+        _LIMITS.node_addresses,
+        parse=_between(1, 1_000_000),
+        harmless=True,
+        help="the most addresses of domain names that npc remembers for all pods",
+    )
+    name_answers_per_second: int = option(
+        2000,
+        parse=_between(1, 1_000_000),
+        harmless=True,
+        help="the most DNS answers a second that npc reads for one pod; others pass unread",
+    )
+    name_queue: int = option(
+        FOOTPRINT.vxlan_port,
+        parse=_between(0, 0xFFFF),
+        harmless=True,
+        help="number of the NFQUEUE for DNS answers",
     )
     verify_interval: timedelta = option(
         timedelta(seconds=60),

@@ -31,6 +31,8 @@ class Policies:
         self.problems: dict[PolicyRef, Problem] = {}
         self.problems_changed = asyncio.Event()
         self.staged: dict[PolicyRef, PolicyObject] = {}
+        # Those with domain names.
+        self.naming: dict[PolicyRef, PolicyObject] = {}
         self._enforcement = enforcement
         self._staging = staging
 
@@ -47,6 +49,9 @@ class Policies:
         self.staged.pop(ref, None)
         if policy.is_staged:
             self.staged[ref] = found.about
+        self.naming.pop(ref, None)
+        if policy.names:
+            self.naming[ref] = found.about
         self._enforcement.put_policy(policy)
 
     def put_unenforced(self, found: Iterable[Problem]) -> None:
@@ -64,4 +69,5 @@ class Policies:
         """Forgets a deleted policy."""
         self.problems.pop(ref, None)
         self.staged.pop(ref, None)
+        self.naming.pop(ref, None)
         self._enforcement.remove_policy(ref)

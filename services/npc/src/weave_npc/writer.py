@@ -6,8 +6,9 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
+from typing import TypeVar
 
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -16,6 +17,8 @@ from weave_npc.table_thread import TableInKernel, TableThread
 
 # After a refusal the table is read back, so the next try differs from the one before.
 RETRY_S = 1.0
+
+_T = TypeVar("_T")
 
 log = logging.getLogger(__name__)
 
@@ -46,9 +49,11 @@ class Writer:
         interval_s: float,
         rng: random.Random,
         on_written: Callable[[Collection[Prefix]], None],
+        prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """`on_written` is called after each transaction, with the addresses whose connections to
-        judge again."""
+        judge again. `prepare` is awaited before the changes for a transaction are taken."""
+        self._prepare = prepare
         self._enforcement = enforcement
         self._interval_s = interval_s
         self._rng = rng
@@ -74,6 +79,10 @@ class Writer:
         self._waiters.append(done)
         self.request()
         await done
+
+    async def look(self, read: Callable[[TableInKernel], _T]) -> _T:
+        """Reads from the table between two transactions. Raises OSError."""
+        return await self._table.run(read)
 
     async def run(self) -> None:
         """Writes until it is cancelled. Call it once all objects are known."""
@@ -118,6 +127,8 @@ class Writer:
         await self._table.close()
 
     async def _write(self) -> None:
+        if self._prepare is not None:
+            await self._prepare()
         self._wanted.clear()
         waiters, self._waiters = self._waiters, []
         change, doubtful = self._enforcement.take_change(), self._enforcement.take_doubtful()
@@ -136,6 +147,8 @@ class Writer:
 
     async def _repair_until_it_works(self) -> list[str]:
         while True:
+            if self._prepare is not None:
+                await self._prepare()
             # A refused change is not carried out: the comparison finds all of it.
             self._enforcement.take_change()
             try:
@@ -182,4 +195,5 @@ def _names(change: Change) -> list[str]:
         "elements too many in": (change.old_elements,),
         "too much": (change.old_counters, change.old_sets, change.old_chains),
     }
-    return [f"{words} {name}" for words, parts in fields.items() for each in parts for name in each]
+    names = [f"{words} {n}" for words, parts in fields.items() for each in parts for n in each]
+    return [*names, "different rules for DNS answers"] if change.new_reading else names

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Iterator
+from hashlib import blake2b
 
 from weave_model.prefix import Family, Prefix, coalesce, cover
 from weave_netlink import wire
@@ -19,11 +20,15 @@ from weave_npc.core.enforcement.table import (
     SetContent,
     SetKind,
 )
+from weave_npc.core.names.lookups import Allowed, Lookup
 from weave_npc.kernel.base import ADDRESS
 from weave_npc.kernel.expressions import PROTOCOLS
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 _FLAGS = {Holds.BLOCKS: SetFlag.INTERVAL, Holds.CHAINS: SetFlag.MAP}
+# The key of a lookup has its pod as an IPv6 address, its address, and a hash of its comment.
+_MAPPED_IPV4 = bytes(10) + b"\xff\xff"
+_STATES = {True: "open", False: "expired"}
 
 
 def declare(messages: Messages, name: str, kind: SetKind) -> Request:
@@ -33,6 +38,7 @@ def declare(messages: Messages, name: str, kind: SetKind) -> Request:
         Holds.PORTS: [address, Type.PROTOCOL, Type.PORT],
         Holds.SERVICES: [Type.PROTOCOL, Type.PORT],
         Holds.PAIRS: [address, address],
+        Holds.LOOKUPS: [Type.IPV6, address, Type.MARK, Type.MARK],
     }
     return messages.set(name, keys.get(kind.holds, [address]), _FLAGS.get(kind.holds, SetFlag(0)))
 
@@ -41,7 +47,9 @@ def encode(elements: Iterable[Element]) -> Iterator[bytes]:
     """The elements of a set that has no blocks."""
     for each in elements:
         data = verdict(Code.GOTO, each.chain) if isinstance(each, Led) else b""
-        yield element(_pack(each), data)
+        yield element(
+            _pack(each), data, comment=_comment(each) if isinstance(each, Allowed) else ""
+        )
 
 
 def encode_keys(elements: Iterable[Element]) -> Iterator[bytes]:
@@ -77,6 +85,20 @@ def _pack(each: Element) -> bytes:
             return address.to_bytes()
         case Prefix():
             return each.to_bytes()
+        case Allowed(Lookup(pod, _, address)):
+            digest = blake2b(_comment(each).encode(), digest_size=8).digest()
+            return (_MAPPED_IPV4 + pod.to_bytes())[-16:] + address.to_bytes() + digest
+
+
+def _comment(allowed: Allowed) -> str:
+    return f"{_STATES[allowed.is_open]} {allowed.lookup.name}"
+
+
+def _decode_lookup(key: bytes, user_data: bytes) -> Allowed:
+    state, _, name = user_data[2:-1].decode("ascii", "ignore").partition(" ")
+    ends = key[:16].removeprefix(_MAPPED_IPV4), key[16:-8]
+    pod, address = (Prefix.from_bytes(each, len(each) * 8) for each in ends)
+    return Allowed(Lookup(pod, name, address), state == _STATES[True])
 
 
 def _encode_blocks(family: Family, blocks: Iterable[Prefix]) -> Iterator[bytes]:
@@ -106,6 +128,8 @@ def _decode(kind: SetKind, attributes: dict[int, bytes]) -> Element:
     key, width = _key(attributes), kind.family.octets
     if kind.holds is Holds.SERVICES:
         return _decode_service(key)
+    if kind.holds is Holds.LOOKUPS:
+        return _decode_lookup(key, attributes.get(6, b""))
     address = Prefix.from_bytes(key[:width], width * 8)
     match kind.holds:
         case Holds.PORTS:

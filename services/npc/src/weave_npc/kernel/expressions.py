@@ -67,8 +67,8 @@ def condition_expressions(condition: Condition) -> bytes:
     """One condition; the packet leaves the rule where it does not hold."""
     match condition:
         case AddressIn(end, members, is_negated):
-            address = _is_family(members.family) + _address(end, members.family, 0)
-            return address + _lookup(set_name(members), is_negated=is_negated)
+            loaded = is_family(members.family) + address(end, members.family, 0)
+            return loaded + _lookup(set_name(members), is_negated=is_negated)
         case PortIn(members):
             return is_in([End.DESTINATION], members.family, set_name(members), with_port=True)
         case ServiceIn(members):
@@ -77,19 +77,19 @@ def condition_expressions(condition: Condition) -> bytes:
             asked = is_protocol(PROTOCOLS[protocol])
             if condition.is_any:
                 return asked
-            asked += _payload(_TRANSPORT, 2, 2)
+            asked += payload(_TRANSPORT, 2, 2)
             if first == last:
-                return asked + _compare(_EQUAL, struct.pack(">H", first))
+                return asked + compare(_EQUAL, struct.pack(">H", first))
             low, high = struct.pack(">H", first), struct.pack(">H", last)
-            return asked + _compare(_AT_LEAST, low) + _compare(_AT_MOST, high)
+            return asked + compare(_AT_LEAST, low) + compare(_AT_MOST, high)
         case SamePod(family):
             return is_in([End.SOURCE, End.DESTINATION], family, f"{SELF}{family}")
         case ToThisNode():
             return is_local(_FIB_DESTINATION)
         case MidStream():
-            flags = _payload(_TRANSPORT, 13, 1) + _masked(bytes([_SYN]))
-            is_new = _tracking(_CT_STATE) + _has_bits(struct.pack("=I", _NEW))
-            return is_new + is_protocol(PROTOCOLS[Protocol.TCP]) + flags + _compare(_EQUAL, b"\0")
+            flags = payload(_TRANSPORT, 13, 1) + _masked(bytes([_SYN]))
+            is_new = tracking(_CT_STATE) + has_bits(struct.pack("=I", _NEW))
+            return is_new + is_protocol(PROTOCOLS[Protocol.TCP]) + flags + compare(_EQUAL, b"\0")
 
 
 def reset() -> bytes:
@@ -101,24 +101,24 @@ def reset() -> bytes:
 def is_local(flag: int = _FIB_SOURCE) -> bytes:
     """The source (or the destination) is an address of this host."""
     found = expression("fib", big(1, 1), big(2, _FIB_TYPE), big(3, flag))
-    return found + _compare(_EQUAL, struct.pack("=I", _LOCAL))
+    return found + compare(_EQUAL, struct.pack("=I", _LOCAL))
 
 
 def is_established() -> bytes:
     """The packet belongs to a connection that was allowed, or is an error about one."""
     mask = struct.pack("=I", _ESTABLISHED_OR_RELATED)
-    return _tracking(_CT_STATE) + _has_bits(mask)
+    return tracking(_CT_STATE) + has_bits(mask)
 
 
 def is_neighbour_discovery() -> bytes:
     """The packet is a neighbour solicitation or advertisement (RFC 4861)."""
-    kind = _is_family(Family.IPV6) + is_protocol(58) + _payload(_TRANSPORT, 0, 1)
-    return kind + _compare(_AT_LEAST, bytes([135])) + _compare(_AT_MOST, bytes([136]))
+    kind = is_family(Family.IPV6) + is_protocol(58) + payload(_TRANSPORT, 0, 1)
+    return kind + compare(_AT_LEAST, bytes([135])) + compare(_AT_MOST, bytes([136]))
 
 
 def is_cut() -> bytes:
     """The connection has the label of forbidden ones."""
-    return _tracking(_CT_LABELS) + _has_bits(label_bits())
+    return tracking(_CT_LABELS) + has_bits(label_bits())
 
 
 def set_cut_label() -> bytes:
@@ -136,25 +136,25 @@ def label_bits() -> bytes:
 
 def led_by(end: End, family: Family, name: str) -> bytes:
     """The chain that a map has for an address decides; without one the rule does nothing."""
-    return _is_family(family) + _address(end, family, 0) + _lookup(name, verdicts=True)
+    return is_family(family) + address(end, family, 0) + _lookup(name, verdicts=True)
 
 
 def led_by_member(family: Family, name: str) -> bytes:
     """Like `led_by`, for a copy of a multicast or broadcast packet. Its next hop is the member."""
     lowest = groups.RANGES[family].to_bytes()
-    to_group = _address(End.DESTINATION, family, 0) + _compare(_AT_LEAST, lowest)
+    to_group = address(End.DESTINATION, family, 0) + compare(_AT_LEAST, lowest)
     hop = expression("rt", big(2, _NEXT_HOP[family]), big(1, register(0)))
-    return _is_family(family) + to_group + hop + _lookup(name, verdicts=True)
+    return is_family(family) + to_group + hop + _lookup(name, verdicts=True)
 
 
 def is_multicast_from(sources: Prefix) -> bytes:
     """The packet goes from one of these addresses to a group."""
     family = sources.family
-    parts = [_is_family(family)]
+    parts = [is_family(family)]
     for end, block in ((End.DESTINATION, groups.RANGES[family]), (End.SOURCE, sources)):
         last = Prefix.host(family, block.end - 1)
-        parts += _address(end, family, 0), _compare(_AT_LEAST, block.to_bytes())
-        parts.append(_compare(_AT_MOST, last.to_bytes()))
+        parts += address(end, family, 0), compare(_AT_LEAST, block.to_bytes())
+        parts.append(compare(_AT_MOST, last.to_bytes()))
     return b"".join(parts)
 
 
@@ -171,25 +171,25 @@ def flow_key(family: Family) -> bytes:
 def pair_key(family: Family) -> bytes:
     """Loads source and destination into the registers."""
     source, destination = (
-        _address(End.SOURCE, family, 0),
-        _address(End.DESTINATION, family, family.octets),
+        address(End.SOURCE, family, 0),
+        address(End.DESTINATION, family, family.octets),
     )
-    return _is_family(family) + source + destination
+    return is_family(family) + source + destination
 
 
 def is_in(ends: Sequence[End], family: Family, name: str, *, with_port: bool = False) -> bytes:
     """The addresses at some ends of the packet are in a set, perhaps with protocol and port."""
     width = family.octets
-    loaded = [_address(end, family, number * width) for number, end in enumerate(ends)]
+    loaded = [address(end, family, number * width) for number, end in enumerate(ends)]
     if with_port:
         loaded.append(_port_key(len(ends) * width))
-    return _is_family(family) + b"".join(loaded) + _lookup(name)
+    return is_family(family) + b"".join(loaded) + _lookup(name)
 
 
 @functools.cache
 def is_protocol(number: int) -> bytes:
     """The packet has this protocol."""
-    return _meta(_L4PROTO) + _compare(_EQUAL, bytes([number]))
+    return meta(_L4PROTO) + compare(_EQUAL, bytes([number]))
 
 
 def limit(packets_per_second: int, burst: int) -> bytes:
@@ -219,36 +219,42 @@ def remember(name: str) -> bytes:
 
 @functools.cache
 def _port_key(offset: int) -> bytes:
-    return _meta(_L4PROTO, offset) + _payload(_TRANSPORT, 2, 2, offset + 4)
+    return meta(_L4PROTO, offset) + payload(_TRANSPORT, 2, 2, offset + 4)
 
 
 @functools.cache
-def _is_family(family: Family) -> bytes:
-    return _meta(_NFPROTO) + _compare(_EQUAL, bytes([_FAMILY[family]]))
+def is_family(family: Family) -> bytes:
+    """The packet has this family."""
+    return meta(_NFPROTO) + compare(_EQUAL, bytes([_FAMILY[family]]))
 
 
-def _address(end: End, family: Family, offset: int) -> bytes:
-    return _payload(_NETWORK, _ADDRESS[family, end], family.octets, offset)
+def address(end: End, family: Family, offset: int) -> bytes:
+    """Loads the address of one end."""
+    return payload(_NETWORK, _ADDRESS[family, end], family.octets, offset)
 
 
 @functools.cache
-def _payload(base: int, start: int, length: int, offset: int = 0) -> bytes:
+def payload(base: int, start: int, length: int, offset: int = 0) -> bytes:
+    """Loads bytes of a header into the registers."""
     parts = big(1, register(offset)), big(2, base), big(3, start), big(4, length)
     return expression("payload", *parts)
 
 
 @functools.cache
-def _meta(key: int, offset: int = 0) -> bytes:
+def meta(key: int, offset: int = 0) -> bytes:
+    """Loads a fact about the packet."""
     return expression("meta", big(2, key), big(1, register(offset)))
 
 
-def _tracking(key: int) -> bytes:
+def tracking(key: int) -> bytes:
+    """Loads a fact about the connection."""
     return expression("ct", big(1, 1), big(2, key))
 
 
 @functools.cache
-def _has_bits(mask: bytes) -> bytes:
-    return _masked(mask) + _compare(_NOT_EQUAL, bytes(len(mask)))
+def has_bits(mask: bytes) -> bytes:
+    """The loaded value has one of these bits."""
+    return _masked(mask) + compare(_NOT_EQUAL, bytes(len(mask)))
 
 
 def _masked(mask: bytes) -> bytes:
@@ -263,7 +269,8 @@ def _masked(mask: bytes) -> bytes:
     )
 
 
-def _compare(operation: int, value: bytes) -> bytes:
+def compare(operation: int, value: bytes) -> bytes:
+    """Compares the loaded value."""
     return expression("cmp", big(1, 1), big(2, operation), _data(3, value))
 
 

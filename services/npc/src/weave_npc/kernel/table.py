@@ -14,8 +14,9 @@ from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.compiler import DROPPED
 from weave_npc.core.enforcement.local_pods import FIXED_SETS
-from weave_npc.core.enforcement.rules import ACCEPT, Chain, Rule
-from weave_npc.core.enforcement.table import Change, Holds, SetContent, SetKind, Table
+from weave_npc.core.enforcement.rules import ACCEPT, Chain, LookupSet, Rule, set_name
+from weave_npc.core.enforcement.table import Change, Holds, Reading, SetContent, SetKind, Table
+from weave_npc.core.names.lookups import Allowed
 from weave_npc.kernel import base, elements, features
 from weave_npc.kernel.expressions import rule_expressions
 
@@ -84,19 +85,24 @@ class PolicyTable:
             name: self._content(name, desired.sets[name]) if name in desired.sets else _UNREAD
             for name in names
         }
-        return Table(
-            self._names(Kind.GET_OBJECT, 2) - _FIXED_COUNTERS,
-            sets,
-            self._chains(desired.chains),
-        )
+        counters = self._names(Kind.GET_OBJECT, 2) - _FIXED_COUNTERS
+        found = Table(counters, sets, self._chains(desired.chains))
+        return self._with_reading(found, desired.reading) if desired.reading else found
+
+    def lookups(self) -> list[Allowed]:
+        """The allowed lookups that the table has."""
+        there = self._names(Kind.GET_SET, 2)
+        return [
+            each
+            for family in Family
+            if (name := set_name(LookupSet(family))) in there
+            for each in self._content(name, SetContent(SetKind(Holds.LOOKUPS, family))).elements
+            if isinstance(each, Allowed)
+        ]
 
     def base_is_right(self) -> bool:
         """Whether the fixed part of the table is as `ensure` creates it."""
-        found = self._rules()
-        return all(
-            found.get(name) == [(rule, notes(comment)) for rule, comment in chain.commented()]
-            for name, chain in base.chains(self._old_ranges).items()
-        )
+        return self._has(base.chains(self._old_ranges))
 
     def counters(self) -> dict[str, int]:
         """Packets by counter."""
@@ -105,6 +111,31 @@ class PolicyTable:
             packets = wire.parse_attributes(attributes[4])[2]
             found[wire.read_text(attributes[2])] = int.from_bytes(packets, "big")
         return found
+
+    def _has(self, chains: Mapping[str, base.BaseChain]) -> bool:
+        found = self._rules()
+        return all(
+            found.get(name, []) == [(rule, notes(comment)) for rule, comment in chain.commented()]
+            for name, chain in chains.items()
+        )
+
+    def _with_reading(self, found: Table, desired: Reading) -> Table:
+        """The table with `desired` in place of the parts for DNS answers, if these are right."""
+        from weave_npc.kernel import answer_rules
+
+        return Table(
+            found.counters - {answer_rules.COUNTER},
+            {name: each for name, each in found.sets.items() if name not in answer_rules.SETS},
+            {name: each for name, each in found.chains.items() if name not in answer_rules.CHAINS},
+            desired if self._has(answer_rules.chains(desired)) else None,
+        )
+
+    def _reading_requests(self, reading: Reading | None) -> Iterator[Request]:
+        from weave_npc.kernel import answer_rules
+
+        if reading is None:
+            return answer_rules.removal(self._messages)
+        return answer_rules.writing(self._messages, reading, self._names(Kind.GET_SET, 2))
 
     def _requests(self, change: Change) -> Iterator[Request]:
         messages = self._messages
@@ -118,6 +149,8 @@ class PolicyTable:
         for name, chain in change.other_rules.items():
             yield messages.flush_chain(name)
             yield from self._rules_of(name, chain)
+        if change.new_reading or change.ends_reading:
+            yield from self._reading_requests(change.new_reading)
         for name, content in change.other_blocks.items():
             yield messages.flush_set(name)
             yield from messages.add_elements(name, elements.encode_content(content))

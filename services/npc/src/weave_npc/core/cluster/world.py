@@ -38,6 +38,8 @@ class World:
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
         self._membership = Membership()
+        # The addresses of all nodes. None: not collected since their last change.
+        self._of_nodes: set[Prefix] | None = None
         # The newest pod comes last.
         self._at_address: dict[Prefix, tuple[PodKey, ...]] = {}
         self._by_subject: dict[PodGroup, tuple[PolicyRef, ...]] = {}
@@ -88,10 +90,12 @@ class World:
         """Adds or replaces a node."""
         self.overlay.follow(self.nodes.get(node.name), node)
         self.nodes[node.name] = node
+        self._of_nodes = None
 
     def remove_node(self, name: str) -> None:
         """Removes a node; an unknown one changes nothing."""
         self.overlay.follow(self.nodes.pop(name, None), None)
+        self._of_nodes = None
 
     def put_policy(self, policy: Policy) -> None:
         """Adds or replaces a policy."""
@@ -143,6 +147,16 @@ class World:
             and not any(pod.key.namespace in self.namespaces for pod in self.pods_at(address))
             and not any(address in (*n.addresses, *n.overlay) for n in self.nodes.values())
         )
+
+    def is_inside(self, address: Prefix) -> bool:
+        """Whether a pod or a node has an address, or a new pod could get it."""
+        if self._of_nodes is None:
+            nodes = self.nodes.values()
+            self._of_nodes = {
+                a for n in nodes for a in (*n.addresses, *n.overlay, *n.other_addresses)
+            }
+        is_known = address in self._at_address or address in self._of_nodes
+        return is_known or self.pod_space.contains(address)
 
     def lacks_namespace(self, pod: PodKey) -> bool:
         """Whether the object of a pod has come before that of its namespace."""

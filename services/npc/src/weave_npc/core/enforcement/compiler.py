@@ -31,6 +31,7 @@ from weave_npc.core.enforcement.rules import (
     Chain,
     Condition,
     End,
+    NameSet,
     NodeSet,
     PodSet,
     PortIn,
@@ -260,7 +261,7 @@ def _for_any_pod(rule: PolicyRule, direction: Direction) -> PolicyRule | None:
 def _accepts_addresses(rule: PolicyRule) -> bool:
     """Whether a rule can accept an address without a pod or node."""
     return rule.action is Action.ACCEPT and (
-        rule.peers is None or any(isinstance(peer, Networks) for peer in rule.peers)
+        rule.peers is None or any(isinstance(peer, Networks | Names) for peer in rule.peers)
     )
 
 
@@ -321,7 +322,7 @@ def _address(peer: Peer, direction: Direction, family: Family) -> Condition:
         case Nodes(selector):
             return AddressIn(end, NodeSet(selector, family))
         case Names():
-            return AddressIn(end, BlockSet(Networks(()), family))
+            return AddressIn(end, NameSet(peer, family))
 
 
 def _families(peer: Peer | None, side: Side) -> Iterable[Family]:

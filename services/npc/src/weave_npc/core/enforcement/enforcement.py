@@ -19,10 +19,14 @@ from weave_npc.core.enforcement.chains import SharedChains, Turnover
 from weave_npc.core.enforcement.compiler import Compiler, Side, judges_own_node
 from weave_npc.core.enforcement.local_pods import FIXED_SETS, Profile, fixed_elements, pod_chains
 from weave_npc.core.enforcement.members import MemberSets
-from weave_npc.core.enforcement.rules import NamedSet, SetElement, set_name
-from weave_npc.core.enforcement.table import Change, Element, SetContent, Table
+from weave_npc.core.enforcement.rules import AskerSet, LookupSet, NamedSet, SetElement, set_name
+from weave_npc.core.enforcement.table import Change, Element, Reading, SetContent, Table
 from weave_npc.core.facts import Namespace, Node, Pod, PodKey
+from weave_npc.core.names.lookups import Asker
 from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef
+
+# They are there while a policy names a domain.
+_FOR_NAMES = tuple(kind(family) for kind in (AskerSet, LookupSet) for family in Family)
 
 
 class Enforcement:
@@ -48,6 +52,10 @@ class Enforcement:
         self._reassigned: set[Prefix] = set()
         # Elements of sets that came (True) or went since the last change.
         self._moved: defaultdict[NamedSet, dict[SetElement, bool]] = defaultdict(dict)
+        self._has_names = False
+        # How answers can be read, and what the kernel has of it.
+        self._possible_reading: Reading | None = None
+        self._reading: Reading | None = None
 
     def put_pod(self, pod: Pod) -> None:
         """Adds or replaces a pod of any node."""
@@ -116,6 +124,10 @@ class Enforcement:
             self._compiler.forget(ref)
             self.world.remove_policy(ref)
 
+    def put_reading(self, reading: Reading | None) -> None:
+        """Says how DNS answers are read while a policy names a domain. None: not at all."""
+        self._possible_reading = reading
+
     def expect(self, key: PodKey) -> None:
         """Prepares the policies of a known pod of this node."""
         if key not in self._expected:
@@ -146,7 +158,7 @@ class Enforcement:
     def take_change(self) -> Change:
         """The changes of the kernel for all events since the last call."""
         came, went = Turnover(), Turnover()
-        moved, self._moved = self._moved, defaultdict(dict)
+        self._note(self._sets.move_lookups())
         before = {key: self._profiles.pop(key) for key in self._stale if key in self._profiles}
         for key, profile in self._compiled(came):
             self._profiles[key] = profile
@@ -161,7 +173,15 @@ class Enforcement:
                 each for each in profile.addresses if was.get(each, profile) != profile
             )
         self._stale.clear()
-        return _change(came, went, moved, before, after, self._sets)
+        self._follow_askers(before.values(), after.values())
+        self._follow_naming(came, went)
+        moved, self._moved = self._moved, defaultdict(dict)
+        change = _change(came, went, moved, before, after, self._sets)
+        reading = self._possible_reading if self._has_names else None
+        if reading != self._reading:
+            self._reading = reading
+            return replace(change, new_reading=reading, ends_reading=reading is None)
+        return change
 
     @property
     def is_changing(self) -> bool:
@@ -209,6 +229,7 @@ class Enforcement:
             frozenset(self._shared.counters),
             sets | dict(self._sets.contents()),
             self._shared.chains | pod_chains(self._profiles),
+            self._reading,
         )
 
     def _compiled(self, came: Turnover) -> Iterator[tuple[PodKey, Profile]]:
@@ -226,13 +247,46 @@ class Enforcement:
             self._shared.use(*egress, came)
             is_strict = self.world.strict_node_egress
             judges = any(judges_own_node(each, is_strict=is_strict) for each in policies)
+            with_staged = self.world.selecting(key, staged=True)
             staged = frozenset(
                 direction
-                for policy in self.world.selecting(key, staged=True)
+                for policy in with_staged
                 for direction in Direction
                 if policy.is_staged and policy.rules(direction) is not None
             )
-            yield key, Profile(addresses, ingress[0], egress[0], bool(policies), judges, staged)
+            asker = None
+            if addresses and any(policy.ref in self.world.naming for policy in with_staged):
+                asker = Asker(addresses, frozenset(n for policy in policies for n in policy.names))
+            firsts = ingress[0], egress[0]
+            yield key, Profile(addresses, *firsts, bool(policies), judges, staged, asker)
+
+    def _follow_askers(self, before: Iterable[Profile], after: Iterable[Profile]) -> None:
+        old, new = ({p.addresses: p.asker for p in each if p.asker} for each in (before, after))
+        if old == new:
+            return
+        lookups = self.world.lookups
+        had = list(lookups.askers)
+        for addresses in old.keys() - new.keys():
+            lookups.remove_asker(old[addresses])
+        for addresses, asker in new.items():
+            if old.get(addresses) != asker:
+                lookups.put_asker(asker)
+        self._note(self._sets.move_askers(had, lookups.askers))
+        self._note(self._sets.move_lookups())
+
+    def _follow_naming(self, came: Turnover, went: Turnover) -> None:
+        if self._has_names is bool(self.world.naming):
+            return
+        self._has_names = not self._has_names
+        for named in _FOR_NAMES:
+            if self._has_names:
+                self._sets.use(named)
+                came.sets[named] = None
+            else:
+                self._sets.release(named)
+                went.sets[named] = None
+        if not self._has_names:
+            self.world.lookups.clear()
 
     def _put(self, pod: Pod) -> None:
         # A pod without an object is not a peer of others.

@@ -10,6 +10,7 @@ from weave_npc.core.enforcement.compiler import LOST, STAGED
 from weave_npc.core.enforcement.rules import Chain, MidStream, Rule, goto, jump
 from weave_npc.core.enforcement.table import Element, Holds, Led, Pair, SetKind
 from weave_npc.core.facts import PodKey
+from weave_npc.core.names.lookups import Asker
 from weave_npc.core.policies.policy import Direction
 
 # Addresses of local pods: as destination, as source, and as source of packets to this node.
@@ -36,6 +37,8 @@ class Profile(NamedTuple):
     judges_own_node: bool
     # Directions in which staged policies watch new connections.
     staged: frozenset[Direction]
+    # None: its DNS answers are not read.
+    asker: Asker | None = None
 
 
 def pod_chains(profiles: dict[PodKey, Profile]) -> dict[str, Chain]:

@@ -10,12 +10,15 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 from weave_npc.core.cluster.membership import Move
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.rules import (
+    AskerSet,
     BlockSet,
+    LookupSet,
     NamedSet,
+    NameSet,
     NodeSet,
     PodSet,
     PortElement,
@@ -26,9 +29,12 @@ from weave_npc.core.enforcement.rules import (
 )
 from weave_npc.core.enforcement.table import Holds, SetContent, SetKind
 from weave_npc.core.facts import Node, Pod
+from weave_npc.core.names.lookups import Allowed
 from weave_npc.core.policies.policy import PodGroup
 
 _PodBased = PodSet | PortSet
+# nft takes comments of 128 characters. The end of a longer name still fits most wildcards.
+_NAME_CHARACTERS = 120
 
 
 class MemberSets:
@@ -39,6 +45,7 @@ class MemberSets:
         self._uses: Counter[NamedSet] = Counter()
         self._counts: dict[NamedSet, Counter[SetElement]] = {}
         self._by_group: defaultdict[PodGroup | None, dict[_PodBased, None]] = defaultdict(dict)
+        self._of_lookups: dict[NameSet | LookupSet, None] = {}
 
     def use(self, named: NamedSet) -> bool:
         """Keeps a set up to date until it is released as often. True: it is new."""
@@ -49,6 +56,8 @@ class MemberSets:
             self._by_group[named.group][named] = None
             if named.group is not None:
                 self._world.keep(named.group)
+        if isinstance(named, NameSet | LookupSet):
+            self._of_lookups[named] = None
         self._counts[named] = Counter(self._all_elements(named))
         return True
 
@@ -58,6 +67,8 @@ class MemberSets:
         if self._uses[named]:
             return False
         del self._uses[named], self._counts[named]
+        if isinstance(named, NameSet | LookupSet):
+            del self._of_lookups[named]
         if isinstance(named, PodSet | PortSet):
             del self._by_group[named.group][named]
             if not self._by_group[named.group]:
@@ -91,6 +102,21 @@ class MemberSets:
             old, new = (Counter(_node_elements(named, node)) for node in (before, after))
             yield from self._exchange(named, old, new)
 
+    def move_lookups(self) -> Iterator[tuple[NamedSet, SetElement, bool]]:
+        """Follows all changes of lookups, in the same form. Call it before each `use`."""
+        changes = self._world.lookups.take_changes()
+        for named in self._of_lookups if changes else ():
+            old, new = (Counter(_looked_up(named, each)) for each in zip(*changes, strict=True))
+            yield from self._exchange(named, old, new)
+
+    def move_askers(
+        self, before: Iterable[Prefix], after: Iterable[Prefix]
+    ) -> Iterator[tuple[NamedSet, SetElement, bool]]:
+        """Follows the pods whose answers are read, in the same form."""
+        for named in filter(self._uses.__contains__, map(AskerSet, Family)):
+            old, new = (Counter(_of_family(named, each)) for each in (before, after))
+            yield from self._exchange(named, old, new)
+
     def _exchange(
         self, named: NamedSet, old: Counter[SetElement], new: Counter[SetElement]
     ) -> Iterator[tuple[NamedSet, SetElement, bool]]:
@@ -117,6 +143,10 @@ class MemberSets:
             case NodeSet():
                 for node in self._world.nodes.values():
                     yield from _node_elements(named, node)
+            case NameSet() | LookupSet():
+                yield from _looked_up(named, self._world.lookups.allowed())
+            case AskerSet():
+                yield from _of_family(named, self._world.lookups.askers)
 
     def _pods(self, group: PodGroup | None) -> Iterable[Pod]:
         if group is None:
@@ -127,7 +157,9 @@ class MemberSets:
 def kind(named: NamedSet) -> SetKind:
     """How a set is declared."""
     match named:
-        case PodSet() | NodeSet():
+        case LookupSet():
+            return SetKind(Holds.LOOKUPS, named.family)
+        case PodSet() | NodeSet() | NameSet() | AskerSet():
             return SetKind(Holds.ADDRESSES, named.family)
         case PortSet():
             return SetKind(Holds.PORTS, named.family)
@@ -136,6 +168,24 @@ def kind(named: NamedSet) -> SetKind:
         case ServiceSet():
             # The kernel's sets of this kind have no addresses; the family says nothing.
             return SetKind(Holds.SERVICES, Family.IPV4)
+
+
+def _of_family(named: AskerSet, addresses: Iterable[Prefix]) -> Iterator[SetElement]:
+    return (each for each in addresses if each.family is named.family)
+
+
+def _looked_up(named: NameSet | LookupSet, found: Iterable[Allowed | None]) -> Iterator[SetElement]:
+    for each in found:
+        if each is None or each.lookup.address.family is not named.family:
+            continue
+        lookup, is_open = each
+        if isinstance(named, NameSet):
+            if is_open and named.names.matches(lookup.name):
+                yield lookup.address
+        elif len(lookup.name) > _NAME_CHARACTERS:
+            yield Allowed(lookup._replace(name=f"~{lookup.name[1 - _NAME_CHARACTERS :]}"), is_open)
+        else:
+            yield each
 
 
 def _node_elements(named: NodeSet, node: Node | None) -> Iterator[SetElement]:

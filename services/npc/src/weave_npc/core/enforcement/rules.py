@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.policy import Networks, PodGroup
+from weave_npc.core.names.lookups import Allowed
+from weave_npc.core.policies.policy import Names, Networks, PodGroup
 from weave_npc.core.selector import Selector
 
 # 60 bits: among a million names two are equal with a probability of one in two million.
@@ -80,7 +81,29 @@ class ServiceSet:
     services: frozenset[Service]
 
 
-NamedSet = PodSet | PortSet | BlockSet | NodeSet | ServiceSet
+@dataclass(frozen=True, slots=True)
+class NameSet:
+    """Addresses that are open for a list of domain names."""
+
+    names: Names
+    family: Family
+
+
+@dataclass(frozen=True, slots=True)
+class AskerSet:
+    """Addresses of the local pods whose DNS answers are read."""
+
+    family: Family
+
+
+@dataclass(frozen=True, slots=True)
+class LookupSet:
+    """The allowed lookups of addresses of one family. No rule uses it, but the next run of npc."""
+
+    family: Family
+
+
+NamedSet = PodSet | PortSet | BlockSet | NodeSet | ServiceSet | NameSet | AskerSet | LookupSet
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +115,7 @@ class PortElement:
     port: int
 
 
-SetElement = Prefix | PortElement | Service
+SetElement = Prefix | PortElement | Service | Allowed
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +123,7 @@ class AddressIn:
     """One end of the connection is in a set of addresses or blocks, or is not in it."""
 
     end: End
-    members: PodSet | BlockSet | NodeSet
+    members: PodSet | BlockSet | NodeSet | NameSet | AskerSet
     is_negated: bool = False
 
 
@@ -216,6 +239,12 @@ def set_name(named: NamedSet) -> str:
             return short_name(f"nodes{family}", _selector_text(selector))
         case ServiceSet(services):
             return short_name("services", " ".join(f"{p} {n}" for p, n in sorted(services)))
+        case NameSet(names, family):
+            return short_name(f"names{family}", str(names))
+        case AskerSet(family):
+            return f"asking{family}"
+        case LookupSet(family):
+            return f"lookups{family}"
 
 
 def rule_text(rule: Rule) -> str:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.enforcement.rules import Chain, PortElement, Service
+from weave_npc.core.names.lookups import Allowed
 
 
 class Holds(enum.Enum):
@@ -25,6 +26,7 @@ class Holds(enum.Enum):
     PAIRS = "pairs"
     # Addresses, each with the chain that decides for it.
     CHAINS = "chains"
+    LOOKUPS = "lookups"
 
 
 class SetKind(NamedTuple):
@@ -48,7 +50,7 @@ class Led(NamedTuple):
     chain: str
 
 
-Element = Prefix | PortElement | Service | Pair | Led
+Element = Prefix | PortElement | Service | Pair | Led | Allowed
 Elements = frozenset[Element]
 
 
@@ -59,6 +61,16 @@ class SetContent(NamedTuple):
     elements: Elements = frozenset()
 
 
+class Reading(NamedTuple):
+    """How the kernel hands DNS answers to npc. `answers_per_s` is the limit of each pod."""
+
+    resolvers: tuple[Prefix, ...]
+    queue: int
+    answers_per_s: int
+    # nftables has the statement `queue`.
+    has_own_queue: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Table:
     """The part of the table that depends on policies. In a change: only what may differ."""
@@ -66,6 +78,7 @@ class Table:
     counters: frozenset[str] = frozenset()
     sets: Mapping[str, SetContent] = field(default_factory=dict)
     chains: Mapping[str, Chain] = field(default_factory=dict)
+    reading: Reading | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +92,10 @@ class Change:
     new_chains: Mapping[str, Chain] = field(default_factory=dict)
     # Chains whose rules are replaced.
     other_rules: Mapping[str, Chain] = field(default_factory=dict)
-    # Sets whose blocks are replaced.
+    # The rules for DNS answers are written or removed.
+    new_reading: Reading | None = None
+    ends_reading: bool = False
+    # Sets whose blocks or lookups are replaced.
     other_blocks: Mapping[str, SetContent] = field(default_factory=dict)
     old_elements: Mapping[str, Elements] = field(default_factory=dict)
     old_chains: frozenset[str] = frozenset()
@@ -95,7 +111,7 @@ def diff(found: Table, desired: Table) -> Change:
     kept = found.sets.keys() & desired.sets.keys()
     if remade := {name for name in kept if found.sets[name].kind != desired.sets[name].kind}:
         raise ValueError(f"set {min(remade)} exists with another type")
-    blocks = {name for name in kept if desired.sets[name].kind.holds is Holds.BLOCKS}
+    blocks = {n for n in kept if desired.sets[n].kind.holds in (Holds.BLOCKS, Holds.LOOKUPS)}
     return Change(
         new_counters=desired.counters - found.counters,
         new_sets={n: each for n, each in desired.sets.items() if n not in found.sets},
@@ -106,6 +122,8 @@ def diff(found: Table, desired: Table) -> Change:
             for name, chain in desired.chains.items()
             if name in found.chains and found.chains[name] != chain
         },
+        new_reading=desired.reading if desired.reading != found.reading else None,
+        ends_reading=found.reading is not None and desired.reading is None,
         other_blocks={
             name: desired.sets[name] for name in blocks if desired.sets[name] != found.sets[name]
         },

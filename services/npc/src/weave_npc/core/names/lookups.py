@@ -12,6 +12,7 @@ loses its oldest lookup. At the limit of the node, the pod with the most lookups
 from __future__ import annotations
 
 import enum
+import itertools
 from collections import Counter, OrderedDict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -86,6 +87,8 @@ class Lookups:
         # Allowed addresses that a limit closed before their time.
         self.evicted: Counter[Limit] = Counter()
         self._askers: dict[Prefix, Asker] = {}
+        self._serials: dict[Prefix, int] = {}
+        self._numbers = itertools.count()
         self._books: dict[tuple[Prefix, bool], _Book] = {}
         # The newest comes last.
         self._at: dict[Prefix, dict[Lookup, _Book]] = {}
@@ -104,6 +107,10 @@ class Lookups:
     def askers(self) -> Mapping[Prefix, Asker]:
         """All pods whose answers are read, by each of their addresses."""
         return self._askers
+
+    def serial(self, first_address: Prefix) -> int:
+        """A number that changes if the answers of a pod were not read for a while."""
+        return self._serials[first_address]
 
     def names_of(self, pod: Prefix, address: Prefix) -> list[str]:
         """The names for which a pod got an address, the newest first. Expired ones are included."""
@@ -155,6 +162,7 @@ class Lookups:
     def put_asker(self, asker: Asker) -> None:
         """Adds a pod, or replaces its lists. Its earlier lookups count for the new lists."""
         self._askers |= dict.fromkeys(asker.addresses, asker)
+        self._serials.setdefault(asker.addresses[0], next(self._numbers))
         for lookup, until_s in self._lookups_of(asker.addresses[0]):
             if asker.may_reach(lookup.name) != self._at[lookup.address][lookup].is_allowed:
                 self._put(lookup, until_s, is_allowed=asker.may_reach(lookup.name))
@@ -163,31 +171,32 @@ class Lookups:
         """Forgets a pod. What it opened stays open until it expires."""
         for address in asker.addresses:
             self._askers.pop(address, None)
+            self._serials.pop(address, None)
         for lookup, until_s in self._lookups_of(asker.addresses[0]):
             is_allowed = self._at[lookup.address][lookup].is_allowed
             self._remove(lookup)
             if is_allowed:
                 self._put(lookup._replace(pod=NOBODY), until_s, is_allowed=True)
 
-    def learn(self, pod: Prefix, name: str, until_s: Mapping[Prefix, float]) -> None:
+    def learn(self, pod: Prefix, name: str, until_s: Mapping[Prefix, float]) -> int:
         """Takes the addresses of an answer, each with the time when it expires.
 
         `name` is in lower case and has no final dot. A pod that is not an asker learns nothing.
+        Returns how many lookups are new.
         """
-        if (asker := self._askers.get(pod)) is not None:
-            is_allowed = asker.may_reach(name)
-            for address, each_s in until_s.items():
-                self._put(Lookup(asker.addresses[0], name, address), each_s, is_allowed=is_allowed)
+        if (asker := self._askers.get(pod)) is None:
+            return 0
+        is_allowed, new = asker.may_reach(name), 0
+        for address, each_s in until_s.items():
+            lookup = Lookup(asker.addresses[0], name, address)
+            new += lookup not in self._at.get(address, ())
+            self._put(lookup, each_s, is_allowed=is_allowed)
+        return new
 
     def adopt(self, found: Iterable[Allowed], until_s: float) -> None:
         """Takes the lookups of an earlier run. The open ones expire at this time."""
         for lookup, is_open in found:
-            asker = self._askers.get(lookup.pod)
-            self._put(
-                lookup._replace(pod=asker.addresses[0] if asker else NOBODY),
-                until_s if is_open else _EXPIRED,
-                is_allowed=asker is None or asker.may_reach(lookup.name),
-            )
+            self._put(lookup, until_s if is_open else _EXPIRED, is_allowed=True)
 
     def expire(self, now_s: float) -> None:
         """Closes the addresses whose time is over."""

@@ -1,0 +1,180 @@
+"""Enforces domain names (docs/adr/0027). Import it only when a policy names a domain."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from contextlib import aclosing, suppress
+
+from weave_kubernetes.api import ApiClient
+from weave_model.errors import NotReady
+from weave_npc.answer_listener import AnswerListener
+from weave_npc.config import Config
+from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.core.enforcement.table import Reading
+from weave_npc.core.names.lookups import Limit, Limits
+from weave_npc.core.names.reader import Reader
+from weave_npc.cutter import Cutter
+from weave_npc.events import EventWriter, Notice
+from weave_npc.kernel import answer_rules
+from weave_npc.kernel.answer_queue import AnswerQueue
+from weave_npc.name_servers import NameServers
+from weave_npc.objects import PolicyObject
+from weave_npc.policies import Policies
+from weave_npc.writer import Writer
+from weave_runtime.cancelling import in_thread
+
+REASON = "WeaveDomainNames"
+# The kernel does not have the TTLs of an earlier run.
+ADOPTED_S = 300.0
+_TICK_S = 1.0
+_SWEEP_S = 30.0
+# How often the Services of resolvers are read, and how often while something is wrong.
+_LOOK_S, _RETRY_S = 30.0, 5.0
+
+log = logging.getLogger(__name__)
+
+
+class DomainNames:
+    """Belongs to one event loop. Call `start` and then `run`, whenever it is not active."""
+
+    def __init__(
+        self,
+        config: Config,
+        api: ApiClient,
+        enforcement: Enforcement,
+        policies: Policies,
+        writer: Writer,
+        cutter: Cutter,
+        events: EventWriter,
+    ) -> None:
+        self._config = config
+        self._enforcement = enforcement
+        self._policies = policies
+        self._writer = writer
+        self._cutter = cutter
+        self._events = events
+        self._loop = asyncio.get_running_loop()
+        self.lookups = enforcement.world.lookups
+        self.lookups.limits = Limits(
+            config.names_per_pod, config.name_addresses_per_pod, config.name_addresses_per_node
+        )
+        self.reader = Reader(
+            self.lookups,
+            enforcement.world.is_inside,
+            cluster_domain=config.cluster_domain,
+            grace_s=config.name_grace.total_seconds(),
+            answers_per_s=config.name_answers_per_second,
+        )
+        self.servers = NameServers(api, config.name_servers)
+        self.listener: AnswerListener | None = None
+        self.is_active = False
+        self._has_own_queue = False
+        self._failure = ""
+        self._told: set[tuple[PolicyObject, str]] = set()
+        self._over_rate = 0
+
+    @property
+    def problems(self) -> list[str]:
+        """Why answers are not read on this node, or not all."""
+        return [self._failure] if self._failure else self.servers.problems
+
+    @property
+    def over_limits(self) -> Counter[Limit]:
+        """Addresses that were closed early, and answers that passed unread."""
+        return self.lookups.evicted + Counter({Limit.ANSWERS: self.reader.unread + self._over_rate})
+
+    async def start(self) -> None:
+        """Takes over the lookups of an earlier run, and opens the queue. Call it before the writer
+        takes the first policy with a name."""
+        self.is_active = True
+        try:
+            found = await self._writer.look(lambda table: table.lookups())
+        except OSError as error:
+            log.warning("addresses of domain names are closed until the next lookup: %s", error)
+        else:
+            self.lookups.adopt(found, self._loop.time() + ADOPTED_S)
+        await self._look()
+
+    async def run(self) -> None:
+        """Returns when no policy names a domain any more, and the kernel has no rule for it."""
+        async with asyncio.TaskGroup() as tasks:
+            running = [tasks.create_task(each()) for each in (self._follow, self._sweep)]
+            listening = None
+            while self._enforcement.world.naming or not await self._has_ended():
+                if self.listener is not None and listening is None:
+                    listening = tasks.create_task(self.listener.run())
+                self._tick()
+                await asyncio.sleep(_TICK_S)
+            for task in (*running, listening):
+                if task is not None:
+                    task.cancel()
+            self._enforcement.put_reading(None)
+            self.listener, self.is_active, self._over_rate = None, False, 0
+
+    async def _has_ended(self) -> bool:
+        await self._writer.settled()
+        return not self._enforcement.world.naming
+
+    def _tick(self) -> None:
+        self.lookups.expire(self._loop.time())
+        self.reader.forget_gone_pods()
+        if self.lookups.has_changes:
+            self._writer.request()
+        due = {(about, text) for about in self._policies.naming.values() for text in self.problems}
+        for about, text in due - self._told:
+            message = f"on node {self._config.kube_node}: {text}"
+            self._events.tell(Notice(about, REASON, message, occasion=text))
+        self._told = due
+
+    async def _follow(self) -> None:
+        next_s = self._loop.time()
+        while True:
+            await asyncio.sleep(_RETRY_S)
+            if self.problems or self._loop.time() >= next_s:
+                next_s = self._loop.time() + _LOOK_S
+                await self._look()
+            with suppress(OSError):
+                counters = await self._writer.look(lambda table: table.counters())
+                self._over_rate = counters.get(answer_rules.COUNTER, 0)
+
+    async def _look(self) -> None:
+        before, config = self.problems, self._config
+        await self.servers.look()
+        if self.listener is None:
+            try:
+                self._has_own_queue = await in_thread(answer_rules.has_own_queue)
+                queue = AnswerQueue(config.name_queue)
+            except OSError as error:
+                self._failure = f"domain names open no new address: {error}"
+            else:
+                self._failure = ""
+                self.listener = AnswerListener(
+                    queue, self.reader, self.lookups, self._writer.settled
+                )
+        if self.listener is not None:
+            resolvers = self.listener.resolvers = self.servers.addresses
+            rate = config.name_answers_per_second
+            reading = Reading(resolvers, config.name_queue, rate, self._has_own_queue)
+            self._enforcement.put_reading(reading)
+            self._writer.request()
+        for text in set(self.problems).difference(before):
+            log.warning("%s", text)
+
+    async def _sweep(self) -> None:
+        """Forgets expired lookups that no connection needs."""
+        while True:
+            await asyncio.sleep(_SWEEP_S)
+            if not (expired := self.lookups.expired()):
+                continue
+            # Afterwards no new connection can begin.
+            await self._writer.settled()
+            pods = set(self.lookups.askers)
+            try:
+                async with aclosing(self._cutter.involving(pods)) as parts:
+                    in_use = {each.flow.destination async for part in parts for each in part}
+            except (OSError, NotReady) as error:
+                log.warning("expired domain names are kept: %s", error)
+            else:
+                self.lookups.sweep(expired, in_use)

@@ -1,0 +1,206 @@
+"""The chains that hand DNS answers to npc. They exist while a policy names a domain.
+
+They come after source NAT, so an answer has the address that the pod asked. An answer is queued if
+it comes from a trusted resolver, as the reply of a connection or from an untracked cache on this
+node. In all these cases it passes unread:
+
+- No program listens, or the queue is full.
+- The lease has ended. Only a datagram of npc renews it, so DNS outlives an npc that hangs. A
+  transaction for each renewal would make other programs read the ruleset again.
+- The pod gets too many answers. But npc must see the SYN of each TCP connection, or it could take
+  the bytes for those of an earlier one. So a SYN above the limit is dropped, and comes again later.
+
+The kernel drops all queued packets when any hook goes, as with each pod. Then npc sends the answer
+again from the node's address, and a rule gives it the resolver's. These datagrams and the renewals
+are known by their priority, which an unprivileged socket cannot set and which no pod's link keeps.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+
+from weave_model.prefix import Family, Prefix
+from weave_netlink import wire
+from weave_netlink.nftables import (
+    Code,
+    Messages,
+    SetFlag,
+    Type,
+    big,
+    decide,
+    element,
+    expression,
+    nest,
+)
+from weave_netlink.transactions import TransactionSocket
+from weave_netlink.wire import Request
+from weave_npc.core.enforcement.rules import AddressIn, AskerSet, End
+from weave_npc.core.enforcement.table import Reading
+from weave_npc.core.names.reader import BURST_S
+from weave_npc.kernel import expressions, features
+from weave_npc.kernel.base import ADDRESS, BaseChain
+
+LEASE_S = 2
+# The priority of a renewal. The next ones stand for the resolvers, in their order.
+RENEWAL = 0x6784_0000
+# Counts the packets above the limit of their pod.
+COUNTER = "too-many-answers"
+_HOOK, _FROM_NPC, _RESOLVERS = "answers", "answers-of-npc", "answers-resolvers"
+_REPLIES, _HOLD = "answers-replies", "answers-hold"
+CHAINS = frozenset({_HOOK, _FROM_NPC, _RESOLVERS, _REPLIES, _HOLD})
+_LEASE, _RATES, _SYN_RATES = "answers-lease", "answer-rates", "answer-syn-rates"
+SETS = frozenset({_LEASE, *(f"{name}{f}" for name in (_RATES, _SYN_RATES) for f in Family)})
+
+# Postrouting, after source NAT (100) and SELinux (225).
+_PLACE = 4, 250
+_DNS = struct.pack(">H", 53)
+_TCP, _UDP = 6, 17
+_RATE_ELEMENTS, _RATE_S = 65535, 10
+_ACCEPT, _DROP = decide(Code.ACCEPT), decide(Code.DROP)
+_TOO_MANY = "the pod opens too many TCP connections to its resolver"
+# linux/netfilter/nf_tables.h
+_NETWORK, _TRANSPORT = 1, 2
+_META_PRIORITY, _CT_STATE, _CT_DIRECTION = 2, 0, 1
+_EQUAL, _NOT_EQUAL = 0, 1
+_UNTRACKED, _REPLY, _SYN, _UPDATE, _BYPASS = 64, b"\x01", b"\x02", 1, 1
+_SOURCE_OFFSET = {Family.IPV4: 12, Family.IPV6: 8}
+
+
+def has_own_queue() -> bool:
+    """Whether nftables has the statement `queue`. Otherwise it takes the target of iptables.
+
+    Raises OSError if it has neither.
+    """
+    socket = TransactionSocket()
+    try:
+        for is_own in (True, False):
+            if not features.lacking(socket, {"queue": features.rule(_queue(0, is_own=is_own))}):
+                return is_own
+    finally:
+        socket.close()
+    raise OSError("the kernel has neither CONFIG_NFT_QUEUE nor CONFIG_NETFILTER_XT_TARGET_NFQUEUE")
+
+
+def chains(reading: Reading) -> dict[str, BaseChain]:
+    """All of them, by name."""
+    port = expressions.payload(_TRANSPORT, 0, 2)
+    is_leased = port + _is(_DNS) + port + expressions.is_known(_LEASE)
+    has_priority = expressions.meta(_META_PRIORITY) + expressions.compare(_NOT_EQUAL, bytes(4))
+    is_untracked = expressions.tracking(_CT_STATE) + expressions.has_bits(_word(_UNTRACKED))
+    hook = (
+        is_leased + decide(Code.GOTO, _RESOLVERS),
+        has_priority + decide(Code.GOTO, _FROM_NPC),
+    )
+    replies = (
+        expressions.tracking(_CT_DIRECTION) + _is(_REPLY) + decide(Code.GOTO, _HOLD),
+        is_untracked + expressions.is_local() + decide(Code.GOTO, _HOLD),
+    )
+    return {
+        _HOOK: BaseChain(hook, _PLACE),
+        _FROM_NPC: BaseChain(tuple(_from_npc(reading))),
+        _RESOLVERS: BaseChain(tuple(map(_from_resolver, reading.resolvers))),
+        _REPLIES: BaseChain(replies),
+        _HOLD: BaseChain(tuple(_hold(reading)), purpose=_TOO_MANY),
+    }
+
+
+def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Iterator[Request]:
+    """Creates or corrects all parts, and begins a lease. `sets` are those that the table has."""
+    flags = SetFlag.DYNAMIC | SetFlag.TIMEOUT
+    yield messages.counter(COUNTER)
+    if _LEASE not in sets:
+        yield messages.set(_LEASE, [Type.PORT], flags, size=_RATE_ELEMENTS, timeout_s=LEASE_S)
+        yield from messages.add_elements(_LEASE, [element(_DNS)])
+    for family in Family:
+        for name in {f"{_RATES}{family}", f"{_SYN_RATES}{family}"} - sets:
+            key = [ADDRESS[family]]
+            yield messages.set(name, key, flags, size=_RATE_ELEMENTS, timeout_s=_RATE_S)
+    wanted = chains(reading)
+    yield from (messages.chain(name, chain.hook) for name, chain in wanted.items())
+    for name, chain in wanted.items():
+        yield messages.flush_chain(name)
+        yield from (messages.rule(name, *rule) for rule in chain.commented())
+
+
+def removal(messages: Messages) -> Iterator[Request]:
+    """Removes all parts."""
+    yield from map(messages.flush_chain, CHAINS)
+    yield from map(messages.delete_chain, CHAINS)
+    yield from map(messages.delete_set, SETS)
+    yield messages.delete_counter(COUNTER)
+
+
+def _from_resolver(resolver: Prefix) -> bytes:
+    family = resolver.family
+    source = expressions.is_family(family) + expressions.address(End.SOURCE, family, 0)
+    to_asker = expressions.condition_expressions(AddressIn(End.DESTINATION, AskerSet(family)))
+    return source + _is(resolver.to_bytes()) + to_asker + decide(Code.GOTO, _REPLIES)
+
+
+def _hold(reading: Reading) -> Iterator[bytes]:
+    # Most lookups of a pod try its search domains first, and get no record.
+    is_empty = expressions.payload(_TRANSPORT, 14, 2) + _is(bytes(2))
+    yield expressions.is_protocol(_UDP) + is_empty + _ACCEPT
+    queue = _queue(reading.queue, is_own=reading.has_own_queue)
+    flags = expressions.payload(_TRANSPORT, 13, 1)
+    is_syn = expressions.is_protocol(_TCP) + flags + expressions.has_bits(_SYN)
+    for first, name, verdict in ((is_syn, _SYN_RATES, _DROP), (b"", _RATES, _ACCEPT)):
+        for family in Family:
+            is_over = _is_over(f"{name}{family}", family, reading.answers_per_s)
+            yield first + is_over + expressions.count(COUNTER) + verdict
+        yield first + queue
+
+
+def _from_npc(reading: Reading) -> Iterator[bytes]:
+    def is_marked(priority: int) -> bytes:
+        return expressions.meta(_META_PRIORITY) + _is(_word(priority)) + expressions.is_local()
+
+    yield is_marked(RENEWAL) + _load(_DNS) + _update(_LEASE)
+    for priority, resolver in enumerate(reading.resolvers, RENEWAL + 1):
+        family = resolver.family
+        is_ours = is_marked(priority) + expressions.is_family(family)
+        # Only IPv4 has a checksum of its header. That of UDP covers the addresses in both.
+        header_sum = 10 if family is Family.IPV4 else 0
+        source = _store(_NETWORK, _SOURCE_OFFSET[family], resolver.to_bytes(), header_sum)
+        yield is_ours + expressions.is_protocol(_UDP) + source + _store(_TRANSPORT, 0, _DNS, 0)
+
+
+def _queue(number: int, *, is_own: bool) -> bytes:
+    if is_own:
+        parts = (wire.u16_big_endian(*each) for each in ((1, number), (2, 1), (3, _BYPASS)))
+        return expression("queue", *parts)
+    # struct xt_NFQ_info_v3
+    info = struct.pack("=HHH2x", number, 1, _BYPASS)
+    return expression("target", wire.text(1, "NFQUEUE"), big(2, 3), wire.attribute(3, info))
+
+
+def _is_over(name: str, family: Family, per_s: int) -> bytes:
+    pod = expressions.is_family(family) + expressions.address(End.DESTINATION, family, 0)
+    rate, second = per_s.to_bytes(8, "big"), (1).to_bytes(8, "big")
+    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, BURST_S * per_s), big(4, 0)
+    return pod + _update(name, nest(7, wire.text(1, "limit"), nest(2, *parts, big(5, 1))))
+
+
+def _update(name: str, *inner: bytes) -> bytes:
+    parts = big(4, 1), big(3, _UPDATE), wire.text(1, name), wire.attribute(6, bytes(8))
+    return expression("dynset", *parts, *inner, big(9, 0))
+
+
+def _store(base: int, offset: int, value: bytes, header_sum: int) -> bytes:
+    """Overwrites a part of the packet, and corrects the checksum of UDP."""
+    place = big(5, 1), big(2, base), big(3, offset), big(4, len(value))
+    sums = big(6, bool(header_sum)), big(7, header_sum), big(8, 1)
+    return _load(value) + expression("payload", *place, *sums)
+
+
+def _load(value: bytes) -> bytes:
+    return expression("immediate", big(1, 1), nest(2, wire.attribute(1, value)))
+
+
+def _is(value: bytes) -> bytes:
+    return expressions.compare(_EQUAL, value)
+
+
+def _word(value: int) -> bytes:
+    return struct.pack("=I", value)
