@@ -467,6 +467,9 @@ spec:
             - {name: WEAVE_UNKNOWN_PODS, value: retry}
             - {name: WEAVE_POD_SOURCE, value: api}
             - {name: WEAVE_STRICT_NODE_EGRESS, value: "false"}
+            - {name: WEAVE_NAME_SERVERS, value: "kube-system/kube-dns,169.254.20.10"}
+            - {name: WEAVE_CLUSTER_DOMAIN, value: "cluster.local"}
+            - {name: WEAVE_NAME_GRACE, value: "60s"}
             - {name: WEAVE_STAGING, value: "false"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}

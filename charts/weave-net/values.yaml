@@ -82,6 +82,12 @@ networkPolicy:
   staging: false
   # Egress policies also judge the connections of a pod to its own node.
   strictNodeEgress: false
+  # The resolvers whose answers open the `domainNames` of policies: addresses, and Services as `namespace/name`.
+  nameServers: [kube-system/kube-dns, 169.254.20.10]
+  # How long the address of a domain name stays open after its TTL.
+  nameGrace: 60s
+  # Only names below this domain open addresses of pods and nodes.
+  clusterDomain: cluster.local
 
 store:
   # Where the services keep their state: sqlite (one file for each service on the node) or redis.

@@ -11,6 +11,7 @@ NO_MASQ_LOCAL: "noMasqLocal"
 OTEL_EXPORTER_OTLP_ENDPOINT: "otlpEndpoint"
 WEAVE_BASE_PORT: "port"
 WEAVE_CHAIN: "cni.hostPort and cni.bandwidth"
+WEAVE_CLUSTER_DOMAIN: "networkPolicy.clusterDomain"
 WEAVE_CLUSTER_ID: "mesh.clusterId"
 WEAVE_COORDINATION: ""
 WEAVE_DIRECT: "direct"
@@ -33,6 +34,8 @@ WEAVE_METRICS_OF: "metrics.enabled"
 WEAVE_MIGRATION_FROM: "migration.from"
 WEAVE_MTU: "mtu"
 WEAVE_MULTICAST: "multicast.enabled"
+WEAVE_NAME_GRACE: "networkPolicy.nameGrace"
+WEAVE_NAME_SERVERS: "networkPolicy.nameServers"
 WEAVE_NICKNAME: ""
 WEAVE_NON_MASQUERADE_CIDRS: "nonMasqueradeCidrs"
 WEAVE_OTLP_SIGNALS: "otlpSignals"
@@ -67,6 +70,11 @@ WEAVE_UNKNOWN_PODS: "networkPolicy.unknownPods"
 
 {{- define "weave-net.options.npc" }}
             - {name: WEAVE_STRICT_NODE_EGRESS, value: {{ .Values.networkPolicy.strictNodeEgress | quote }}}
+            {{- with .Values.networkPolicy.nameServers }}
+            - {name: WEAVE_NAME_SERVERS, value: {{ join "," . | quote }}}
+            {{- end }}
+            - {name: WEAVE_CLUSTER_DOMAIN, value: {{ .Values.networkPolicy.clusterDomain | quote }}}
+            - {name: WEAVE_NAME_GRACE, value: {{ .Values.networkPolicy.nameGrace | quote }}}
 {{- end }}
 
 {{- define "weave-net.options.remote" }}
