@@ -187,9 +187,7 @@ class Messages:
         kind = 0
         for field in key:
             kind = kind << 6 | field
-        # Only the fields of a concatenation are padded. nft aborts at a longer port.
-        width = 2 if list(key) == [Type.PORT] else sum(_WIDTH[field] for field in key)
-        parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, width)]
+        parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, sum(map(_WIDTH.get, key)))]  # type: ignore[arg-type]
         if flags & SetFlag.MAP:
             parts += [big(6, _VERDICT_TYPE), big(7, 16)]
         if size:

@@ -61,7 +61,7 @@ _ACCEPT, _DROP = decide(Code.ACCEPT), decide(Code.DROP)
 _TOO_MANY = "the pod opens too many TCP connections to its resolver"
 # linux/netfilter/nf_tables.h
 _NETWORK, _TRANSPORT = 1, 2
-_META_PRIORITY, _CT_STATE, _CT_DIRECTION = 2, 0, 1
+_META_PRIORITY, _META_MARK, _CT_STATE, _CT_DIRECTION = 2, 3, 0, 1
 _EQUAL, _NOT_EQUAL = 0, 1
 _UNTRACKED, _REPLY, _SYN, _UPDATE, _BYPASS = 64, b"\x01", b"\x02", 1, 1
 _SOURCE_OFFSET = {Family.IPV4: 12, Family.IPV6: 8}
@@ -84,8 +84,8 @@ def has_own_queue() -> bool:
 
 def chains(reading: Reading) -> dict[str, BaseChain]:
     """All of them, by name."""
-    port = expressions.payload(_TRANSPORT, 0, 2)
-    is_leased = port + _is(_DNS) + port + expressions.is_known(_LEASE)
+    is_dns = expressions.payload(_TRANSPORT, 0, 2) + _is(_DNS)
+    is_leased = is_dns + _lease_key() + expressions.is_known(_LEASE)
     has_priority = expressions.meta(_META_PRIORITY) + expressions.compare(_NOT_EQUAL, bytes(4))
     is_untracked = expressions.tracking(_CT_STATE) + expressions.has_bits(_word(_UNTRACKED))
     hook = (
@@ -110,8 +110,8 @@ def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Itera
     flags = SetFlag.DYNAMIC | SetFlag.TIMEOUT
     yield messages.counter(COUNTER)
     if _LEASE not in sets:
-        yield messages.set(_LEASE, [Type.PORT], flags, size=_RATE_ELEMENTS, timeout_s=LEASE_S)
-        yield from messages.add_elements(_LEASE, [element(_DNS)])
+        yield messages.set(_LEASE, [Type.MARK], flags, size=_RATE_ELEMENTS, timeout_s=LEASE_S)
+        yield from messages.add_elements(_LEASE, [element(bytes(4))])
     for family in Family:
         for name in {f"{_RATES}{family}", f"{_SYN_RATES}{family}"} - sets:
             key = [ADDRESS[family]]
@@ -156,7 +156,7 @@ def _from_npc(reading: Reading) -> Iterator[bytes]:
     def is_marked(priority: int) -> bytes:
         return expressions.meta(_META_PRIORITY) + _is(_word(priority)) + expressions.is_local()
 
-    yield is_marked(RENEWAL) + _load(_DNS) + _update(_LEASE)
+    yield is_marked(RENEWAL) + _lease_key() + _update(_LEASE)
     for priority, resolver in enumerate(reading.resolvers, RENEWAL + 1):
         family = resolver.family
         is_ours = is_marked(priority) + expressions.is_family(family)
@@ -164,6 +164,11 @@ def _from_npc(reading: Reading) -> Iterator[bytes]:
         header_sum = 10 if family is Family.IPV4 else 0
         source = _store(_NETWORK, _SOURCE_OFFSET[family], resolver.to_bytes(), header_sum)
         yield is_ours + expressions.is_protocol(_UDP) + source + _store(_TRANSPORT, 0, _DNS, 0)
+
+
+def _lease_key() -> bytes:
+    """Loads 0. nft lists a constant in a form that it cannot read again."""
+    return expressions.meta(_META_MARK) + expressions.masked(bytes(4))
 
 
 def _queue(number: int, *, is_own: bool) -> bytes:

@@ -87,7 +87,7 @@ def condition_expressions(condition: Condition) -> bytes:
         case ToThisNode():
             return is_local(_FIB_DESTINATION)
         case MidStream():
-            flags = payload(_TRANSPORT, 13, 1) + _masked(bytes([_SYN]))
+            flags = payload(_TRANSPORT, 13, 1) + masked(bytes([_SYN]))
             is_new = tracking(_CT_STATE) + has_bits(struct.pack("=I", _NEW))
             return is_new + is_protocol(PROTOCOLS[Protocol.TCP]) + flags + compare(_EQUAL, b"\0")
 
@@ -254,10 +254,11 @@ def tracking(key: int) -> bytes:
 @functools.cache
 def has_bits(mask: bytes) -> bytes:
     """The loaded value has one of these bits."""
-    return _masked(mask) + compare(_NOT_EQUAL, bytes(len(mask)))
+    return masked(mask) + compare(_NOT_EQUAL, bytes(len(mask)))
 
 
-def _masked(mask: bytes) -> bytes:
+def masked(mask: bytes) -> bytes:
+    """Keeps only these bits of the loaded value."""
     return expression(
         "bitwise",
         big(1, 1),
