@@ -168,6 +168,9 @@ spec:
             - {name: CONN_LIMIT, value: {{ .Values.mesh.connLimit | int64 | quote }}}
             - {name: WEAVE_CLUSTER_ID, value: {{ .Values.mesh.clusterId | quote }}}
             {{- include "weave-net.options.gossip" . }}
+            {{- with include "weave-net.egress" . }}
+            - {name: WEAVE_EGRESS, value: {{ quote . }}}
+            {{- end }}
             {{- with .Values.trustedSubnets }}
             - {name: WEAVE_KUBE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
             {{- end }}

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.k8s.rendering import Refused, containers, environment, render
-from weave_router.core.egress import check_entries, parse_entry
+from weave_model.egress import check_entries, parse_entry
 
 PAYMENTS = {"namespace": "payments", "addresses": ["192.0.2.10"]}
 
@@ -24,6 +24,12 @@ def test_router_gets_the_entries_in_their_order():
         "payments/web-*=192.0.2.11+2001:db8::11@198.51.100.0/24+2001:db8:1::/48",
         "payments/*=192.0.2.10",
     ]
+
+
+def test_gossip_knows_the_addresses_too():
+    gossip = containers({"egress": [PAYMENTS]})["gossip"]
+
+    assert environment(gossip)["WEAVE_EGRESS"] == "payments/*=192.0.2.10"
 
 
 def test_router_gets_no_variable_without_the_value():

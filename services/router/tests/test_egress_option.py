@@ -3,8 +3,8 @@
 import pytest
 
 from weave_model.attachment import Workload
+from weave_model.egress import check_ranges, parse_entry
 from weave_model.prefix import Prefix
-from weave_router.core.egress import check_ranges, parse_entry
 from weave_router.core.settings import Settings
 
 

@@ -24,6 +24,8 @@ _IFA_BROADCAST = 4
 _IFA_FLAGS = 8
 _IFA_TARGET_NETNSID = 10
 _IFA_F_NODAD = 0x02
+_IFA_F_DEPRECATED = 0x20
+_IFA_F_TENTATIVE = 0x40
 _IFA_F_NOPREFIXROUTE = 0x200
 
 SCOPE_GLOBAL = 0
@@ -41,6 +43,10 @@ class FoundAddress:
     address: Prefix
     length: int
     scope: int
+    # Duplicate detection has not ended, or has failed.
+    is_tentative: bool = False
+    # The kernel avoids it as a source.
+    is_deprecated: bool = False
 
 
 def add(
@@ -88,13 +94,21 @@ def dump(nsid: int | None = None) -> Request:
 
 def decode(message: Message) -> FoundAddress | None:
     """The contents of an address message. None for other families."""
-    family_number, length, _, scope, index = _IFADDR.unpack_from(message.payload)
+    family_number, length, flags, scope, index = _IFADDR.unpack_from(message.payload)
     family = FAMILY.get(family_number)
     attributes = wire.parse_attributes(message.payload, _IFADDR.size)
     raw = attributes.get(_IFA_LOCAL, attributes.get(_IFA_ADDRESS))
     if family is None or raw is None:
         return None
-    return FoundAddress(index, Prefix.from_bytes(raw, family.bits), length, scope)
+    return FoundAddress(
+        index,
+        Prefix.from_bytes(raw, family.bits),
+        length,
+        scope,
+        is_tentative=bool(flags & _IFA_F_TENTATIVE),
+        # IPv4 has the flag, too, but ignores it.
+        is_deprecated=family is Family.IPV6 and bool(flags & _IFA_F_DEPRECATED),
+    )
 
 
 def _payload(index: int, prefix: Prefix, length: int, scope: int) -> bytes:

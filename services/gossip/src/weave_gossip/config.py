@@ -9,6 +9,7 @@ from pathlib import Path
 
 from weave_gossip.core.options import DEFAULT_CONN_LIMIT, MeshOptions
 from weave_gossip.underlay import show_addresses
+from weave_model.egress import Entry, parse_entry
 from weave_model.footprint import FOOTPRINT
 from weave_model.options import option, parse_count, parse_int
 from weave_model.peer import PeerName, parse_unicast_name
@@ -152,6 +153,13 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
         parse=_parse_address_bytes,
         show=lambda value: value if isinstance(value, str) else show_addresses(value),
         help="address for packets from peers, repeatable; default: from the route to a peer",
+    )
+    egress: tuple[Entry, ...] = option(
+        (),
+        parse=parse_entry,
+        chart="egress",
+        harmless=True,
+        help="as for the router; its addresses do not become underlay addresses",
     )
     ipalloc_range: tuple[Prefix, ...] = option(
         (),

@@ -5,10 +5,12 @@ from __future__ import annotations
 import ipaddress
 import logging
 import socket
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
-from weave_model.prefix import address_text
+from weave_model.prefix import Prefix, address_text
 from weave_model.target import Target
+from weave_netlink import addresses as device_addresses
+from weave_netlink.socket import NetlinkSocket
 
 log = logging.getLogger(__name__)
 
@@ -25,8 +27,13 @@ class Underlay:
     """
 
     def __init__(
-        self, configured: Callable[[], Sequence[bytes]], targets: Iterable[Target]
+        self,
+        configured: Callable[[], Sequence[bytes]],
+        targets: Iterable[Target],
+        avoided: Collection[bytes] = (),
     ) -> None:
+        """`avoided`: addresses that may move to another node."""
+        self._avoided = avoided
         self._configured = configured
         self._destinations = [target.host for target in targets if target.is_address]
         self._was_told = False
@@ -37,7 +44,7 @@ class Underlay:
         if not found and not self._was_told:
             log.warning("no address found that peers can reach: set --underlay-address")
         self._was_told = not found
-        return found
+        return tuple(_instead(a, self._avoided) if a in self._avoided else a for a in found)
 
 
 def show_addresses(addresses: Iterable[bytes]) -> str:
@@ -63,6 +70,23 @@ def find_underlay_addresses(targets: Iterable[str]) -> list[bytes]:
                 found.append(source)
                 break
     return found
+
+
+def _instead(address: bytes, avoided: Collection[bytes]) -> bytes:
+    """The most similar other address of the same device. Without one, the address stays."""
+    with NetlinkSocket() as kernel:
+        listed = filter(None, map(device_addresses.decode, kernel.dump(device_addresses.dump())))
+        found = [each for each in listed if each.scope == device_addresses.SCOPE_GLOBAL]
+    unwanted = Prefix.from_bytes(address, len(address) * 8)
+    devices = {each.index for each in found if each.address == unwanted}
+    others = [
+        each.address
+        for each in found
+        if each.index in devices
+        and each.address.family is unwanted.family
+        and each.address.to_bytes() not in avoided
+    ]
+    return min(others, key=lambda a: a.address ^ unwanted.address, default=unwanted).to_bytes()
 
 
 def _source_towards(family: socket.AddressFamily, destination: str) -> bytes | None:

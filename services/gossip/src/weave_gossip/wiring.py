@@ -128,7 +128,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         seen = SeenDocuments(store, loaded.name)
         stack.push_async_callback(seen.flush)
         underlay = Underlay(
-            cluster.underlay_addresses if cluster else lambda: config.underlay_address, targets
+            cluster.underlay_addresses if cluster else lambda: config.underlay_address,
+            targets,
+            avoided={address.to_bytes() for entry in config.egress for address in entry.addresses},
         )
         facts = make_facts(config, settings, underlay.find(), widened(loaded, config.ipalloc_range))
         cluster_uid = cluster.uid if cluster else str

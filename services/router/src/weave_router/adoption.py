@@ -47,7 +47,7 @@ class Adoption:
             node.attachments.adopt(replace(confirmed(record, found), identity=identity))
         known = {*naming.PROBE_LINKS, *(record.link for record in records)}
         self._adopt_from_kernel([pod for pod in pods if pod.link.name not in known], found)
-        node.data_path.adopt(found)
+        node.data_path.adopt(found.without_egress())
         self._facts, self._fdb = facts, found.fdb
         if facts.name is not None:
             node.own.learn_name(facts.name, facts.underlay)

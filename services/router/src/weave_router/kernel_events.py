@@ -37,6 +37,8 @@ class KernelEvents:
         fast_path: FastPathKeeper,
         locks: NamedLocks,
     ) -> None:
+        # Called when an address, a device or a route of the host has changed.
+        self.on_uplinks: Callable[[], None] = lambda: None
         self._node = node
         self._kernel = kernel
         self._reconciler = reconciler
@@ -93,6 +95,8 @@ class KernelEvents:
 
     def _on_event(self, concern: Concern) -> None:
         self._host.look_again(concern)
+        if Concern.UPLINKS in concern:
+            self.on_uplinks()
         # Chains of other programs are a part of the state.
         if concern & (Concern.QUEUES | Concern.STATE):
             self._fast_path.refresh()

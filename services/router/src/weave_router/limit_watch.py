@@ -58,6 +58,8 @@ class LimitWatch:
         senders, links = await run_in(self._thread, lambda: (self._senders(), self._links()))
         for address, text in senders.items():
             self._report.of_address(address, text)
+        for guest in await run_in(self._thread, self._guests) if self._node.settings.egress else ():
+            self._report.of_address(guest, _NEXT_HOPS)
         for link in links:
             self._report.of_link(link, _NEXT_HOPS)
 
@@ -69,6 +71,9 @@ class LimitWatch:
         return [
             key.rstrip(b"\0").decode(errors="replace") for key in self._kernel.noted(limits.LIMITED)
         ]
+
+    def _guests(self) -> list[Prefix]:
+        return [_host(each) for each in self._noted(limits.GUESTS)]
 
     def _senders(self) -> dict[Prefix, str]:
         before, now = self._before, self._read()

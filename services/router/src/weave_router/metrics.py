@@ -90,6 +90,7 @@ class RouterCollector(Collector):
             router.multicast.refused,
         )
         yield from self._fast_path()
+        yield from self._egress()
         for name, text, value in (
             (
                 "weave_router_ended_connections",
@@ -147,6 +148,22 @@ class RouterCollector(Collector):
         for way in ("sent", "received", "local"):
             packets.add_metric([way], getattr(counters, way))
         yield packets
+
+    def _egress(self) -> Iterator[Family]:
+        egress, entries = self._router.egress, self._router.node.settings.egress
+        if egress and entries:
+            family = GaugeMetricFamily(
+                "weave_router_egress_without_gateway",
+                "Pods of this node that cannot leave the cluster for lack of an egress gateway.",
+                labels=["selector", "family"],
+            )
+            counts: dict[tuple[str, str], int] = {}
+            for (number, version), pods in egress.report.stranded():
+                labels = entries[number].selector, f"ipv{version}"
+                counts[labels] = max(pods, counts.get(labels, 0))
+            for labels, pods in counts.items():
+                family.add_metric(labels, pods)
+            yield family
 
     def _unencrypted(self, paths: Mapping[PeerName, PeerPath]) -> Family:
         """Only peers with a fault have a series, so a healthy cluster of any size has none."""

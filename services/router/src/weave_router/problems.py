@@ -20,6 +20,7 @@ Kind = Literal[
     "address-claimed-twice",
     "address-missing",
     "cluster-range",
+    "egress",
     "forward-blocked",
     "kernel-refused",
     "limit",

@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import Executor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 
 from weave_model.prefix import Prefix
@@ -30,7 +30,7 @@ from weave_router.core.changes.diff import (
 from weave_router.core.changes.drift import Baseline
 from weave_router.core.changes.partition import partition
 from weave_router.core.planner import plan, sets, switches
-from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.inputs import EgressShare, Inputs
 from weave_router.core.state import Accept, KernelState, Link, Route
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed, Kernel
@@ -44,6 +44,8 @@ from weave_runtime.waits import is_set_within
 MIN_INTERVAL_S = 0.05
 # The scope of drift notes. Sandboxes have their own scopes.
 _SCOPE = "node"
+# Takes the desired state of a round, its shared operations, and those that have failed.
+EndOfRound = Callable[[KernelState, list[Operation], list[Failed]], None]
 
 
 log = logging.getLogger(__name__)
@@ -72,6 +74,10 @@ class Reconciler:
     ) -> None:
         """`begin_round`: see `Driver.begin_round`."""
         self._begin_round = begin_round
+        # Gives the share of the option `egress` in a round. None: the node has no such share.
+        self.plan_egress: Callable[[Inputs], tuple[EgressShare, EndOfRound]] | None = None
+        # A round is running.
+        self.is_busy = False
         self.rounds = 0
         self.refusals = Refusals(node.problems, node.settings.resync_interval_s)
         self._node = node
@@ -145,6 +151,7 @@ class Reconciler:
         before, self._lacks = self._lacks, lacks or self._node.too_narrow()
         if self._lacks and self._lacks != before:
             log.info("not ready: %s", self._lacks)
+        self.is_busy = True
         try:
             failed = await self._reconcile() if not lacks else []
         except Exception as error:
@@ -152,6 +159,8 @@ class Reconciler:
                 if not waiter.done():
                     waiter.set_exception(error)
             raise
+        finally:
+            self.is_busy = False
         end_round()
         self._has_rules = not lacks and not any(_changes_judgement(f.operation) for f in failed)
         for waiter in waiters:
@@ -160,7 +169,7 @@ class Reconciler:
         return failed
 
     async def _reconcile(self) -> list[Failed]:
-        inputs, is_whole = self._node.inputs(), not self._node.awaits()
+        (inputs, end_egress), is_whole = self._inputs(), not self._node.awaits()
         moment, owed, self._owed = self._locks.now, self._owed, set()
         found, desired, operations = await run_in(self._executor, lambda: self._compare(inputs))
         shared, by_port = partition(operations, self._node.attachments.link_of)
@@ -174,6 +183,7 @@ class Reconciler:
         if tunnels := unchangeable_tunnels(failed):
             observed = [] if self._node.settings.repairs_drift else drifted
             failed = await self._create_again(tunnels, inputs, desired, observed)
+        end_egress(desired, shared, failed)
         if any(map(_changes_judgement, shared)):
             await run_in(self._executor, lambda: self._end_outdated(inputs, desired))
         links = {link.name for link in found.links}
@@ -200,6 +210,13 @@ class Reconciler:
         self._locks.forget_epochs(moment)
         self.rounds += 1
         return failed
+
+    def _inputs(self) -> tuple[Inputs, EndOfRound]:
+        inputs = self._node.inputs()
+        if self.plan_egress is None:
+            return inputs, lambda *_: None
+        share, end = self.plan_egress(inputs)
+        return replace(inputs, egress=share), end
 
     async def _arrange_gateway(self, inputs: Inputs) -> None:
         links = {port.link for port in inputs.ports}.difference(naming.PROBE_LINKS)
@@ -233,7 +250,7 @@ class Reconciler:
         """
         if self._node.lacks() or self._last is None:
             return []
-        inputs, baseline = self._node.inputs(), Baseline(self._last.desired)
+        (inputs, _), baseline = self._inputs(), Baseline(self._last.desired)
         found, _, operations = await run_in(self._executor, lambda: self._compare(inputs))
         if all(link.name != record.link for link in found.links):
             return [host_check.missing_link(record.link)]

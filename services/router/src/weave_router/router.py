@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
 from weave_router.adoption import Adoption
@@ -14,6 +15,7 @@ from weave_router.attach.sandbox_repairs import SandboxRepairs
 from weave_router.config import Config
 from weave_router.core.attach.attachments import Record
 from weave_router.core.paths.peer_paths import PeerPaths
+from weave_router.core.state import KernelState
 from weave_router.driver import Driver
 from weave_router.drops import Drops
 from weave_router.fast_path import FastPathKeeper
@@ -27,6 +29,9 @@ from weave_router.node.node import Node
 from weave_router.reconciler import Reconciler
 from weave_router.records import Records
 from weave_router.threads import Threads
+
+if TYPE_CHECKING:
+    from weave_router.egress.keeper import Egress
 
 # When the rest of the work for a new pod begins. It would delay the answer to the ADD.
 REST_AFTER_S = 0.1
@@ -61,6 +66,9 @@ class Router:
         self.multicast = Multicast(node, config, self.limits)
         self.drops = Drops(kernel, threads.reconcile)
         self.migration = Migration(config, node, threads.reconcile)
+        # Only with the option, or with what it has left in the kernel.
+        self.egress: Egress | None = None
+        self._kernel = kernel
         self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
     async def start(self) -> None:
@@ -72,7 +80,9 @@ class Router:
         found, stored = await self._adoption.start()
         refuse_changed_port(found)
         self.migration.start()
-        await self.driver.adopt(found, stored)
+        if self.node.settings.egress or found.has_egress:
+            await self._start_egress(found)
+        await self.driver.adopt(found.without_egress(), stored)
         await self.fast_path.adopt()
         await self.host.check(is_first=self.node.own.name is None and not found.routes)
 
@@ -121,6 +131,16 @@ class Router:
     def not_ready(self) -> str:
         """The reason why a new pod would have no network. Empty: it would have one."""
         return self.node.not_ready() or self.node.paths.own.why_not_followed()
+
+    async def _start_egress(self, found: KernelState) -> None:
+        from weave_router.egress.keeper import Egress
+
+        egress = Egress(self.node, self._kernel, self._threads.reconcile, self.reconciler, found)
+        await egress.start()
+        self.egress = egress
+        self.events.on_uplinks = egress.look_at_devices
+        if self.node.settings.egress:
+            self.attacher.egress = egress
 
     def _stop_watching(self) -> None:
         self.events.close()

@@ -103,7 +103,9 @@ class RouterService(RouterServicer):
 
         destination = read_address(request.destination, "destination")
         key = read_key(request.key)
-        return await inspect(self._router.node, key, destination, is_bound=request.bound)
+        node, egress = self._router.node, self._router.egress
+        report = egress.report if egress else None
+        return await inspect(node, key, destination, is_bound=request.bound, egress=report)
 
     async def Translate(self, request: pb.TranslateRequest, context: Any) -> pb.TranslateResponse:
         """See the proto."""
@@ -244,6 +246,7 @@ class RouterService(RouterServicer):
             migration_from=map(str, node.host.old_ranges),
             published_only=node.settings.published_only,
             non_masquerade_cidrs=map(str, node.settings.non_masquerade_cidrs),
+            egress=router.egress.report.status() if router.egress else (),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

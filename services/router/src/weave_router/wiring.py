@@ -13,6 +13,7 @@ from weave.gossip.v1.gossip_pb2_grpc import GossipStub
 from weave.gossip.v1.secrets_pb2_grpc import SecretsStub
 from weave.ipam.v1.ipam_pb2_grpc import IpamStub
 from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
+from weave_model import egress
 from weave_model.errors import Conflict, Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
@@ -23,7 +24,6 @@ from weave_router.answers.translator import Translator
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
-from weave_router.core import egress
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint
@@ -143,6 +143,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
         supervisor.start("multicast", router.multicast.run(gossip, ipam))
         supervisor.start("groups", router.multicast.follow(gossip))
+        if router.egress:
+            supervisor.start("egress", router.egress.run(gossip))
         supervisor.start("questions", answer_questions(service, gossip))
         endpoint = Publisher(gossip, TOPIC_ENDPOINTS, lambda: documents.endpoint(router.node))
         supervisor.start("endpoint", endpoint.run())

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from weave_model.attachment import DOCKER, AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
@@ -34,6 +34,9 @@ from weave_router.records import Records
 from weave_router.threads import run_in
 from weave_runtime.background import BackgroundWork
 
+if TYPE_CHECKING:
+    from weave_router.egress.keeper import Egress
+
 log = logging.getLogger(__name__)
 
 
@@ -47,6 +50,7 @@ class Attacher:
         self.sweeper = Sweeper(kernel.tracking)
         # Updates the rules, and returns whether the kernel took them.
         self.write_rules: Callable[[], Awaitable[bool]] | None = None
+        self.egress: Egress | None = None
         self._node = node
         self._kernel = kernel
         self._executor = executor
@@ -155,9 +159,10 @@ class Attacher:
             # Only now is it certain that no running pod has them.
             self.sweeper.release(inherited)
         pod = pod_link(record, *self._wanted_routes(record))
-        is_settled = self.sweeper.is_settled(wanted.addresses) and not subnets_of(
-            wanted.key.network
+        needs_rules = subnets_of(wanted.key.network) or (
+            self.egress and self.egress.selects(record)
         )
+        is_settled = self.sweeper.is_settled(wanted.addresses) and not needs_rules
         open_port = self._ports.opener(record)
 
         def work() -> tuple[Attached, bool]:
@@ -202,6 +207,8 @@ class Attacher:
         await self.sweeper.settled(record.attachment.addresses)
         if subnets_of(record.key.network) and not (self.write_rules and await self.write_rules()):
             raise KernelRefused(f"cannot isolate {record.key}: see `weave status`")
+        if self.egress and self.egress.selects(record):
+            await self.egress.admit(record)
         failed = await self._ports.open(record)
         if failed:
             await self._ports.close(record)
@@ -278,6 +285,8 @@ class Attacher:
         self._forget(record)
         if subnets_of(record.key.network):
             self._node.on_change()
+        if self.egress:
+            self.egress.release(record)
         await self._records.forget(record.key)
 
     def _forget(self, record: Record) -> None:

@@ -11,10 +11,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
+from weave_model.egress import Entry, check_entries, parse_entry
 from weave_model.options import option, parse_count, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import DEFAULT_RANGE, parse_range
-from weave_router.core.egress import Entry, check_entries, parse_entry
 from weave_router.core.encryption import Mode
 from weave_router.core.gateways import Gateway, parse_gateway
 from weave_router.core.trust import MAX_SUBNETS

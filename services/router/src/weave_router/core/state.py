@@ -11,11 +11,19 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from weave_model.egress import MAX_ENTRIES
 from weave_model.prefix import Family, Prefix, format_address
 
 # Identifies our routes and rules (rtnetlink: rtm_protocol).
 ROUTE_PROTOCOL = 84
 MAIN_TABLE = 254
+# A table for each entry of the option `egress`, and one more. The bits of the mark that select one.
+EGRESS_TABLES = range(67_840, 67_840 + MAX_ENTRIES + 1)
+EGRESS_MASK = 0xFF000000
+# The names of all its sets begin with this.
+EGRESS_SETS = "egress"
+# Its default routes have another protocol: f2279f30 would move them into the main table.
+EGRESS_PROTOCOL = 85
 # The metric of our routes. The kernel chooses these if none is given (IP6_RT_PRIO_USER).
 ROUTE_METRIC = {Family.IPV4: 0, Family.IPV6: 1024}
 
@@ -136,7 +144,7 @@ class RouteKind(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A route of protocol 84."""
+    """A route of the router."""
 
     destination: Prefix
     kind: RouteKind = RouteKind.UNICAST
@@ -153,6 +161,11 @@ class Route:
         """Table and destination. The router has one route for each."""
         return self.table, self.destination
 
+    @property
+    def protocol(self) -> int:
+        """The number by which the router knows it."""
+        return EGRESS_PROTOCOL if self.table in EGRESS_TABLES else ROUTE_PROTOCOL
+
     def __str__(self) -> str:
         table = "" if self.table == MAIN_TABLE else f" table {self.table}"
         return f"route {self.destination}{table}"
@@ -165,6 +178,8 @@ class Rule:
     preference: int
     table: int
     destination: Prefix
+    # Only packets with this value in the bits of EGRESS_MASK. 0: all.
+    mark: int = 0
 
     @property
     def key(self) -> Rule:
@@ -172,7 +187,8 @@ class Rule:
         return self
 
     def __str__(self) -> str:
-        return f"rule {self.preference} to {self.destination}"
+        mark = f" for mark {self.mark:#x}" if self.mark else ""
+        return f"rule {self.preference} to {self.destination}{mark}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -307,6 +323,22 @@ class KernelState:
     ruleset: str = ""
     # Elements of its sets, by name.
     sets: Mapping[str, frozenset[Element]] = field(default_factory=dict)
+
+    @property
+    def has_egress(self) -> bool:
+        """Whether sets or policy rules of the option `egress` are there."""
+        has_sets = any(name.startswith(EGRESS_SETS) for name in self.sets)
+        return has_sets or any(rule.mark for rule in self.rules)
+
+    def without_egress(self) -> KernelState:
+        """The same without the routes and policy rules of the option `egress`."""
+        if not self.has_egress:
+            return self
+        return replace(
+            self,
+            routes=frozenset(each for each in self.routes if each.table not in EGRESS_TABLES),
+            rules=frozenset(each for each in self.rules if not each.mark),
+        )
 
 
 def _bare(prefix: Prefix) -> str:

@@ -17,6 +17,25 @@ _DEFAULT_MTU = 1500
 
 
 @dataclass(frozen=True, slots=True)
+class DeviceAddress:
+    """An address of the host. `length` is that of the network on the link."""
+
+    link: str
+    address: Prefix
+    length: int
+    # Its device runs, and no other host has it as far as the kernel knows.
+    is_usable: bool = True
+    # The kernel may choose it as the source for other networks.
+    is_preferred: bool = True
+
+    @property
+    def network(self) -> Prefix:
+        """The network on the link."""
+        size = 1 << (self.address.family.bits - self.length)
+        return Prefix(self.address.family, self.address.address // size * size, self.length)
+
+
+@dataclass(frozen=True, slots=True)
 class Uplink:
     """The device with one of the node's underlay addresses."""
 

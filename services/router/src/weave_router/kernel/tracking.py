@@ -4,11 +4,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Protocol
 
 from weave_model.prefix import Prefix
-from weave_router.core.rules.connections import Masquerade
+from weave_router.core.rules.connections import Connection, Masquerade
 from weave_router.core.rules.shares import Census, Pods, Stage
 
 
@@ -18,6 +18,11 @@ class Tracking(Protocol):
     def remove(self, addresses: Collection[Prefix]) -> int:
         """Removes all connections to and from these addresses, with their translations. Returns
         their number. Raises KernelRefused, after it has tried all."""
+        ...
+
+    def remove_if(self, sources: Collection[Prefix], is_meant: Callable[[Connection], bool]) -> int:
+        """Removes some of the connections from these addresses. Returns their number. Raises
+        KernelRefused, after it has tried all."""
         ...
 
     def remove_forbidden(self, universes: Collection[Prefix], peers: Collection[Prefix]) -> int:

@@ -32,6 +32,8 @@ class Mesh:
     told: frozenset[PeerName] = frozenset()
     # Peers in contact with the mesh.
     present: frozenset[PeerName] = frozenset()
+    # Peers whose failure must be noticed soon, however large the cluster is.
+    watched: frozenset[PeerName] = frozenset()
     # Readable names of the peers.
     nicknames: Mapping[PeerName, str] = field(default_factory=dict)
     # What the routers of other nodes publish about themselves and about their tunnels.
@@ -89,6 +91,11 @@ class Mesh:
     def learn_present(self, peers: Iterable[PeerName]) -> None:
         """Takes the peers that are in contact with the mesh."""
         self.present = frozenset(peers)
+
+    def watch(self, peers: Iterable[PeerName]) -> bool:
+        """Takes the peers whose failure must be noticed soon. Returns whether they are new."""
+        before, self.watched = self.watched, frozenset(peers)
+        return self.watched != before
 
     def learn_reaches(self, told: Mapping[PeerName, Reach]) -> None:
         """Takes what the other routers publish about their tunnels."""

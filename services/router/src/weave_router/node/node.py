@@ -268,6 +268,7 @@ class Node:
             rings=mesh.rings,
             peers=None if mesh.peers is None else tuple(self.others),
             present=mesh.present,
+            watched=mesh.watched,
             endpoints=mesh.endpoints,
             reaches=mesh.reaches,
             knows_endpoints=mesh.knows_endpoints,

@@ -37,6 +37,10 @@ class FakeTracking:
         """See `Tracking`."""
         return self._remove(lambda each: involves(each, addresses))
 
+    def remove_if(self, sources: Collection[Prefix], is_meant: Callable[[Connection], bool]) -> int:
+        """See `Tracking`."""
+        return self._remove(lambda each: each.source in sources and is_meant(each))
+
     def remove_forbidden(self, universes: Collection[Prefix], peers: Collection[Prefix]) -> int:
         """See `Tracking`."""
         return self._remove(lambda each: is_forbidden(each, universes, peers))

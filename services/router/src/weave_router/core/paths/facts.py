@@ -36,6 +36,8 @@ class Facts:
     # The other peers, and those that the mesh reaches.
     peers: tuple[Peer, ...] | None = None
     present: frozenset[PeerName] = frozenset()
+    # Their tunnels are probed as often as in a small cluster.
+    watched: frozenset[PeerName] = frozenset()
     # The documents of the routers.
     endpoints: Mapping[PeerName, Endpoint] = field(default_factory=dict)
     reaches: Mapping[PeerName, Reach] = field(default_factory=dict)

@@ -492,6 +492,7 @@ class PeerPaths:
             if kind not in self._probers:
                 return {}
             self._probers[kind].follow(targets[kind], now)
+            self._probers[kind].watch(facts.watched if kind in probes.OF_TUNNELS else (), now)
             return self._probers[kind].verdicts()
 
         first, doubted = {}, {}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 import random
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from itertools import takewhile
 
@@ -135,6 +135,8 @@ class Prober:
     _sent: dict[int, _Sent] = field(default_factory=dict)
     # These share a rate of their own, so that a path of a large cluster returns soon.
     _down: set[PeerName] = field(default_factory=set)
+    # These have the shortest interval, however many peers there are.
+    _watched: frozenset[PeerName] = frozenset()
     # Times and peers. An entry is void unless its time is the `next_at` of its path.
     _queue: list[tuple[float, PeerName]] = field(default_factory=list)
     # How often a verdict has changed.
@@ -168,6 +170,15 @@ class Prober:
             self._paths[peer] = _Path(target, liveness, mtu)
             self._schedule(peer)
 
+    def watch(self, peers: Collection[PeerName], now: float) -> None:
+        """Probes these peers at the shortest interval from now on."""
+        self._watched = frozenset(peers)
+        for peer in self._watched & self._paths.keys():
+            liveness = self._paths[peer].liveness
+            if liveness.state is not State.DOWN and liveness.next_at > now + MAX_TIMEOUT_S:
+                liveness.next_at = now + INTERVAL_S
+                self._schedule(peer)
+
     def due(self, now: float) -> list[Probe]:
         """The probes to send now. Before this, all answers that have arrived must go to
         `answered`."""
@@ -199,7 +210,8 @@ class Prober:
             return
         was, before = path.liveness.state, path.standing
         if sent.size == SMALL_BYTES:
-            path.liveness.answered(now, now - sent.at, self.interval_s)
+            interval_s = INTERVAL_S if sent.peer in self._watched else self.interval_s
+            path.liveness.answered(now, now - sent.at, interval_s)
             if was is State.DOWN and path.liveness.state is State.UP:
                 path.mtu.restart(now)
         else:

@@ -13,9 +13,10 @@ from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.peer_path import PeerPath
+from weave_router.core.rules.addition import Addition
 from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.settings import Settings
-from weave_router.core.state import Accept
+from weave_router.core.state import Accept, Element, Route, Rule
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +85,16 @@ class Options:
 
 
 @dataclass(frozen=True, slots=True)
+class EgressShare:
+    """What the option `egress` adds to the plan. `egress.Planner` computes it."""
+
+    addition: Addition = field(default_factory=Addition)
+    sets: Mapping[str, frozenset[Element]] = field(default_factory=dict)
+    routes: frozenset[Route] = frozenset()
+    rules: frozenset[Rule] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
 class Inputs:
     """Everything that the plan depends on. None: still unknown, so the found state stays."""
 
@@ -101,6 +112,7 @@ class Inputs:
     services: tuple[Prefix, ...] = ()
     # WireGuard does not have its peers yet. So the tunnels stay as found, and trust can only end.
     keeps_tunnels: bool = False
+    egress: EgressShare = field(default_factory=EgressShare)
 
     @property
     def settled_paths(self) -> Mapping[PeerName, PeerPath] | None:

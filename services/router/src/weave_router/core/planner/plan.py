@@ -28,6 +28,7 @@ from weave_router.core.state import LEGACY_CHAIN, Blocker, KernelState, LinkKind
 
 def plan(inputs: Inputs, found: KernelState) -> KernelState:
     """The desired state. The same arguments always give the same result."""
+    found, egress = found.without_egress(), inputs.egress
     # Also of links that are gone: a repair opens the new link without a round.
     subnets = frozenset((p.link, net) for p in inputs.ports for net in p.subnets)
     # When a sandbox ends, its link disappears with everything on it.
@@ -50,8 +51,8 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
     return KernelState(
         links=frozenset(devices) | frozenset(ports.link(port) for port in inputs.ports),
         addresses=tunnels.addresses(inputs, devices, found),
-        routes=placed,
-        rules=rules,
+        routes=placed | egress.routes,
+        rules=rules | egress.rules,
         neighbours=frozenset(neighbours),
         fdb=frozenset(fdb),
         sysctls=frozenset(switches.wanted(options, found)),
@@ -74,9 +75,10 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
                 subnets=subnets,
                 lan_devices=options.lan_devices,
+                egress=egress.addition,
             )
         ),
-        sets=sets.elements(inputs, found),
+        sets={**sets.elements(inputs, found), **egress.sets},
     )
 
 

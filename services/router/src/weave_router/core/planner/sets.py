@@ -14,7 +14,7 @@ from weave_router.core.planner.inputs import Inputs
 from weave_router.core.planner.peer_path import PathKind
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.connections import Masquerade
-from weave_router.core.state import Element, KernelState
+from weave_router.core.state import EGRESS_SETS, Element, KernelState
 from weave_router.core.trust import covers
 
 
@@ -80,6 +80,7 @@ def masquerade(inputs: Inputs) -> Masquerade:
         tuple(tunnelled),
         hides_clients=not inputs.options.settings.no_masq_local,
         unmasqueraded=(*inputs.options.settings.non_masquerade_cidrs, *inputs.options.old.ranges),
+        spared=addresses(EGRESS_SETS, inputs.egress.sets),
     )
 
 

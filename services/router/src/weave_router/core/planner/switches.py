@@ -155,5 +155,8 @@ def _of_devices(options: Options, found: KernelState) -> Iterable[Sysctl]:
     for device in tunnels.devices(options):
         if device.kind is not LinkKind.BRIDGE:
             yield Sysctl(f"{_CONF}{device.name}/rp_filter", _OFF if is_off else _LOOSE)
+            if options.settings.egress:
+                # The way back to a server may exist only in the table of the packet's mark.
+                yield Sysctl(f"{_CONF}{device.name}/src_valid_mark", "1")
         if tunnels.has_link_local(options, device):
             yield Sysctl(f"net/ipv6/conf/{device.name}/disable_ipv6", "0")

@@ -42,6 +42,8 @@ class Masquerade:
     hides_clients: bool = False
     # Networks that see the addresses of pods, and whose addresses the pods see.
     unmasqueraded: tuple[Prefix, ...] = ()
+    # Pods with an egress address. Their gateway translates their connections.
+    spared: frozenset[Prefix] = frozenset()
 
     def lacks(self, connection: Connection, own: Container[Prefix]) -> bool:
         """Whether the connection should be masqueraded but is not.
@@ -50,7 +52,7 @@ class Masquerade:
         there, and it would continue unchanged. `own`: all addresses of the host.
         """
         source, target = connection.source, connection.reply_source
-        if source != connection.reply_destination or target in own:
+        if source != connection.reply_destination or target in own or source in self.spared:
             return False
         outside = target if _contain(self.universes, source) else source
         if _contain(self.unmasqueraded, outside):

@@ -132,6 +132,7 @@ def _guard_fwd(options: RulesetOptions) -> list[str]:
         # Before the next rule, which ends the chain for packets to the uplink.
         *when(options.fast_path and options.settings.direct, *fast_path.direct()),
         *limits.where_pods_leave(),
+        *options.egress.guard_fwd,
         *when(options.fast_path, *fast_path.between_ours()),
     ]
 

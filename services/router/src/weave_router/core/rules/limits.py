@@ -36,6 +36,9 @@ SHARED_NEXT_HOPS = (20, 75)
 NEXT_HOP_S = 5
 # The set of links whose pods have lost packets to these limits.
 LIMITED = "next_hops_limited"
+# The stems of the same sets for pods of other nodes, on an egress gateway. They hold addresses.
+GUESTS = "egress_limited"
+GUEST_METERS = ("egress_explorers", "egress_modest")
 
 # How long a pod that had too many connections can open no new one.
 HELD_BACK_S = 10
@@ -59,7 +62,13 @@ SETS: Mapping[str, str] = {
     LIMITED: "type ifname; size 4096; flags dynamic, timeout; timeout 5s",
 }
 # Sets whose elements keep the rate that they began with.
-METERS = (*fragments.METERS, "explorers", "modest", *multicast.METERS)
+METERS = (
+    *fragments.METERS,
+    "explorers",
+    "modest",
+    *multicast.METERS,
+    *(f"{stem}{f}" for stem in GUEST_METERS for f in Family),
+)
 # Counters of dropped packets, by reason.
 COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broadcasts")
 
@@ -70,7 +79,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         *fragments.chains(options),
         Chain("strays", _strays()),
         Chain("neighbours", _neighbours(options)),
-        Chain("few_neighbours", _few_neighbours(options.settings)),
+        Chain("few_neighbours", _few_neighbours(options)),
         Chain("leaving", _leaving(options)),
     ]
 
@@ -136,16 +145,22 @@ def _neighbours(options: RulesetOptions) -> list[str]:
     ]
 
 
-def _few_neighbours(settings: Settings) -> list[str]:
-    count = f"update @{LIMITED} {{ iifname }} counter name neighbours"
+def _few_neighbours(options: RulesetOptions) -> list[str]:
+    of_links = of_one_pod(options.settings, "iifname", "explorers", "modest", LIMITED)
+    return [*options.egress.few_neighbours, *of_links]
+
+
+def of_one_pod(settings: Settings, pod: str, explorers: str, modest: str, hit: str) -> list[str]:
+    """The rules beyond the free next hops. `pod` is the key of the three sets."""
+    count = f"update @{hit} {{ {pod} }} counter name neighbours"
     own, shared = over(*OWN_NEXT_HOPS), _beyond(SHARED_NEXT_HOPS, settings)
     return [
         drop(
-            f"update @explorers {{ iifname {_beyond(NEXT_HOPS, settings)} }} {count}",
+            f"update @{explorers} {{ {pod} {_beyond(NEXT_HOPS, settings)} }} {count}",
             "the pod tries too many new next hops",
         ),
         drop(
-            f"update @modest {{ iifname {own} }} {shared} {count}",
+            f"update @{modest} {{ {pod} {own} }} {shared} {count}",
             "the pods of the node together try too many new next hops",
         ),
     ]

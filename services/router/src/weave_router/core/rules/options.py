@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
+from weave_router.core.rules.addition import Addition
 from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
@@ -27,3 +28,4 @@ class RulesetOptions:
     subnets: frozenset[tuple[str, Prefix]] = frozenset()
     # Devices that lead to other machines. Any other bridge is a network inside this host.
     lan_devices: frozenset[str] = frozenset()
+    egress: Addition = field(default_factory=Addition)

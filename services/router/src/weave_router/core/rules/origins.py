@@ -90,6 +90,7 @@ def _from_tunnel(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         f"{PROBES} ip6 saddr @ends6 accept",
+        *options.egress.from_tunnel,
         *(
             drop(
                 f"{HEADER[f]} saddr != @remote{f}",

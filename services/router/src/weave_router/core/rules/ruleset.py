@@ -42,8 +42,8 @@ __all__ = ["RulesetOptions"]
 
 MAIN_TABLE = kernel_state.MAIN_TABLE
 TABLE = "inet weave"
-# The bits of the packet mark that we use are these and `fast_path.ACCEPTED`. kube-proxy uses
-# others.
+# The bits of the packet mark that we use are these, `fast_path.ACCEPTED` and `EGRESS_MASK`.
+# kube-proxy uses others.
 MARK = 0x00100000
 # The bit for each number of shared foreign chains that a packet is in (`catch_all`).
 LEVEL_MARKS = (MARK, 0x00400000, 0x00800000)
@@ -98,6 +98,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         *subnets.chains(options.subnets),
         *other_networks.chains(options),
         *old_network.chains(options.old),
+        *options.egress.chains,
         _last_nat(options),
         *(_marking(encryption) if options.mark_forwarded else ()),
     ]
@@ -107,6 +108,7 @@ def text(options: RulesetOptions) -> str:
     """The table's body in the syntax of nft: sets, counters, then chains with their rules."""
     declared = {**SETS, **limits.SETS, **(multicast.SETS if options.multicast else {})}
     declared |= direct_probes.SETS if options.settings.direct else {}
+    declared |= options.egress.sets
     lines = [
         *(f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()),
         *(f"counter {name} {{ }}" for name in limits.COUNTERS),
@@ -118,7 +120,9 @@ def text(options: RulesetOptions) -> str:
     return body
 
 
-def replacement(body: str, existing_chains: Iterable[str]) -> str:
+def replacement(
+    body: str, existing_chains: Iterable[str], existing_sets: Iterable[str] = ()
+) -> str:
     """Commands that replace the table's rules by `body` and keep the elements of sets. They run in
     one transaction."""
     commands = [f"add table {TABLE}"]
@@ -126,6 +130,8 @@ def replacement(body: str, existing_chains: Iterable[str]) -> str:
     kept = chain_names(body)
     # All chains are emptied first: a chain cannot be deleted while a rule still jumps to it.
     commands += [f"delete chain {TABLE} {c}" for c in existing_chains if c not in kept]
+    of_egress = (name for name in existing_sets if name.startswith(kernel_state.EGRESS_SETS))
+    commands += [f"delete set {TABLE} {name}" for name in of_egress if f"set {name} " not in body]
     commands.append(f"table {TABLE} {{\n{body}}}")
     # Otherwise a changed limit would not apply to a pod that keeps sending.
     commands += [f"flush set {TABLE} {name}" for name in limits.METERS if f"set {name} " in body]
@@ -177,14 +183,17 @@ def _last_nat(options: RulesetOptions) -> Chain:
     enter the overlay from outside, so that the answer returns through the overlay."""
     masquerade = "masquerade fully-random"
     from_outside = [f"{HEADER[f]} saddr != @universe{f} {masquerade}" for f in Family]
+    first = options.egress.before_masquerade
+    of_pods = [*when(first, f"jump {first}"), masquerade]
     rules = [
         f"oifname {TUNNELS} {PROBES} return",
         # The router's own pods have the same addresses on every node.
-        f"iifname {PROBE_PODS} oifname != {PODS} {masquerade}",
+        *(f"iifname {PROBE_PODS} oifname != {PODS} {action}" for action in of_pods),
         *unmasqueraded.exceptions(options.settings.non_masquerade_cidrs),
         *(
-            f"{HEADER[f]} saddr @local{f} {HEADER[f]} daddr != @universe{f} {masquerade}"
+            f"{HEADER[f]} saddr @local{f} {HEADER[f]} daddr != @universe{f} {action}"
             for f in Family
+            for action in of_pods
         ),
         *(f"oifname {options.encryption.tunnels} {rule}" for rule in from_outside),
         *when(

@@ -95,13 +95,14 @@ class WeaveTable:
                 time.sleep(LIST_PAUSE_S)
         return None
 
-    def _chains(self) -> list[str]:
+    def _names(self) -> list[list[str]]:
+        """Those of the chains, and those of the sets."""
         objects = self._list(elements=False) or []
-        return [item["chain"]["name"] for item in objects if "chain" in item]
+        return [[item[k]["name"] for item in objects if k in item] for k in ("chain", "set")]
 
     def _load(self, body: str) -> None:
         try:
-            self._nft.run(ruleset.TABLE, ruleset.replacement(body, self._chains()))
+            self._nft.run(ruleset.TABLE, ruleset.replacement(body, *self._names()))
         except NftablesError:
             plain = ruleset.without_port_changes(body)
             if plain != body and not features.can_change_packets(self._nft):
@@ -123,7 +124,7 @@ class WeaveTable:
 
     def _replacement(self, body: str) -> str:
         elements = _elements(self._list() or [])
-        kept = {name: found for name, found in elements.items() if name in ruleset.SETS}
+        kept = {name: found for name, found in elements.items() if f"set {name} " in body}
         return (
             f"add table {ruleset.TABLE}\ndelete table {ruleset.TABLE}\n"
             f"table {ruleset.TABLE} {{\n{body}}}\n" + ruleset.update({}, kept)

@@ -58,6 +58,14 @@ class TrackedConnections:
             lambda connection: involves(connection, involved),
         )
 
+    def remove_if(self, sources: Collection[Prefix], is_meant: Callable[[Connection], bool]) -> int:
+        """See `Tracking`."""
+        wanted = {address.to_bytes() for address in sources}
+        return self._remove(
+            lambda data: not wanted.isdisjoint(conntrack_search.mentioned(data)),
+            lambda connection: connection.source in sources and is_meant(connection),
+        )
+
     def remove_forbidden(self, universes: Collection[Prefix], peers: Collection[Prefix]) -> int:
         """See `Tracking`."""
         return self._remove(

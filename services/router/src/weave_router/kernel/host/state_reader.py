@@ -15,6 +15,7 @@ from weave_router.core import naming
 from weave_router.core.planner import switches
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.state import (
+    EGRESS_PROTOCOL,
     ROUTE_PROTOCOL,
     Address,
     FdbEntry,
@@ -26,7 +27,7 @@ from weave_router.core.state import (
     RouteKind,
     Sysctl,
 )
-from weave_router.core.underlay import Uplink, Way
+from weave_router.core.underlay import DeviceAddress, Uplink, Way
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import OldWeave
 from weave_router.kernel.firewall.foreign import ForeignChains
@@ -63,8 +64,10 @@ class StateReader:
         found_neighbours = self._dump_families(neighbours.dump_neighbours)
         found_addresses = self._socket.dump(addresses.dump())
         forwarding = self._socket.dump(netconf.dump())
-        found_rules = map(rules.decode, self._rules())
+        found_rules = _present(map(rules.decode, self._rules()))
         body, sets = self._table.found()
+        if KernelState(rules=found_rules, sets=sets).has_egress:
+            found_routes += self._dump_families(partial(routes.dump, protocol=EGRESS_PROTOCOL))
         foreigners = self._foreign.found()
         everything = self.links()
         own = [f for f in everything if naming.is_own_device(f.name) or is_pod_link(f)]
@@ -83,7 +86,7 @@ class StateReader:
             ),
             routes=known,
             in_flux=unknown,
-            rules=_present(found_rules),
+            rules=found_rules,
             neighbours=_present(neighbours.decode_neighbour(m, names) for m in found_neighbours),
             fdb=self._fdb({f.index: f.name for f in own if f.kind == LinkKind.VXLAN}),
             sysctls=_switches(sysctls, forwarding, names),
@@ -147,6 +150,21 @@ class StateReader:
         """All addresses of the host."""
         found = map(addresses.decode, self._socket.dump(addresses.dump()))
         return frozenset(address.address for address in found if address is not None)
+
+    def device_addresses(self) -> list[DeviceAddress]:
+        """See `api.Kernel`."""
+        devices = {f.index: f for f in self.links()}
+        return [
+            DeviceAddress(
+                device.name,
+                found.address,
+                found.length,
+                is_usable=device.is_running and not found.is_tentative,
+                is_preferred=found.scope == addresses.SCOPE_GLOBAL and not found.is_deprecated,
+            )
+            for found in map(addresses.decode, self._socket.dump(addresses.dump()))
+            if found is not None and (device := devices.get(found.index))
+        ]
 
     def foreign_routes(self) -> list[HostRoute]:
         """See `api.Kernel`."""

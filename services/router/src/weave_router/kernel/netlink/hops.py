@@ -19,6 +19,7 @@ _RTA_SRC = 2
 _RTA_IIF = 3
 _RTA_OIF = 4
 _RTA_GATEWAY = 5
+_RTA_MARK = 16
 # The kernel reports a decision against a packet as an error.
 _REFUSALS = {
     errno.ENETUNREACH: "there is no route",
@@ -30,7 +31,11 @@ _REFUSALS = {
 
 
 def next_hop(
-    socket: NetlinkSocket, destination: Prefix, source: Prefix | None = None, index: int = 0
+    socket: NetlinkSocket,
+    destination: Prefix,
+    source: Prefix | None = None,
+    index: int = 0,
+    mark: int = 0,
 ) -> Hop:
     """The decision about a packet of a program in the namespace of the socket.
 
@@ -43,6 +48,8 @@ def next_hop(
         payload += wire.attribute(_RTA_SRC, source.to_bytes())
     if index:
         payload += wire.u32(_RTA_IIF, index)
+    if mark:
+        payload += wire.u32(_RTA_MARK, mark)
     request = Request(routes.RTM_GETROUTE, 0, payload, f"route to {destination}")
     try:
         answer = socket.get(request)

@@ -20,6 +20,7 @@ RTM_GETLINK = 18
 _IFINFO = struct.Struct("=BxHiII")
 _IFF_UP = 0x1
 _IFF_LOOPBACK = 0x8
+_IFF_RUNNING = 0x40
 _IFF_NOARP = 0x80
 _KINDS = frozenset(kind.value for kind in LinkKind)
 _TUN = "tun"
@@ -75,6 +76,8 @@ class FoundLink:
     peer_nsid: int | None = None
     # The index of its bridge.
     master: int = 0
+    # It is up, and has a carrier if it needs one.
+    is_running: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,6 +241,7 @@ def decode(message: Message) -> FoundLink:
         link=link,
         group=group,
         is_loopback=bool(flags & _IFF_LOOPBACK),
+        is_running=bool(flags & _IFF_RUNNING),
         is_tun=is_tun,
         peer_index=wire.read_u32(peer) if peer else 0,
         peer_nsid=wire.read_u32(nsid) if nsid else None,

@@ -11,7 +11,15 @@ from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
-from weave_router.core.state import MAIN_TABLE, ROUTE_METRIC, ROUTE_PROTOCOL, Route, RouteKind
+from weave_router.core.state import (
+    EGRESS_PROTOCOL,
+    EGRESS_TABLES,
+    MAIN_TABLE,
+    ROUTE_METRIC,
+    ROUTE_PROTOCOL,
+    Route,
+    RouteKind,
+)
 
 RTM_NEWROUTE = 24
 RTM_DELROUTE = 25
@@ -78,7 +86,7 @@ def replace(route: Route, index: int) -> Request:
 
 
 def remove(route: Route, index: int) -> Request:
-    """Removes a route of protocol 84. Succeeds if it is already gone."""
+    """Removes a route of the router. Succeeds if it is already gone."""
     tolerated = (errno.ESRCH, errno.ENODEV)
     return Request(RTM_DELROUTE, 0, _payload(route, index), route, tolerated)
 
@@ -239,7 +247,8 @@ def decode(message: Message) -> FoundRoute | None:
 
 def to_route(found: FoundRoute, names: Mapping[int, str]) -> Route | None:
     """A route in the router's own form. None for a route that the router could not have created."""
-    if found.protocol != ROUTE_PROTOCOL or found.kind not in _KINDS:
+    protocol = EGRESS_PROTOCOL if found.table in EGRESS_TABLES else ROUTE_PROTOCOL
+    if found.protocol != protocol or found.kind not in _KINDS:
         return None
     kind = RouteKind(found.kind)
     # The kernel shows lo as the device of IPv6 routes without one.
@@ -266,7 +275,7 @@ def _payload(route: Route, index: int) -> bytes:
     scope = _RT_SCOPE_LINK if on_link_route else _RT_SCOPE_UNIVERSE
     flags = _RTNH_F_ONLINK if route.onlink else 0
     parts = [
-        _header(route.destination, route.kind, flags, scope, ROUTE_PROTOCOL),
+        _header(route.destination, route.kind, flags, scope, route.protocol),
         wire.u32(_RTA_TABLE, route.table),
     ]
     if ROUTE_METRIC[family]:
@@ -288,7 +297,7 @@ def _header(destination: Prefix, kind: RouteKind, flags: int, scope: int, protoc
         destination.length,
         0,
         0,
-        _RT_TABLE_UNSPEC if protocol == ROUTE_PROTOCOL else MAIN_TABLE,
+        _RT_TABLE_UNSPEC if protocol in (ROUTE_PROTOCOL, EGRESS_PROTOCOL) else MAIN_TABLE,
         protocol,
         scope,
         kind,

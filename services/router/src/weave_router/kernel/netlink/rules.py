@@ -11,7 +11,7 @@ from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
-from weave_router.core.state import ROUTE_PROTOCOL, Rule
+from weave_router.core.state import EGRESS_MASK, ROUTE_PROTOCOL, Rule
 
 RTM_NEWRULE = 32
 RTM_DELRULE = 33
@@ -21,8 +21,10 @@ RTM_GETRULE = 34
 _HEADER = struct.Struct("=BBBBBxxBI")
 _FRA_DST = 1
 _FRA_PRIORITY = 6
+_FRA_FWMARK = 10
 _FRA_SUPPRESS_PREFIXLEN = 14
 _FRA_TABLE = 15
+_FRA_FWMASK = 16
 _FRA_PROTOCOL = 21
 # Other selectors of a rule (linux/fib_rules.h): source, device, mark, tunnel, user, ports.
 _SELECTORS = frozenset({2, 3, 10, 12, 16, 17, 19, 20, 22, 23, 24, *range(25, 40)})
@@ -68,13 +70,14 @@ def decode(message: Message) -> Rule | None:
     """One of our rules; None for any other."""
     family_number, length, _, _, table, _, _ = _HEADER.unpack_from(message.payload)
     attributes = wire.parse_attributes(message.payload, _HEADER.size)
-    destination = attributes.get(_FRA_DST)
-    if family_number not in FAMILY or not destination or not _is_ours(attributes):
+    destination, mark = attributes.get(_FRA_DST), _number(attributes, _FRA_FWMARK, 0)
+    if family_number not in FAMILY or not (destination or mark) or not _is_ours(attributes):
         return None
     return Rule(
         preference=_number(attributes, _FRA_PRIORITY, 0),
         table=_number(attributes, _FRA_TABLE, table),
-        destination=Prefix.from_bytes(destination, length),
+        destination=Prefix.from_bytes(destination or bytes(FAMILY[family_number].octets), length),
+        mark=mark,
     )
 
 
@@ -115,6 +118,7 @@ def _payload(rule: Rule) -> bytes:
         wire.u32(_FRA_PRIORITY, rule.preference),
         wire.u32(_FRA_TABLE, rule.table),
         wire.u8(_FRA_PROTOCOL, ROUTE_PROTOCOL),
-        wire.attribute(_FRA_DST, to.to_bytes()),
+        wire.attribute(_FRA_DST, to.to_bytes()) if to.length else b"",
+        wire.u32(_FRA_FWMARK, rule.mark) + wire.u32(_FRA_FWMASK, EGRESS_MASK) if rule.mark else b"",
     )
     return b"".join(parts)

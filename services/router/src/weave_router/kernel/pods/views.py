@@ -27,10 +27,11 @@ _FAMILIES = {1: "inet", 2: "ip", 10: "ip6"}
 _GET_CHAINS = Request(SUBSYSTEM << 8 | Kind.GET_CHAIN, 0, bytes(4), "chains")
 
 
-def look(record: Record, destination: Prefix, *, is_bound: bool) -> View:
+def look(record: Record, destination: Prefix, *, is_bound: bool, mark: int = 0) -> View:
     """The decisions about a packet to `destination`, and the sockets and chains of the sandbox.
 
     `is_bound`: the packet has the address of the pod. Otherwise the sandbox's kernel chooses.
+    `mark`: what the rules of the host give it.
     Blocks. Raises NoSuchNamespace, NoEntry, KernelRefused.
     """
     path = record.attachment.netns_path
@@ -42,16 +43,16 @@ def look(record: Record, destination: Prefix, *, is_bound: bool) -> View:
         first, found, is_cut, chains = namespace.run_inside(
             sandbox, partial(_inside, destination, from_program)
         )
-        view = look_at_host(record, destination)
+        view = look_at_host(record, destination, mark)
     return replace(view, first=first, listeners=found, is_cut=is_cut, chains=chains)
 
 
-def look_at_host(record: Record, destination: Prefix) -> View:
+def look_at_host(record: Record, destination: Prefix, mark: int = 0) -> View:
     """The part of `look` that needs no capability. Raises OSError."""
     source = _source(record, destination)
     with NetlinkSocket() as socket:
-        second = _on_host(socket, record.link, source, destination)
-        answer = _on_host(socket, second.interface, destination, source)
+        second = _on_host(socket, record.link, source, destination, mark)
+        answer = _on_host(socket, second.interface, destination, source, mark)
     tracked, limit = sysctl.tracking_load()
     return View(
         Hop(), second, answer, (), is_cut=True, chains=(), tracked=tracked, tracking_limit=limit
@@ -63,7 +64,7 @@ def _source(record: Record, destination: Prefix) -> Prefix | None:
 
 
 def _on_host(
-    socket: NetlinkSocket, link: str, source: Prefix | None, destination: Prefix | None
+    socket: NetlinkSocket, link: str, source: Prefix | None, destination: Prefix | None, mark: int
 ) -> Hop:
     """The decision about a packet that arrives through a device. Without a device there is none."""
     if link in ("", _LOOPBACK):
@@ -74,7 +75,7 @@ def _on_host(
         index = links.decode(socket.get(links.get(link))).index
     except NetlinkError as error:
         return Hop(refusal=f"{link}: {error.strerror}")
-    return hops.next_hop(socket, destination, source, index)
+    return hops.next_hop(socket, destination, source, index, mark)
 
 
 def _inside(

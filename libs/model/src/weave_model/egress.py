@@ -1,6 +1,6 @@
 """The option that gives pods a fixed source address outside the cluster (docs/adr/0028).
 
-Only an option of the router grants this. The owner of a pod could write a label or an annotation.
+Only an option grants this. The owner of a pod could write a label or an annotation.
 """
 
 from __future__ import annotations
@@ -13,11 +13,9 @@ from weave_model.attachment import Workload
 from weave_model.prefix import Family, Prefix, format_address, parse_address
 from weave_model.usable import unusable
 
-# Each entry needs two values of seven bits of the packet mark.
+# The router has six bits of the packet mark for the number of an entry.
 MAX_ENTRIES = 64
 MAX_ADDRESSES = 16
-# The names of all sets of this feature begin with it.
-SET_STEM = "egress"
 _ENTRY = re.compile(r"([a-z0-9-]{1,63})(?:/([a-z0-9.*-]{1,253}))?=([^@]+)(?:@(.+))?")
 
 

@@ -1,0 +1,96 @@
+"""Chooses the gateway for an entry of the option `egress`, from what the nodes publish.
+
+Nothing is elected: a gateway is any node that has an address of the entry on a device. Each node
+takes the first address whose holder it reaches, and one without a relay if it can. It keeps that
+gateway while it works, because a change ends all connections.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
+
+# The selectors of each pod, by its address.
+Selection = Mapping[Prefix, frozenset[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Document:
+    """What a node publishes. documents.proto describes the fields."""
+
+    claims: Mapping[Prefix, int] = field(default_factory=dict)
+    pods: Selection = field(default_factory=dict)
+    relays: frozenset[PeerName] = frozenset()
+    serial: int = 0
+
+
+class Contact(enum.Enum):
+    """Whether packets pass through the tunnel to a peer, or through its relay."""
+
+    UP = enum.auto()
+    # No probe has an answer yet, as after a start of the router.
+    UNKNOWN = enum.auto()
+    DOWN = enum.auto()
+
+
+class Way(NamedTuple):
+    """How this node reaches a peer."""
+
+    contact: Contact
+    via: PeerName | None = None
+
+
+class Gateway(NamedTuple):
+    """A node, and the address that it gives to packets. None: its document is not known."""
+
+    peer: PeerName
+    address: Prefix | None
+    via: PeerName | None = None
+
+
+def holders(documents: Mapping[PeerName, Document]) -> dict[Prefix, list[PeerName]]:
+    """The peers that claim each address, the latest claim first.
+
+    If the router of a node is down, its claim stays after the address has moved on.
+    """
+    found: dict[Prefix, list[PeerName]] = {}
+    claims = ((rank, p, a) for p, each in documents.items() for a, rank in each.claims.items())
+    for _, peer, address in sorted(claims, reverse=True):
+        found.setdefault(address, []).append(peer)
+    return found
+
+
+def rank_of_claim(address: Prefix, documents: Iterable[Document], unix_ms: int) -> int:
+    """Above all known claims, whatever the clocks say. The time decides about unknown ones."""
+    latest = max((each.claims.get(address, 0) for each in documents), default=0)
+    return min(max(unix_ms, latest + 1), (1 << 64) - 1)
+
+
+def choose(
+    addresses: Sequence[Prefix],
+    held_by: Mapping[Prefix, Sequence[PeerName]],
+    ways: Mapping[PeerName, Way],
+    before: Gateway | None,
+) -> Gateway | None:
+    """The gateway for these addresses of one family. None: there is none.
+
+    `ways` has each holder, and this node is always up.
+    """
+    current = before.peer if before else None
+    candidates: dict[PeerName, Gateway] = {}
+    for address in addresses:
+        for peer in held_by.get(address, ()):
+            contact, via = ways[peer]
+            if contact is Contact.UP or (contact is Contact.UNKNOWN and peer == current):
+                used = next(each for each in addresses if peer in held_by.get(each, ()))
+                candidates.setdefault(peer, Gateway(peer, used, via))
+                break
+    # A dead gateway first looks like one behind a relay, until the relay has noticed it too.
+    if before and (kept := candidates.get(before.peer)) and (not kept.via or before.via):
+        return kept
+    return min(candidates.values(), key=lambda each: each.via is not None, default=None)

@@ -1,0 +1,1 @@
+"""The option `egress`. Only a node that uses it loads this package."""
