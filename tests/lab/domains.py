@@ -14,7 +14,7 @@ import dns.message
 import dns.rrset
 
 from tests.lab.faults.scene import lab_with_npc, request
-from tests.lab.kubernetes import PODS, Cluster
+from tests.lab.kubernetes import API, PODS, Cluster
 from tests.lab.spaces import host, inside, underlay
 from tests.waiting import wait_until
 from weave_lab import LabSpec
@@ -198,6 +198,10 @@ class Site:
     def weave(self, *words):
         done = self.node.exec(["weave", *words])
         return done.stdout + done.stderr
+
+    def events(self):
+        words = "curl", "-sk", "-H", "Authorization: Bearer a-token"
+        return host(self.node).run(*words, f"{API}/api/v1/namespaces/default/events")
 
     def table(self):
         return host(self.node).run("nft", "list", "table", "inet", "weave-npc")

@@ -24,12 +24,15 @@ from weave_npc.objects import PolicyObject
 from weave_npc.policies import Policies
 from weave_npc.writer import Writer
 from weave_runtime.cancelling import in_thread
+from weave_runtime.messages import write_address
 
 REASON = "WeaveDomainNames"
 # The kernel does not have the TTLs of an earlier run.
 ADOPTED_S = 300.0
+_REFUSED = "refused"
 _TICK_S = 1.0
 _SWEEP_S = 30.0
+_WARNED_S = 300.0
 # How often the Services of resolvers are read, and how often while something is wrong.
 _LOOK_S, _RETRY_S = 30.0, 5.0
 
@@ -74,6 +77,9 @@ class DomainNames:
         self._failure = ""
         self._told: set[tuple[PolicyObject, str]] = set()
         self._over_rate = 0
+        # For each cause, its count when it was last looked at, and its text with the time.
+        self._counts: Counter[str] = Counter()
+        self._warnings: dict[str, tuple[str, float]] = {}
 
     @property
     def problems(self) -> list[str]:
@@ -84,6 +90,17 @@ class DomainNames:
     def over_limits(self) -> Counter[Limit]:
         """Addresses that were closed early, and answers that passed unread."""
         return self.lookups.evicted + Counter({Limit.ANSWERS: self.reader.unread + self._over_rate})
+
+    def open_now(self) -> tuple[int, int]:
+        """The numbers of open names and of their addresses."""
+        found = [lookup for lookup, is_open in self.lookups.allowed() if is_open]
+        return len({each.name for each in found}), len({each.address for each in found})
+
+    def warnings(self) -> list[str]:
+        """What has kept addresses closed in the last minutes."""
+        self._note_warnings()
+        since_s = self._loop.time() - _WARNED_S
+        return [text for text, time_s in self._warnings.values() if time_s > since_s]
 
     async def start(self) -> None:
         """Takes over the lookups of an earlier run, and opens the queue. Call it before the writer
@@ -122,11 +139,42 @@ class DomainNames:
         self.reader.forget_gone_pods()
         if self.lookups.has_changes:
             self._writer.request()
+        self._note_warnings()
         due = {(about, text) for about in self._policies.naming.values() for text in self.problems}
         for about, text in due - self._told:
             message = f"on node {self._config.kube_node}: {text}"
             self._events.tell(Notice(about, REASON, message, occasion=text))
         self._told = due
+
+    def _note_warnings(self) -> None:
+        counts = Counter[str]({str(limit): n for limit, n in self.over_limits.items()})
+        counts[_REFUSED] = self.reader.refused
+        for cause in counts - self._counts:
+            text, now_s = self._warning(cause), self._loop.time()
+            if cause not in self._warnings or self._warnings[cause][1] < now_s - _WARNED_S:
+                log.warning("%s", text)
+            self._warnings[cause] = text, now_s
+        self._counts = counts
+
+    def _warning(self, cause: str) -> str:
+        if cause == _REFUSED and self.reader.last_refused:
+            name, address = self.reader.last_refused
+            return (
+                f"{name} has the address {write_address(address)}, which stays closed because it "
+                "is local or inside the cluster; allow it with another kind of peer"
+            )
+        limits, rate = self.lookups.limits, self._config.name_answers_per_second
+        closed = "so the oldest were closed early; raise"
+        return {
+            Limit.NAMES: f"a pod looked up more than {limits.names} names, "
+            f"{closed} WEAVE_NAMES_PER_POD",
+            Limit.ADDRESSES: f"a pod got more than {limits.addresses} addresses, "
+            f"{closed} WEAVE_NAME_ADDRESSES_PER_POD",
+            Limit.NODE_ADDRESSES: f"the pods got more than {limits.node_addresses} addresses, "
+            f"{closed} WEAVE_NAME_ADDRESSES_PER_NODE",
+            Limit.ANSWERS: f"a pod got more than {rate} answers a second, "
+            "so some opened nothing; raise WEAVE_NAME_ANSWERS_PER_SECOND",
+        }[Limit(cause)]
 
     async def _follow(self) -> None:
         next_s = self._loop.time()

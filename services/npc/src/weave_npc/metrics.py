@@ -6,6 +6,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from itertools import product
+from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
@@ -15,7 +16,11 @@ from weave_kubernetes.freshness import Cause
 from weave_npc.assembly import PolicyNode
 from weave_npc.core.enforcement.compiler import counter_name
 from weave_npc.core.facts import Protocol
+from weave_npc.core.names.lookups import Limit
 from weave_npc.core.policies.policy import Direction
+
+if TYPE_CHECKING:
+    from weave_npc.domain_names import DomainNames
 
 
 class PolicyCollector(Collector):
@@ -105,6 +110,33 @@ class PolicyCollector(Collector):
             "Running connections that a change of policies ended.",
             node.cutter.cut,
         )
+        if node.names is not None and node.names.is_active:
+            yield from _of_names(node.names)
+
+
+def _of_names(names: DomainNames) -> Iterable[Metric]:
+    over = CounterMetricFamily(
+        "weavenpc_names_over_limit",
+        "Addresses of domain names that a limit closed early, and answers that passed unread.",
+        labels=["limit"],
+    )
+    for limit in Limit:
+        over.add_metric([limit], names.over_limits[limit])
+    yield over
+    yield _gauge(
+        "weavenpc_names_addresses", "Addresses that are open for domain names.", names.open_now()[1]
+    )
+    yield _counter("weavenpc_names_answers", "DNS answers that npc read.", names.reader.answers)
+    yield _counter(
+        "weavenpc_names_late_answers",
+        "DNS answers that reached their pod before their addresses were open.",
+        names.listener.late if names.listener else 0,
+    )
+    yield _counter(
+        "weavenpc_names_refused_addresses",
+        "Addresses of allowed names that stayed closed: those of pods and nodes, and local ones.",
+        names.reader.refused,
+    )
 
 
 def _gauge(name: str, text: str, value: float) -> Metric:

@@ -53,7 +53,7 @@ class NpcService(NpcServicer):
         reason = node.not_ready()
         policies = node.enforcement.world.policies
         problems = sorted(node.cluster.policies.problems.items())
-        return pb.GetStatusResponse(
+        status = pb.GetStatusResponse(
             ready=not reason,
             reason=reason,
             policies=len(policies),
@@ -67,6 +67,11 @@ class NpcService(NpcServicer):
             stale=codec.stale_message(node.cluster.lapse()),
             unreadable_records=unreadable.files(self._state_dir),
         )
+        if node.names is not None and node.names.is_active:
+            from weave_npc.names_status import add_status
+
+            add_status(status, node.names)
+        return status
 
     async def Explain(self, request: pb.ExplainRequest, context: Any) -> pb.ExplainResponse:
         self._node.require_policies()

@@ -22,7 +22,7 @@ HOST = "127.0.0.1"
 TOKEN = "a-token"  # noqa: S105 - of no real server
 _LISTS = (
     *("nodes", "configmaps", "pods", "namespaces", "services"),
-    *("networkpolicies", "clusternetworkpolicies", "servicecidrs"),
+    *("networkpolicies", "clusternetworkpolicies", "servicecidrs", "events"),
 )
 
 

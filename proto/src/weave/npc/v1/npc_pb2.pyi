@@ -194,6 +194,45 @@ class GetStatusResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class DomainNames(_message.Message):
+        """The enforcement of domain names on this node. Its faults are among `problems`, as those of the
+        policy "domain names".
+        """
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_SERVERS_FIELD_NUMBER: _builtins.int
+        NAMES_FIELD_NUMBER: _builtins.int
+        ADDRESSES_FIELD_NUMBER: _builtins.int
+        ANSWERS_FIELD_NUMBER: _builtins.int
+        OVER_LIMITS_FIELD_NUMBER: _builtins.int
+        names: _builtins.int
+        """The names and the addresses that are open now."""
+        addresses: _builtins.int
+        answers: _builtins.int
+        """Answers that npc has read since its start."""
+        over_limits: _builtins.int
+        """Addresses that a limit closed early, and answers that passed unread because of one."""
+        @_builtins.property
+        def name_servers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """The addresses of the trusted resolvers."""
+
+        def __init__(
+            self,
+            *,
+            name_servers: _abc.Iterable[_builtins.str] | None = ...,
+            names: _builtins.int = ...,
+            addresses: _builtins.int = ...,
+            answers: _builtins.int = ...,
+            over_limits: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "answers", b"answers", "name_servers", b"name_servers", "names", b"names", "over_limits", b"over_limits"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     READY_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
@@ -202,6 +241,7 @@ class GetStatusResponse(_message.Message):
     REPAIRS_FIELD_NUMBER: _builtins.int
     STAGED_POLICIES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    DOMAIN_NAMES_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     reason: _builtins.str
@@ -219,6 +259,10 @@ class GetStatusResponse(_message.Message):
         """Absent while the policies are current. It has no effect on `ready`."""
 
     @_builtins.property
+    def domain_names(self) -> Global___GetStatusResponse.DomainNames:
+        """Absent while no policy names a domain."""
+
+    @_builtins.property
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
 
@@ -233,11 +277,12 @@ class GetStatusResponse(_message.Message):
         repairs: _builtins.int = ...,
         staged_policies: _builtins.int = ...,
         stale: Global___GetStatusResponse.Stale | None = ...,
+        domain_names: Global___GetStatusResponse.DomainNames | None = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stale", b"stale"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["domain_names", b"domain_names", "stale", b"stale"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

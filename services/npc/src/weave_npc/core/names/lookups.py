@@ -163,20 +163,28 @@ class Lookups:
         """Adds a pod, or replaces its lists. Its earlier lookups count for the new lists."""
         self._askers |= dict.fromkeys(asker.addresses, asker)
         self._serials.setdefault(asker.addresses[0], next(self._numbers))
-        for lookup, until_s in self._lookups_of(asker.addresses[0]):
-            if asker.may_reach(lookup.name) != self._at[lookup.address][lookup].is_allowed:
-                self._put(lookup, until_s, is_allowed=asker.may_reach(lookup.name))
+        moving = [
+            (lookup, until_s)
+            for lookup, until_s in self._lookups_of(asker.addresses[0])
+            if asker.may_reach(lookup.name) != self._at[lookup.address][lookup].is_allowed
+        ]
+        # First, so that none of them counts against a limit where it does not stay.
+        for lookup, _ in moving:
+            self._remove(lookup)
+        for lookup, until_s in moving:
+            self._put(lookup, until_s, is_allowed=asker.may_reach(lookup.name))
 
     def remove_asker(self, asker: Asker) -> None:
         """Forgets a pod. What it opened stays open until it expires."""
         for address in asker.addresses:
             self._askers.pop(address, None)
             self._serials.pop(address, None)
-        for lookup, until_s in self._lookups_of(asker.addresses[0]):
-            is_allowed = self._at[lookup.address][lookup].is_allowed
+        found = self._lookups_of(asker.addresses[0])
+        allowed = [(each, s) for each, s in found if self._at[each.address][each].is_allowed]
+        for lookup, _ in found:
             self._remove(lookup)
-            if is_allowed:
-                self._put(lookup._replace(pod=NOBODY), until_s, is_allowed=True)
+        for lookup, until_s in allowed:
+            self._put(lookup._replace(pod=NOBODY), until_s, is_allowed=True)
 
     def learn(self, pod: Prefix, name: str, until_s: Mapping[Prefix, float]) -> int:
         """Takes the addresses of an answer, each with the time when it expires.
@@ -266,7 +274,7 @@ class Lookups:
 
     def _evict(self, book: _Book, limit: Limit) -> None:
         lookup, until_s = next(iter(book.until_s.items()))
-        if book.is_allowed and until_s != _EXPIRED:
+        if book.is_allowed and until_s != _EXPIRED and lookup.pod != NOBODY:
             self.evicted[limit] += 1
         self._remove(lookup)
 
