@@ -181,6 +181,12 @@ def _npc(answers: Answers) -> list[str]:
         text.field("Status", "ready" if npc.ready else f"not ready: {npc.reason}"),
         text.field("Policies", _with_detail(npc.policies, staged)),
     ]
+    if npc.HasField("domain_names"):
+        names = npc.domain_names
+        counts = f"{names.addresses} addresses, {names.answers} answers read"
+        counts += f", {names.over_limits} over a limit"
+        lines.append(text.field("DomainNames", f"{names.names} open ({counts})"))
+        lines.append(text.field("NameServers", ", ".join(names.name_servers) or "none"))
     if stale := stale_policies(npc):
         lines.append(text.field("Problem", stale))
     lines += [
