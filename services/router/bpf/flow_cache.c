@@ -304,6 +304,9 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	__u32 origin = skb->ingress_ifindex;
 	if (!config || !note || !config->is_on || !is_whole(parse(data, end, skb->len, &key)))
 		return TC_ACT_UNSPEC;
+	/* npc must see each DNS answer, for policies with domain names. */
+	if (key.source_port == bpf_htons(53))
+		return TC_ACT_UNSPEC;
 	struct flow flow = {
 		.expires_ns = bpf_ktime_get_ns() + config->lease_ns, .epoch = note->epoch, .device = skb->ifindex, .mtu = MAX_BYTES };
 	__u16 class = class_and_hops(data) + 1;
