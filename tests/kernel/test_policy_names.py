@@ -19,9 +19,12 @@ from services.npc.tests.core.test_names_in_the_table import (
     random_event,
 )
 from tests.kernel.namespaces import netns
+from weave_model.prefix import Prefix
 from weave_npc.answer_listener import HOLD_S, AnswerListener
 from weave_npc.core.enforcement.table import diff
 from weave_npc.core.facts import Pod
+from weave_npc.core.names.lookups import Allowed, Lookup
+from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.reader import Reader
 from weave_npc.kernel import answer_queue, answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
@@ -115,9 +118,7 @@ class Ends:
         self.reader = Reader(
             lookups, lambda _: False, cluster_domain="a", grace_s=9, answers_per_s=999
         )
-        self.listener = AnswerListener(
-            AnswerQueue(READING.queue), self.reader, lookups, self._write
-        )
+        self.listener = AnswerListener(AnswerQueue(READING.queue), self.reader, self._write)
         self.listener.resolvers = READING.resolvers
         table.carry_out(enforcement.take_change())
         self.family = (socket.AF_INET, socket.AF_INET6)[index]
@@ -135,6 +136,7 @@ class Ends:
 
     async def _write(self):
         await self.may_write.wait()
+        self._enforcement.put_lookups()
         self._table.carry_out(self._enforcement.take_change())
 
     def answer(self, message=GOOD):
@@ -151,6 +153,7 @@ def run(node, table, enforcement):
         with contextlib.ExitStack() as stack:
             ends = Ends(table, enforcement, stack, index)
             listening = asyncio.create_task(ends.listener.run())
+            await asyncio.sleep(0)
             try:
                 await scene(ends)
             finally:
@@ -178,6 +181,22 @@ def test_answer_comes_after_its_address(node, table, run, index, loses_queue):
     run(scene, index)
 
 
+def test_answer_in_the_quiet_second_waits_outside_the_queue(node, table, run, monkeypatch):
+    monkeypatch.setattr(Pace, "delay_s", lambda *_: 0.3)
+
+    async def scene(ends):
+        ends.may_write.set()
+        ends.answer()
+        await eventually(lambda: ends.reader.answers)
+        queues = node.run("cat", "/proc/net/netfilter/nfnetlink_queue").splitlines()
+        assert ([each.split()[2] for each in queues], table.lookups()) == (["0", "0"], [])
+
+        assert await ends.received() == GOOD
+        assert table.lookups()
+
+    run(scene)
+
+
 def test_answer_goes_on_if_the_writer_hangs(table, run):
     async def scene(ends):
         start_s = time.monotonic()
@@ -188,6 +207,37 @@ def test_answer_goes_on_if_the_writer_hangs(table, run):
         assert (table.lookups(), ends.listener.late) == ([], 1)
 
     run(scene)
+
+
+def test_later_segment_does_not_overtake_the_segment_that_waits(table, run):
+    async def scene(ends):
+        loop = asyncio.get_running_loop()
+        with socket.create_server(ends.server) as listening, socket.socket() as near:
+            near.setblocking(False)
+            near.bind(ends.client)
+            await loop.sock_connect(near, ends.server)
+            with listening.accept()[0] as far:
+                far.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                far.sendall(struct.pack(">H", len(GOOD)) + GOOD)
+                far.sendall(b"\0")
+
+                await eventually(lambda: ends.listener.late >= 2)
+
+    run(scene)
+
+
+def test_lookups_of_the_first_format_are_adopted(node, table):
+    node.run(
+        "nft",
+        "add set inet weave-npc lookups4 { type ipv6_addr . ipv4_addr . mark . mark; }; "
+        'add element inet weave-npc lookups4 { ::ffff:10.32.0.2 . 192.0.2.1 . 1 . 2 comment "open '
+        'a.org", fd00::2 . 192.0.2.1 . 3 . 4 comment "expired b.org" }',
+    )
+
+    assert set(table.lookups()) == {
+        Allowed(Lookup(Prefix.parse("10.32.0.2"), "a.org", SERVER), is_open=True),
+        Allowed(Lookup(Prefix.parse("fd00::2"), "b.org", SERVER), is_open=False),
+    }
 
 
 @pytest.mark.nightly
@@ -210,9 +260,43 @@ def test_kernel_queues_no_more_than_the_limit_of_a_pod(table, run):
 
         unread = table.counters()[answer_rules.COUNTER]
         assert 500 < unread <= 1000 - 2 * READING.answers_per_s
-        await eventually(lambda: ends.reader.answers == 1000 - unread)
 
     run(scene)
+
+
+def test_new_limit_applies_to_a_pod_that_is_at_the_old_one(table, enforcement, run):
+    async def scene(ends):
+        for _ in range(300):
+            ends.answer()
+        before = table.counters()[answer_rules.COUNTER]
+        enforcement.put_reading(enforcement.table().reading._replace(answers_per_s=1000))
+        table.carry_out(enforcement.take_change())
+
+        for _ in range(300):
+            ends.answer()
+
+        assert table.counters()[answer_rules.COUNTER] == before > 0
+
+    run(scene)
+
+
+@pytest.mark.parametrize("index", [0, 1], ids=["IPv4", "IPv6"])
+def test_answers_that_wait_do_not_fill_the_socket_of_a_cache_on_the_node(
+    node, enforcement, run, index
+):
+    """A queued packet counts against its sender's buffer, however long npc hangs."""
+    enforcement.put_reading(
+        READING._replace(answers_per_s=1000, has_own_queue=node.call(answer_rules.has_own_queue))
+    )
+
+    async def scene(ends):
+        ends.resolver.setblocking(False)
+        for _ in range(1000):
+            ends.answer()
+
+        assert ends.pod.recv(512) == GOOD
+
+    run(scene, index)
 
 
 def test_full_queue_loses_no_answer_and_ends_the_reading_of_streams(table, run, monkeypatch):

@@ -26,10 +26,11 @@ from tests.lab.domains import (
     opens,
     response,
 )
-from tests.lab.spaces import host, inside
+from tests.lab.spaces import datagrams, host, inside
 from tests.lab.test_fast_path import ON, fast_path
 from tests.waiting import wait_until
 from weave_npc.kernel.answer_queue import AnswerQueue
+from weave_npc.kernel.answer_rules import RENEWAL
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
@@ -61,6 +62,10 @@ def is_answered(site, pod, resolver):
 def queues(site):
     """A line for each: its number, its program, the packets that wait, and more."""
     return host(site.node).run("cat", "/proc/net/netfilter/nfnetlink_queue")
+
+
+def waiting(site):
+    return sum(int(line.split()[2]) for line in queues(site).splitlines())
 
 
 @contextlib.contextmanager
@@ -97,6 +102,7 @@ def test_table_needs_no_repair_and_nft_lists_it(site, job):
 
     assert "has all policy rules" in site.weave("policy", "verify")
     assert "repaired" not in site.node.log("npc")
+    assert site.node.exec(["weave", "verify"]).returncode == 0
     assert '"open n' in site.table()
     assert json.loads(host(site.node).run("nft", "-j", "list", "ruleset"))
 
@@ -252,6 +258,7 @@ def test_dns_and_known_addresses_work_without_npc(site, job, fault):
     try:
         if fault is signal.SIGKILL:
             site.node.kill("npc")
+            wait_until(lambda: not queues(site))
         else:
             os.kill(pid, fault)
             lease = "nft", "list set inet weave-npc answers-lease"
@@ -286,9 +293,9 @@ def test_answer_arrives_although_a_hook_goes_while_it_waits(site, job, resolver,
         os.kill(pid, signal.SIGSTOP)
         try:
             made.send(asked)
-            wait_until(lambda: queues(site).split()[2] == "1", limit_s=1)
+            wait_until(lambda: waiting(site) == 1, limit_s=1)
             node.run("nft", "delete table ip gone")
-            wait_until(lambda: queues(site).split()[2] == "0", limit_s=1)
+            wait_until(lambda: waiting(site) == 0, limit_s=1)
         finally:
             os.kill(pid, signal.SIGCONT)
 
@@ -331,6 +338,36 @@ def test_noisy_pod_costs_its_neighbour_nothing(site, job):
         for limit in ("names", "answers"):
             assert re.search(rf'over_limit_total{{limit="{limit}"}} [1-9]', metrics)
         site.delete_pod(noisy)
+
+
+def test_pod_with_ever_new_addresses_does_not_stop_kube_proxy(site, job):
+    """iptables begins again whenever a table changes while it reads."""
+    rules = "".join(f"-A MANY -d 10.96.{n // 250}.{n % 250} -j RETURN\n" for n in range(5000))
+    restore = ["timeout", "25", "iptables-nft-restore", "--noflush"]
+    assert site.node.exec(restore, stdin=f"*raw\n:MANY -\n{rules}COMMIT\n").returncode == 0
+    with ThreadPoolExecutor(1) as thread, asking(job) as ask:
+        save = ["sh", "-c", "sleep 1; timeout 25 iptables-nft-save"]
+        saving = thread.submit(site.node.exec, save)
+        while not saving.done():
+            asked, [address] = site.name()
+            assert connects(job, address, after=lambda: ask(asked))  # noqa: B023
+    site.node.exec(restore, stdin="*raw\n-F MANY\n-X MANY\nCOMMIT\n")
+
+    assert saving.result().stdout.count("-A MANY") == 5000
+
+
+def test_pod_cannot_send_with_the_priority_of_npc(site, job):
+    other, resolver = site.add_pod("other"), site.resolver
+    for index, family in enumerate((socket.AF_INET, socket.AF_INET6)):
+        target = resolver.addresses[index]
+        with (
+            datagrams(resolver, family, 4002) as far,
+            open_socket(other, target, socket.SOCK_DGRAM) as near,
+        ):
+            for priority in range(RENEWAL, RENEWAL + 4):
+                near.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
+                near.sendto(b"?", (target, 4002))
+                assert far.recvfrom(1)[1][0] == other.addresses[index]
 
 
 def test_queue_of_another_program_gets_no_answer_and_causes_an_event(site, job):

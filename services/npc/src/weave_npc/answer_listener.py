@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from weave_model.prefix import Prefix
-from weave_npc.core.names.lookups import Lookups
+from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.packets import Packet, read_packet
-from weave_npc.core.names.reader import Reader
-from weave_npc.kernel.answer_queue import AnswerQueue, Held, Lost, Overflow, send_again
+from weave_npc.core.names.reader import Reader, Taught
+from weave_npc.kernel.answer_queue import AnswerQueue, Held, Lost, Overflow, Ticket, send_again
 from weave_npc.kernel.answer_rules import LEASE_S
 from weave_runtime.logs import once_per
 
@@ -28,7 +29,7 @@ log.addFilter(once_per(60))
 
 
 class AnswerListener:
-    """Belongs to one event loop. `settled` returns when the kernel has all lookups.
+    """Belongs to one event loop. `write` returns when the kernel has all lookups.
 
     The event loop renews the lease itself. So the lease ends whenever nothing reads the queue.
     """
@@ -37,18 +38,21 @@ class AnswerListener:
         self,
         queue: AnswerQueue,
         reader: Reader,
-        lookups: Lookups,
-        settled: Callable[[], Awaitable[None]],
+        write: Callable[[], Awaitable[None]],
     ) -> None:
         self._queue = queue
         self._reader = reader
-        self._lookups = lookups
-        self._settled = settled
+        self._write_lookups = write
+        self._pace = Pace()
         self._loop = asyncio.get_running_loop()
-        self._held: dict[int, tuple[Packet, asyncio.TimerHandle]] = {}
-        self._released: dict[int, Packet] = {}
+        self._held: dict[Ticket, tuple[Packet, asyncio.TimerHandle]] = {}
+        self._released: dict[Ticket, Packet] = {}
         self._wanted = asyncio.Event()
-        self._is_writing = False
+        # Addresses that wait for a transaction, and those in the one that runs.
+        self._unwritten: set[Prefix] = set()
+        self._writing: set[Prefix] = set()
+        # The held packets for each port of a pod.
+        self._ports: Counter[tuple[Prefix, int]] = Counter()
         # Packets have passed unread, and the queue still has older ones.
         self._has_gap = False
         self._renewed_s = self._loop.time()
@@ -63,6 +67,7 @@ class AnswerListener:
         """Listens until it is cancelled. Then it releases all packets and closes the queue."""
         self._loop.add_reader(self._queue.fileno(), self._read)
         try:
+            self._read()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._write())
                 while True:
@@ -71,8 +76,8 @@ class AnswerListener:
         finally:
             self._loop.remove_reader(self._queue.fileno())
             self._read()
-            for number in list(self._held):
-                self._let_go(number)
+            for ticket in list(self._held):
+                self._let_go(ticket)
             self._queue.close()
 
     def _renew(self) -> None:
@@ -92,11 +97,11 @@ class AnswerListener:
         while True:
             await self._wanted.wait()
             self._wanted.clear()
-            numbers, self._is_writing = list(self._held), True
-            await self._settled()
-            self._is_writing = False
-            for number in numbers:
-                self._let_go(number)
+            tickets, self._writing, self._unwritten = list(self._held), self._unwritten, set()
+            await self._write_lookups()
+            self._writing = set()
+            for ticket in tickets:
+                self._let_go(ticket)
 
     def _read(self) -> None:
         end_s = self._loop.time() + _TURN_S
@@ -105,8 +110,8 @@ class AnswerListener:
                 match each:
                     case Held():
                         self._take(each)
-                    case Lost(number):
-                        self._send_again(number)
+                    case Lost(ticket):
+                        self._send_again(ticket)
                     case Overflow():
                         log.warning("DNS answers passed unread, because the queue was full")
                         self._has_gap = True
@@ -118,41 +123,59 @@ class AnswerListener:
             self._reader.forget_streams()
 
     def _take(self, held: Held) -> None:
-        packet, must_wait = read_packet(held.data), False
+        packet, taught, now_s = read_packet(held.data), Taught(), self._loop.time()
         if self._has_gap:
             self._reader.forget_streams()
         try:
-            must_wait = packet is not None and self._reader.read(packet, self._loop.time())
+            taught = self._reader.read(packet, now_s) if packet else taught
         except Exception:
             log.exception("cannot read a DNS answer")
-        if packet and must_wait and (self._lookups.has_changes or self._is_writing):
-            timer = self._loop.call_later(HOLD_S, self._give_up, held.number)
-            self._held[held.number] = packet, timer
-            self._wanted.set()
+        self._unwritten |= taught.opened
+        if packet is None or not self._must_wait(packet, taught):
+            self._release(held.ticket, packet)
+            return
+        delay_s = self._pace.delay_s(packet.pod, now_s)
+        timer = self._loop.call_later(delay_s + HOLD_S, self._give_up, held.ticket)
+        self._held[held.ticket] = packet, timer
+        self._ports[packet.pod, packet.port] += 1
+        if delay_s:
+            self._loop.call_later(delay_s, self._wanted.set)
+            if packet.sequence is None:
+                # It must not keep the answers of other pods from the queue.
+                self._queue.drop(held.ticket)
         else:
-            self._release(held.number, packet)
+            self._wanted.set()
 
-    def _give_up(self, number: int) -> None:
+    def _must_wait(self, packet: Packet, taught: Taught) -> bool:
+        if packet.sequence is not None and (packet.pod, packet.port) in self._ports:
+            # A retransmission must not overtake the segment that waits.
+            return True
+        return not all(map(taught.addresses.isdisjoint, (self._unwritten, self._writing)))
+
+    def _give_up(self, ticket: Ticket) -> None:
         self.late += 1
-        self._let_go(number)
+        self._let_go(ticket)
 
-    def _let_go(self, number: int) -> None:
-        if number in self._held:
-            packet, timer = self._held.pop(number)
+    def _let_go(self, ticket: Ticket) -> None:
+        if ticket in self._held:
+            packet, timer = self._held.pop(ticket)
             timer.cancel()
-            self._release(number, packet)
+            self._ports[packet.pod, packet.port] -= 1
+            if not self._ports[packet.pod, packet.port]:
+                del self._ports[packet.pod, packet.port]
+            self._release(ticket, packet)
 
-    def _release(self, number: int, packet: Packet | None) -> None:
-        self._queue.release(number)
+    def _release(self, ticket: Ticket, packet: Packet | None) -> None:
+        self._queue.release(ticket)
         # The resolver itself repeats a TCP segment.
         if packet is not None and packet.sequence is None:
-            self._released[number] = packet
+            self._released[ticket] = packet
             if len(self._released) > _REMEMBERED:
                 del self._released[next(iter(self._released))]
 
-    def _send_again(self, number: int) -> None:
-        packet = self._released.pop(number, None)
-        if packet and packet.resolver in self.resolvers and self._lookups.asker(packet.pod):
+    def _send_again(self, ticket: Ticket) -> None:
+        packet = self._released.pop(ticket, None)
+        if packet and packet.resolver in self.resolvers:
             # Its own pod may be the one that has gone.
             with suppress(OSError):
                 send_again(packet, self.resolvers.index(packet.resolver))

@@ -169,9 +169,9 @@ class Config(StoreOptions):
     )
     name_queue: int = option(
         FOOTPRINT.vxlan_port,
-        parse=_between(0, 0xFFFF),
+        parse=_between(0, 0xFFFE),
         harmless=True,
-        help="number of the NFQUEUE for DNS answers",
+        help="the first of two NFQUEUE numbers for DNS answers",
     )
     verify_interval: timedelta = option(
         timedelta(seconds=60),

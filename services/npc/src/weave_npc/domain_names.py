@@ -14,6 +14,7 @@ from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Reading
 from weave_npc.core.names.lookups import Limit, Limits
+from weave_npc.core.names.pace import quiet_for_s
 from weave_npc.core.names.reader import Reader
 from weave_npc.cutter import Cutter
 from weave_npc.events import EventWriter, Notice
@@ -22,6 +23,7 @@ from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.name_servers import NameServers
 from weave_npc.objects import PolicyObject
 from weave_npc.policies import Policies
+from weave_npc.table_thread import TableInKernel
 from weave_npc.writer import Writer
 from weave_runtime.cancelling import in_thread
 from weave_runtime.messages import write_address
@@ -72,11 +74,14 @@ class DomainNames:
         )
         self.servers = NameServers(api, config.name_servers)
         self.listener: AnswerListener | None = None
+        self._has_listener = asyncio.Event()
         self.is_active = False
         self._has_own_queue = False
         self._failure = ""
         self._told: set[tuple[PolicyObject, str]] = set()
         self._over_rate = 0
+        # The kernel's counter of those answers. It outlives npc.
+        self._counted = 0
         # For each cause, its count when it was last looked at, and its text with the time.
         self._counts: Counter[str] = Counter()
         self._warnings: dict[str, tuple[str, float]] = {}
@@ -108,6 +113,7 @@ class DomainNames:
         self.is_active = True
         try:
             found = await self._writer.look(lambda table: table.lookups())
+            self._counted = await self._writer.look(_over_rate)
         except OSError as error:
             log.warning("addresses of domain names are closed until the next lookup: %s", error)
         else:
@@ -117,18 +123,25 @@ class DomainNames:
     async def run(self) -> None:
         """Returns when no policy names a domain any more, and the kernel has no rule for it."""
         async with asyncio.TaskGroup() as tasks:
-            running = [tasks.create_task(each()) for each in (self._follow, self._sweep)]
-            listening = None
+            parts = self._listen, self._follow, self._sweep
+            running = [tasks.create_task(each()) for each in parts]
             while self._enforcement.world.naming or not await self._has_ended():
-                if self.listener is not None and listening is None:
-                    listening = tasks.create_task(self.listener.run())
                 self._tick()
                 await asyncio.sleep(_TICK_S)
-            for task in (*running, listening):
-                if task is not None:
-                    task.cancel()
+            for task in running:
+                task.cancel()
             self._enforcement.put_reading(None)
-            self.listener, self.is_active, self._over_rate = None, False, 0
+            self._has_listener.clear()
+            self.listener, self.is_active = None, False
+
+    async def _listen(self) -> None:
+        await self._has_listener.wait()
+        if self.listener is not None:
+            await self.listener.run()
+
+    async def _write(self) -> None:
+        self._enforcement.put_lookups()
+        await self._writer.settled()
 
     async def _has_ended(self) -> bool:
         await self._writer.settled()
@@ -137,7 +150,8 @@ class DomainNames:
     def _tick(self) -> None:
         self.lookups.expire(self._loop.time())
         self.reader.forget_gone_pods()
-        if self.lookups.has_changes:
+        if self.lookups.has_changes and not quiet_for_s(self._loop.time()):
+            self._enforcement.put_lookups()
             self._writer.request()
         self._note_warnings()
         due = {(about, text) for about in self._policies.naming.values() for text in self.problems}
@@ -184,8 +198,8 @@ class DomainNames:
                 next_s = self._loop.time() + _LOOK_S
                 await self._look()
             with suppress(OSError):
-                counters = await self._writer.look(lambda table: table.counters())
-                self._over_rate = counters.get(answer_rules.COUNTER, 0)
+                before, self._counted = self._counted, await self._writer.look(_over_rate)
+                self._over_rate += max(0, self._counted - before)
 
     async def _look(self) -> None:
         before, config = self.problems, self._config
@@ -198,9 +212,8 @@ class DomainNames:
                 self._failure = f"domain names open no new address: {error}"
             else:
                 self._failure = ""
-                self.listener = AnswerListener(
-                    queue, self.reader, self.lookups, self._writer.settled
-                )
+                self.listener = AnswerListener(queue, self.reader, self._write)
+                self._has_listener.set()
         if self.listener is not None:
             resolvers = self.listener.resolvers = self.servers.addresses
             rate = config.name_answers_per_second
@@ -217,7 +230,7 @@ class DomainNames:
             if not (expired := self.lookups.expired()):
                 continue
             # Afterwards no new connection can begin.
-            await self._writer.settled()
+            await self._write()
             pods = set(self.lookups.askers)
             try:
                 async with aclosing(self._cutter.involving(pods)) as parts:
@@ -226,3 +239,7 @@ class DomainNames:
                 log.warning("expired domain names are kept: %s", error)
             else:
                 self.lookups.sweep(expired, in_use)
+
+
+def _over_rate(table: TableInKernel) -> int:
+    return table.counters().get(answer_rules.COUNTER, 0)

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from weave_model.prefix import Prefix
 from weave_npc.core.names.lookups import Asker, Lookups
 from weave_npc.core.names.messages import Answer, read_answer
+from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.packets import Packet, Stream, read_packet
 from weave_npc.core.names.reader import Reader
 from weave_npc.core.policies.policy import Names
@@ -22,7 +23,7 @@ from weave_npc.core.policies.policy import Names
 NAMES = Names.of(["example.org", "*.example.org", "*.svc.cluster.local"])
 RESOLVER, POD, NEIGHBOUR = map(Prefix.parse, ("10.96.0.10", "10.32.0.2", "10.32.0.3"))
 SERVER, FORGED = Prefix.parse("192.0.2.1"), Prefix.parse("192.0.2.66")
-SYN, RESET = 2, 4
+SYN = 2
 
 
 def response(name, *records, kind="A", beside=(), rcode=dns.rcode.NOERROR):
@@ -133,7 +134,7 @@ def test_only_the_chain_from_the_question_of_an_answer_opens_an_address(message)
 def test_address_expires_after_its_ttl_and_the_grace():
     reader, lookups = reading()
 
-    assert reader.read(datagram(GOOD), 100)
+    assert reader.read(datagram(GOOD), 100).opened == {SERVER}
 
     lookups.expire(189)
     assert lookups.addresses_of(NAMES) == {SERVER}
@@ -168,10 +169,11 @@ def test_pod_beyond_its_budget_is_not_read_until_it_recovers():
     for _ in range(10):
         reader.read(datagram(answer("a.test", "192.0.2.9")), 0)
 
-    assert not reader.read(datagram(GOOD), 0)
+    reader.read(datagram(GOOD), 0)
+
     assert (lookups.addresses_of(NAMES), reader.unread) == (set(), 1)
-    assert reader.read(datagram(GOOD, NEIGHBOUR), 0)
-    assert reader.read(datagram(GOOD), 1)
+    assert reader.read(datagram(GOOD, NEIGHBOUR), 0).addresses
+    assert reader.read(datagram(GOOD), 1).addresses
 
 
 @settings(max_examples=100)
@@ -234,13 +236,25 @@ def test_stream_ends_when_its_pod_was_not_read_for_a_while():
     assert lookups.addresses_of(NAMES) == set()
 
 
-def test_retransmitted_segment_waits_like_the_first_one():
+def test_answer_opens_an_address_only_for_a_list_that_lacks_it():
     reader, lookups = reading()
-    reader.read(segment(100, flags=SYN), 0)
+    lookups.put_asker(Asker((NEIGHBOUR,), frozenset({NAMES, Names.of(["b.example.org"])})))
+    reader.read(datagram(GOOD), 0)
 
-    waits = [reader.read(segment(101, framed(GOOD)), 0) for _ in range(2)]
+    opened = [
+        reader.read(datagram(answer(name, "192.0.2.1"), NEIGHBOUR), 0).opened
+        for name in ("a.example.org", "b.example.org", "b.example.org")
+    ]
 
-    assert (waits, lookups.addresses_of(NAMES)) == ([True, True], {SERVER})
+    assert opened == [set(), {SERVER}, set()]
+
+
+def test_only_a_busy_pod_waits_and_only_in_the_quiet_second():
+    pace = Pace()
+
+    assert not any(pace.delay_s(POD, 108) for _ in range(30))
+    assert (pace.delay_s(POD, 109.25), pace.delay_s(NEIGHBOUR, 109.25)) == (0.75, 0)
+    assert not any(pace.delay_s(POD, 119.5) for _ in range(20))
 
 
 @pytest.mark.parametrize(("others", "size"), [(256, 0), (5, 60_000)])

@@ -59,6 +59,7 @@ def random_event(enforcement, rng, now_s):
         case _:
             until_s = {each: now_s + rng.randrange(9) for each in rng.sample(SERVERS, 2)}
             lookups.learn(rng.choice(PODS[key]), rng.choice(NAMES), until_s)
+    enforcement.put_lookups()
 
 
 @pytest.mark.parametrize("seed", range(5))

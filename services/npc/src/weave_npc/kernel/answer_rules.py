@@ -10,6 +10,9 @@ node. In all these cases it passes unread:
 - The pod gets too many answers. But npc must see the SYN of each TCP connection, or it could take
   the bytes for those of an earlier one. So a SYN above the limit is dropped, and comes again later.
 
+A queued datagram of a program on this node counts against the buffer of its socket. A full buffer
+would stop a cache for all pods while npc hangs. So these datagrams have a second, short queue.
+
 The kernel drops all queued packets when any hook goes, as with each pod. Then npc sends the answer
 again from the node's address, and a rule gives it the resolver's. These datagrams and the renewals
 are known by their priority, which an unprivileged socket cannot set and which no pod's link keeps.
@@ -61,7 +64,8 @@ _ACCEPT, _DROP = decide(Code.ACCEPT), decide(Code.DROP)
 _TOO_MANY = "the pod opens too many TCP connections to its resolver"
 # linux/netfilter/nf_tables.h
 _NETWORK, _TRANSPORT = 1, 2
-_META_PRIORITY, _META_MARK, _CT_STATE, _CT_DIRECTION = 2, 3, 0, 1
+_META_PRIORITY, _META_MARK, _META_DEVICE = 2, 3, 4
+_CT_STATE, _CT_DIRECTION = 0, 1
 _EQUAL, _NOT_EQUAL = 0, 1
 _UNTRACKED, _REPLY, _SYN, _UPDATE, _BYPASS = 64, b"\x01", b"\x02", 1, 1
 _SOURCE_OFFSET = {Family.IPV4: 12, Family.IPV6: 8}
@@ -113,9 +117,13 @@ def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Itera
         yield messages.set(_LEASE, [Type.MARK], flags, size=_RATE_ELEMENTS, timeout_s=LEASE_S)
         yield from messages.add_elements(_LEASE, [element(bytes(4))])
     for family in Family:
-        for name in {f"{_RATES}{family}", f"{_SYN_RATES}{family}"} - sets:
-            key = [ADDRESS[family]]
-            yield messages.set(name, key, flags, size=_RATE_ELEMENTS, timeout_s=_RATE_S)
+        for name in (f"{_RATES}{family}", f"{_SYN_RATES}{family}"):
+            if name in sets:
+                # An element keeps the limit with which it was added.
+                yield messages.flush_set(name)
+            else:
+                key = [ADDRESS[family]]
+                yield messages.set(name, key, flags, size=_RATE_ELEMENTS, timeout_s=_RATE_S)
     wanted = chains(reading)
     yield from (messages.chain(name, chain.hook) for name, chain in wanted.items())
     for name, chain in wanted.items():
@@ -142,14 +150,15 @@ def _hold(reading: Reading) -> Iterator[bytes]:
     # Most lookups of a pod try its search domains first, and get no record.
     is_empty = expressions.payload(_TRANSPORT, 14, 2) + _is(bytes(2))
     yield expressions.is_protocol(_UDP) + is_empty + _ACCEPT
-    queue = _queue(reading.queue, is_own=reading.has_own_queue)
+    queue, short = (_queue(reading.queue + n, is_own=reading.has_own_queue) for n in (0, 1))
+    from_node = expressions.is_protocol(_UDP) + expressions.meta(_META_DEVICE) + _is(bytes(4))
     flags = expressions.payload(_TRANSPORT, 13, 1)
     is_syn = expressions.is_protocol(_TCP) + flags + expressions.has_bits(_SYN)
-    for first, name, verdict in ((is_syn, _SYN_RATES, _DROP), (b"", _RATES, _ACCEPT)):
-        for family in Family:
-            is_over = _is_over(f"{name}{family}", family, reading.answers_per_s)
-            yield first + is_over + expressions.count(COUNTER) + verdict
-        yield first + queue
+    yield from (is_syn + each + _DROP for each in _over(_SYN_RATES, reading.answers_per_s))
+    yield is_syn + queue
+    yield from (each + _ACCEPT for each in _over(_RATES, reading.answers_per_s))
+    yield from_node + short
+    yield queue
 
 
 def _from_npc(reading: Reading) -> Iterator[bytes]:
@@ -180,11 +189,14 @@ def _queue(number: int, *, is_own: bool) -> bytes:
     return expression("target", wire.text(1, "NFQUEUE"), big(2, 3), wire.attribute(3, info))
 
 
-def _is_over(name: str, family: Family, per_s: int) -> bytes:
-    pod = expressions.is_family(family) + expressions.address(End.DESTINATION, family, 0)
+def _over(name: str, per_s: int) -> Iterator[bytes]:
+    """For each family: the packet is above the limit of its pod, and is counted."""
     rate, second = per_s.to_bytes(8, "big"), (1).to_bytes(8, "big")
     parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, BURST_S * per_s), big(4, 0)
-    return pod + _update(name, nest(7, wire.text(1, "limit"), nest(2, *parts, big(5, 1))))
+    limit = nest(7, wire.text(1, "limit"), nest(2, *parts, big(5, 1)))
+    for family in Family:
+        pod = expressions.is_family(family) + expressions.address(End.DESTINATION, family, 0)
+        yield pod + _update(f"{name}{family}", limit) + expressions.count(COUNTER)
 
 
 def _update(name: str, *inner: bytes) -> bytes:

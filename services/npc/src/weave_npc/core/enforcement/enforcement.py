@@ -53,6 +53,7 @@ class Enforcement:
         # Elements of sets that came (True) or went since the last change.
         self._moved: defaultdict[NamedSet, dict[SetElement, bool]] = defaultdict(dict)
         self._has_names = False
+        self._wants_lookups = False
         # How answers can be read, and what the kernel has of it.
         self._possible_reading: Reading | None = None
         self._reading: Reading | None = None
@@ -128,6 +129,10 @@ class Enforcement:
         """Says how DNS answers are read while a policy names a domain. None: not at all."""
         self._possible_reading = reading
 
+    def put_lookups(self) -> None:
+        """Makes the changes of `world.lookups` part of the next change. Otherwise they may wait."""
+        self._wants_lookups = True
+
     def expect(self, key: PodKey) -> None:
         """Prepares the policies of a known pod of this node."""
         if key not in self._expected:
@@ -158,7 +163,9 @@ class Enforcement:
     def take_change(self) -> Change:
         """The changes of the kernel for all events since the last call."""
         came, went = Turnover(), Turnover()
-        self._note(self._sets.move_lookups())
+        if self._wants_lookups or self._stale or self._has_names is not bool(self.world.naming):
+            self._wants_lookups = False
+            self._note(self._sets.move_lookups())
         before = {key: self._profiles.pop(key) for key in self._stale if key in self._profiles}
         for key, profile in self._compiled(came):
             self._profiles[key] = profile

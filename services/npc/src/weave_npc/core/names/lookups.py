@@ -148,6 +148,19 @@ class Lookups:
         found = self._lookups_of(asker.addresses[0]) if asker else ()
         return [each.address for each, s in found if each.name == name and s != _EXPIRED]
 
+    def is_open(self, asker: Asker, name: str, address: Prefix) -> bool:
+        """Whether a lookup of an allowed name would open nothing that is not open."""
+        found = self._at.get(address, {})
+        own = self._state(Lookup(asker.addresses[0], name, address))
+        return (own is not None and own.is_open) or all(
+            any(
+                book.is_allowed and book.until_s[each] != _EXPIRED and names.matches(each.name)
+                for each, book in found.items()
+            )
+            for names in asker.lists
+            if names.matches(name)
+        )
+
     def allowed(self) -> Iterator[Allowed]:
         """All allowed lookups."""
         for book in self._books.values():

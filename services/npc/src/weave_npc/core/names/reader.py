@@ -17,7 +17,7 @@ BURST_S = 2
 _BYTES_PER_ANSWER, _NEW_ADDRESSES_PER_ANSWER = 256, 2
 # The TCP connections of one pod. Beyond these limits, the one that was idle longest is not read.
 _STREAMS, _STREAM_BYTES = 256, 1 << 18
-# Of all addresses that an answer may have, at most 4,000.
+# A message has room for 4,000.
 _ADDRESSES_PER_ANSWER = 1000
 # Anyone who controls a name can point it at these. Clouds serve credentials at link-local ones.
 _NEVER = tuple(
@@ -27,6 +27,14 @@ _NEVER = tuple(
         *("::/127", "::ffff:0:0/96", "fe80::/10", "ff00::/8"),
     )
 )
+
+
+@dataclass(slots=True)
+class Taught:
+    """The addresses of allowed names in a packet, and those of them that were closed."""
+
+    addresses: set[Prefix] = field(default_factory=set)
+    opened: set[Prefix] = field(default_factory=set)
 
 
 @dataclass(slots=True)
@@ -65,18 +73,14 @@ class Reader:
         self.refused = 0
         self.last_refused: tuple[str, Prefix] | None = None
 
-    def read(self, packet: Packet, now_s: float) -> bool:
-        """Returns whether the packet must wait until the kernel has all allowed lookups."""
-        asker = self._lookups.asker(packet.pod)
-        if asker is None:
-            return False
-        pod = self._pod(asker, now_s)
-        is_allowed = False
-        for message in _messages(pod, packet):
-            is_allowed |= self._learn(asker, pod, message, now_s)
-        # A retransmission must not overtake the segment that waits.
-        may_repeat = packet.sequence is not None and bool(packet.payload and asker.lists)
-        return is_allowed or may_repeat
+    def read(self, packet: Packet, now_s: float) -> Taught:
+        """Learns from the answers that a packet completes."""
+        taught = Taught()
+        if (asker := self._lookups.asker(packet.pod)) is not None:
+            pod = self._pod(asker, now_s)
+            for message in _messages(pod, packet):
+                self._learn(asker, pod, message, now_s, taught)
+        return taught
 
     def forget_streams(self) -> None:
         """Packets have passed unread. Among them may be the SYN of a connection with old ports."""
@@ -96,15 +100,15 @@ class Reader:
         pod.counted_s = now_s
         return pod
 
-    def _learn(self, asker: Asker, pod: _Pod, message: bytes, now_s: float) -> bool:
+    def _learn(self, asker: Asker, pod: _Pod, message: bytes, now_s: float, taught: Taught) -> None:
         if pod.budget < 1:
             self.unread += 1
-            return False
+            return
         self.answers += 1
         pod.budget -= 1 + len(message) // _BYTES_PER_ANSWER
         answer = read_answer(message)
         if answer is None:
-            return False
+            return
         name, is_allowed = answer.name, asker.may_reach(answer.name)
         until_s = {}
         for address, ttl_s in list(answer.ttls_s.items())[:_ADDRESSES_PER_ANSWER]:
@@ -113,9 +117,11 @@ class Reader:
             elif is_allowed:
                 self.refused += 1
                 self.last_refused = name, address
+        if is_allowed:
+            taught.addresses.update(until_s)
+            taught.opened.update(a for a in until_s if not self._lookups.is_open(asker, name, a))
         new = self._lookups.learn(asker.addresses[0], name, until_s)
         pod.budget -= new // _NEW_ADDRESSES_PER_ANSWER
-        return is_allowed
 
     def _may_have(self, name: str, address: Prefix) -> bool:
         if any(block.contains(address) for block in _NEVER):
