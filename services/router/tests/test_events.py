@@ -41,6 +41,13 @@ def foreign(destination: str) -> Request:
     return routes.on_link(9, Prefix.parse(destination), "")
 
 
+def test_address_of_an_uplink_counts_also_after_a_direct_route_was_written():
+    """The writer has looked up the index of the uplink, so it is among the known ones."""
+    events = replace(EVENTS, indexes=lambda: {"weave": 5, "eth0": 6})
+
+    assert events.judge([message(address(6))]) == Concern.UPLINKS
+
+
 def address(index: int) -> Request:
     return addresses.add(index, ADDRESS.prefix, link_scope=False, subject="")
 

@@ -94,7 +94,9 @@ class RouteEvents:
         """What these events require."""
         concern = Concern.NOTHING
         # A copy, because attaches change the original in other threads.
-        devices = {index: name for name, index in dict(self.indexes()).items()}
+        known = dict(self.indexes())
+        # It also has the uplinks of direct paths.
+        devices = {index: name for name, index in known.items() if _is_own_name(name)}
         for message in messages:
             if message.port not in self.own_ports:
                 concern |= self._judge_one(message, devices)
