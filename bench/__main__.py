@@ -15,6 +15,7 @@ from pathlib import Path
 from bench import (
     admitted_pods,
     attach,
+    egress,
     fast_path,
     full_node,
     handmade,
@@ -149,6 +150,7 @@ def main() -> int:
     )
     parser.add_argument("--settings", action="store_true", help="only TCP with each setting")
     parser.add_argument("--multicast", action="store_true", help="only multicast")
+    parser.add_argument("--egress", action="store_true", help="only egress addresses")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     parser.add_argument("--full-node", action="store_true", help="only a node with 1,000 pods")
     arguments = parser.parse_args()
@@ -157,7 +159,12 @@ def main() -> int:
             return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
         if arguments.settings:
             return report(settings.rows(arguments.rounds, tell), check=arguments.check)
-        for option, part in (("multicast", multicast), ("names", names), ("full_node", full_node)):
+        for option, part in (
+            ("multicast", multicast),
+            ("egress", egress),
+            ("names", names),
+            ("full_node", full_node),
+        ):
             if getattr(arguments, option):
                 return report(part.rows(arguments.rounds, tell), check=arguments.check)
         if arguments.idle:
@@ -181,6 +188,7 @@ def main() -> int:
                 tell(f"{processes.IDLE_PODS} idle pods with npc")
                 rows += admitted_pods.idle_rows()
                 rows += multicast.rows(rounds, tell)
+                rows += egress.rows(rounds, tell)
                 rows += names.answer_rows(tell)
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
