@@ -170,6 +170,18 @@ def groups():
     return codec.write(Document(address, tuple(joined))).hex()
 
 
+def egress():
+    """The document of a gateway with a pod, and a receipt."""
+    from weave_model.peer import PeerName
+    from weave_router.core.planner.egress_gateways import Document
+    from weave_router.egress import codec
+
+    address, pod = map(Prefix.parse, ("192.0.2.10", "fd00::2"))
+    relays = frozenset({PeerName.parse("02:00:00:00:00:03")})
+    document = Document({address: 7}, {pod: frozenset({"pay/*"})}, relays, 9)
+    return {"document": codec.write(document).hex(), "receipt": codec.write_receipt(9).hex()}
+
+
 def host():
     """The names and the state of a plain host."""
     from weave.host.v1.state_pb2 import Container
@@ -201,6 +213,8 @@ def record():
         sample["unsigned hello"] = json.loads(frozen.read_text())["hello"]
     if importlib.util.find_spec("weave_router.multicast"):
         sample["groups"] = groups()
+    if importlib.util.find_spec("weave_router.egress"):
+        sample["egress"] = egress()
     if importlib.util.find_spec("weave_host"):
         sample["host"] = host()
         module = runpy.run_path(str(Path(__file__).with_name("small_formats.py")))

@@ -112,6 +112,12 @@ def wait_for_gateways(node: Node, wanted, limit_s=20.0):
     wait_until(lambda: gateways(node) == wanted, limit_s, state=lambda: status(node))
 
 
+def has_only(kind):
+    """A condition for a status: all paths are of this kind, and packets pass."""
+    wanted = kind, router_pb2.PATH_STATE_ESTABLISHED
+    return lambda found: {(path.kind, path.state) for path in found.paths} == {wanted}
+
+
 class Server:
     """Answers each request with the address of the client, over TCP and UDP."""
 

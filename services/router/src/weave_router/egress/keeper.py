@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
+import time
 from collections.abc import Sequence
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING
@@ -72,6 +74,7 @@ class Egress:
         # Pods whose connections may be outdated.
         self._unswept = set(sets.addresses(EGRESS_SETS, found.sets))
         self._may_sweep = asyncio.Event()
+        self._has_decided = asyncio.Event()
         # The addresses that the sets may have. The next pod with one of them waits for a round.
         self._in_kernel = set(self._unswept)
 
@@ -98,10 +101,16 @@ class Egress:
     async def admit(self, record: Record) -> None:
         """Returns when the first packet of a selected pod would leave with its egress address, or
         would be dropped. Raises KernelRefused, NotReady."""
-        self._planner.forget(record.attachment.addresses)
-        await self._reconciler.settled()
-        addresses, decision = record.attachment.addresses, self._applied
+        addresses = record.attachment.addresses
         selectors = self._planner.selectors_of(record.attachment.workload)
+        self._planner.forget(addresses)
+        await self._reconciler.settled()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RECEIPT_S):
+                while self._applied and selectors & self._applied.searching:
+                    self._has_decided.clear()
+                    await self._has_decided.wait()
+        decision = self._applied
         if decision is None or any(
             decision.pods.get(a, frozenset()) != selectors for a in addresses
         ):
@@ -163,6 +172,7 @@ class Egress:
             self._node.on_change()
         self.report.update(decision, Judge(decision, inputs, facts, self._peers), facts.ways)
         self._may_sweep.set()
+        self._has_decided.set()
 
     def _helpers(self, decision: Decision, selectors: frozenset[str] | None) -> set[PeerName]:
         """The other nodes that packets of these selectors pass. None: of all."""
@@ -194,13 +204,15 @@ class Egress:
         return Way(Contact.UNKNOWN if state is PathState.PENDING else Contact.UP, path.route.via)
 
     async def _follow(self) -> None:
-        node = self._node
+        node, resync_at = self._node, 0.0
         check = node.problems.self_check("follow the egress addresses")
         while True:
-            has_news = await is_set_within(self._wake, _LOOK_S)
+            await is_set_within(self._wake, _LOOK_S)
+            has_news = self._wake.is_set()
             self._wake.clear()
             with check.attempt():
-                if self._has_new_devices or check.failure:
+                if self._has_new_devices or check.failure or time.monotonic() > resync_at:
+                    resync_at = time.monotonic() + node.settings.resync_interval_s
                     self._has_new_devices, has_news = False, True
                     self._devices = await run_in(self._executor, self._kernel.device_addresses)
                 paths = node.peer_paths()

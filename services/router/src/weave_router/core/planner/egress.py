@@ -61,6 +61,8 @@ class Decision:
     relays: frozenset[PeerName] = frozenset()
     # The serials of the documents whose pods may pass here.
     served: Mapping[PeerName, int] = field(default_factory=dict)
+    # The selectors without a gateway that may get one in a moment, as after a start.
+    searching: frozenset[str] = frozenset()
 
 
 class Planner:
@@ -103,7 +105,7 @@ class Planner:
         claimed = egress_gateways.holders(documents)
         holders = {a: [own] * (a in held) + claimed.get(a, []) for a in reserved}
         pods = self._pods(facts)
-        guests = self._guests(inputs, facts, held)
+        guests, served = self._guests(inputs, facts, held)
         relayed = {a for each in documents.values() if own in each.relays for a in each.pods}
         is_blind = facts.documents is None
         in_use = _uses(pods) | _uses({a: n for a, n in guests.items() if is_blind or a in relayed})
@@ -136,7 +138,8 @@ class Planner:
                 for (number, family), gateway in self._gateways.items()
                 if gateway and gateway.via and (self._entries[number].selector, family) in of_pods
             ),
-            {p: d.serial for p, d in documents.items() if not guests.keys().isdisjoint(d.pods)},
+            served,
+            frozenset(self._searching(facts, holders)),
         )
 
     def _pods(self, facts: Facts) -> Selection:
@@ -148,8 +151,13 @@ class Planner:
             if (names := self.selectors_of(pod))
         }
 
-    def _guests(self, inputs: Inputs, facts: Facts, held: frozenset[Prefix]) -> Selection:
-        """Any node may have to relay answers, so all know the pods of a node that needs a relay."""
+    def _guests(
+        self, inputs: Inputs, facts: Facts, held: frozenset[Prefix]
+    ) -> tuple[Selection, dict[PeerName, int]]:
+        """The guests, and `Decision.served`.
+
+        Any node may have to relay answers, so all know the pods of a node that needs a relay.
+        """
         documents, rings = facts.documents or {}, inputs.rings or {}
 
         def owner(address: Prefix) -> PeerName | None:
@@ -163,15 +171,29 @@ class Planner:
             if (peer := owner(address)) != inputs.options.name and peer not in documents
             if peer or address.family not in rings
         }
-        served = {e.selector for e in self._entries if not held.isdisjoint(e.addresses)}
+        of_held = {e.selector for e in self._entries if not held.isdisjoint(e.addresses)}
+        served = {}
         for peer, document in documents.items():
-            if wanted := set(self._selectors) if document.relays else served:
-                guests |= {
-                    address: names & wanted
-                    for address, names in document.pods.items()
-                    if names & wanted and owner(address) == peer and address not in facts.pods
-                }
-        return guests
+            wanted = set(self._selectors) if document.relays else of_held
+            pods = document.pods.items() if wanted else ()
+            asked = {address: names & wanted for address, names in pods if names & wanted}
+            owned = {a: names for a, names in asked.items() if owner(a) == peer}
+            guests |= {a: names for a, names in owned.items() if a not in facts.pods}
+            # The document may be faster than the ring.
+            if owned and len(owned) == len(asked):
+                served[peer] = document.serial
+        return guests, served
+
+    def _searching(
+        self, facts: Facts, holders: Mapping[Prefix, Sequence[PeerName]]
+    ) -> Iterator[str]:
+        for (number, family), gateway in self._gateways.items():
+            entry = self._entries[number]
+            addresses = [each for each in entry.addresses if each.family is family]
+            ways = (facts.ways.get(peer) for a in addresses for peer in holders.get(a, ()))
+            is_early = facts.documents is None or Way(Contact.UNKNOWN) in ways
+            if addresses and not gateway and is_early:
+                yield entry.selector
 
     def _choose(
         self,
