@@ -8,6 +8,7 @@ import pytest
 from services.npc.tests.core.clusters import as_flow
 from services.npc.tests.fake_connections import alike
 from weave.npc.v1 import npc_pb2 as pb
+from weave_kubernetes.api import ApiAway
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -27,6 +28,7 @@ from weave_npc.service import NpcService
 
 JOB, JOB6, OTHER, FAR, DNS = "10.1.0.2", "fd00::2", "10.1.0.3", "10.2.0.1", "10.2.0.53"
 SERVER, SERVER6, PRIVATE = "192.0.2.7", "2001:db8::7", "172.16.0.7"
+SERVICE, CACHE = "10.96.0.10", "169.254.20.10"
 HTTPS = [{"tcp": {"destinationPort": {"number": 443}}}]
 TO_DNS = {"action": "Accept", "to": [{"namespaces": {"matchLabels": {"team": "dns"}}}]}
 BY_NAME = "egress allowed by rule 2 of ClusterNetworkPolicy builds, for the name"
@@ -57,7 +59,10 @@ class Scene:
         self.world = self.enforcement.world
         self.drops = Drops(self.enforcement, None)
         self.cluster = SimpleNamespace(policies=SimpleNamespace(staged={}))
-        self.cutter, self.api = SimpleNamespace(involving=None), None
+        self.cutter, self.api = SimpleNamespace(involving=None), self
+        self.selector = {"app": "core"}
+        servers = SimpleNamespace(addresses=tuple(map(Prefix.parse, (SERVICE, CACHE))))
+        self.names = SimpleNamespace(servers=servers, listener=object(), problems=[], warnings=list)
         self.service = NpcService(self)
         self.enforcement.put_node(Node("n2.example.org", addresses=(Prefix.parse("10.99.0.2"),)))
         for namespace in ("ci", "dns"):
@@ -72,6 +77,14 @@ class Scene:
 
     def require_policies(self):
         pass
+
+    async def pages(self, path, read, **options):
+        if self.selector is None:
+            raise ApiAway("it is down")
+        ports = [{"port": 53, "protocol": "UDP", "targetPort": 5353}]
+        spec = {"clusterIPs": [SERVICE], "selector": self.selector, "ports": ports}
+        item = {"metadata": {"namespace": "dns", "name": "kube-dns"}, "spec": spec}
+        return read(json.dumps({"metadata": {}, "items": [item]}).encode()).items, ""
 
     def apply(self, *rules, stage="false"):
         made = settle(parse_cluster_policy(policy(*rules)), stage, Staging.ADMIN).policy
@@ -198,6 +211,60 @@ async def test_shared_address_is_reported_with_the_name_that_opened_it(scene):
     answer = await scene.explain("example.com")
 
     assert answer.directions[0].text == f"{BY_NAME} example.org"
+
+
+def on_port(rule, port):
+    return rule | {"protocols": [{"udp": {"destinationPort": {"number": port}}}]}
+
+
+@pytest.mark.parametrize(
+    ("rule", "has_cache", "expected"),
+    [
+        (on_port(TO_DNS, 5353), False, []),
+        (on_port(TO_DNS, 53), False, [("the Service dns/kube-dns: egress denied by rule 3", True)]),
+        (deny(f"{SERVICE}/32") | {"action": "Accept"}, False, [("the Service dns/kube-dns", True)]),
+        (TO_DNS, True, [(f"at {CACHE}: egress denied by rule 3", False)]),
+    ],
+)
+async def test_pod_must_reach_a_trusted_resolver(scene, rule, has_cache, expected):
+    scene.enforcement.put_node(Node("n1", other_addresses=(Prefix.parse(CACHE),) * has_cache))
+    scene.apply(rule, names("example.org"), deny())
+
+    _, *found = (await scene.explain("example.org")).notes
+
+    assert [each.stops for each in found] == [stops for _, stops in expected]
+    assert all(part in each.text for each, (part, _) in zip(found, expected, strict=True))
+
+
+@pytest.mark.parametrize("selector", [None, {}, {"app": "gone"}])
+async def test_unknown_resolver_is_no_fault(scene, selector):
+    scene.selector = selector
+    scene.apply(names("example.org"), deny())
+
+    _, note = (await scene.explain("example.org")).notes
+
+    assert note.text.startswith("it was not checked whether ci/job may ask")
+    assert not note.stops
+
+
+async def test_without_a_queue_only_known_addresses_work(scene):
+    scene.names.listener, scene.names.problems = None, ["no queue"]
+    scene.apply(*USUAL)
+    scene.look_up("example.org", SERVER)
+
+    known, new = await scene.explain("example.org"), await scene.explain("www.example.org")
+
+    assert [(each.notes[-1].text, each.notes[-1].stops) for each in (known, new)] == [
+        ("no queue", False),
+        ("no queue", True),
+    ]
+
+
+async def test_name_of_a_service_is_not_called_open(scene):
+    scene.apply(*USUAL)
+    scene.look_up("example.org", SERVICE)
+
+    assert "policies judge the pods behind it" in notes(await scene.explain("example.org"))[0]
 
 
 async def test_node_keeps_its_name(scene):
