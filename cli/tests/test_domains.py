@@ -9,6 +9,8 @@ from cli.tests.test_cluster import cluster, item, pod
 from cli.tests.why_node import WEB, pods
 from weave.npc.v1 import npc_pb2 as pb
 from weave.router.v1 import router_pb2
+from weave_cli.cluster import names
+from weave_cli.failure import Unusable
 from weave_cli.kubectl import Done
 from weave_cli.why import far
 
@@ -180,6 +182,31 @@ def test_plugin_takes_objects_before_domains(cluster, verb, word, passed):
 
     [(agent, *_, destination, _)] = cluster.asked
     assert (agent, destination) == ("a2", passed)
+
+
+@pytest.mark.parametrize(
+    ("more", "said"),
+    [("", "its agent is too old"), (". For a domain name, give its address", "give its address")],
+)
+def test_plugin_names_an_agent_that_knows_no_domains(cluster, more, said):
+    cluster.answer = lambda _: Done(2, "", f"ERROR: {NAME!r} is neither namespace/pod nor{more}")
+
+    status, text = cluster.run("why", "-n", "shop", "web", NAME, "443")
+
+    assert status == 2
+    assert said in text.splitlines()[1]
+
+
+def test_plugin_needs_no_list_of_objects_for_a_name_with_a_final_dot(cluster, monkeypatch):
+    def refuse(_):
+        raise Unusable("it is forbidden")
+
+    monkeypatch.setattr(names, "own_namespace", refuse)
+
+    refused, asked = (cluster.run("why", "shop/web", each, "443") for each in (NAME, f"{NAME}."))
+
+    assert refused[1].endswith(f"forbidden; if {NAME} is a domain name, end it with a dot\n")
+    assert asked[0] == 0
 
 
 @pytest.mark.parametrize("ends", [f"{NAME} web", "web 10.0.0.300"])

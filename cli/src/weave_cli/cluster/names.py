@@ -59,10 +59,12 @@ def resolve(
         return End(word, "", port, is_domain=True)
     try:
         found = _find(agents, word, namespace, services=services)
-    except _Missing:
+    except Unusable as error:
         if not is_domain:
             raise
-        return End(word, "", port, is_domain=True)
+        if isinstance(error, _Missing):
+            return End(word, "", port, is_domain=True)
+        raise Unusable(f"{error}; if {word} is a domain name, end it with a dot") from error
     title = f"{found['kind']} {full_name(found)}"
     if found["kind"] == "Service":
         address = found["spec"].get("clusterIP")

@@ -10,7 +10,6 @@ from typing import NamedTuple
 from weave_cli.cluster import egress
 from weave_cli.cluster.agents import addresses
 from weave_cli.cluster.status import Summary, egress_entries
-from weave_cli.egress import by_title
 from weave_cli.migration.objects import names
 from weave_kubernetes.answers import Object
 
@@ -61,7 +60,7 @@ def encryption(nodes: Mapping[str, Summary], mode: str) -> Verdict:
 def egress_addresses(nodes: Mapping[str, Summary], *, is_wanted: bool) -> Verdict:
     """Whether each node has a gateway for each entry. `is_wanted`: the chart has entries."""
     told = egress_entries(nodes)
-    text = f"the gateways of {len(by_title(told))} entries, as {len(told)} routers report them"
+    text = f"the gateways that {len(told)} of {len(nodes)} routers report"
     gaps = [f"the router of {node}" for node in nodes if node not in told]
     return judge(text, egress.faults(told, is_wanted=is_wanted), gaps)
 

@@ -183,5 +183,5 @@ def _way(item: Item, view: pb.InspectResponse, other: End) -> str:
     interface = item.attachment.key.interface
     if other.place is Place.NODE or not view.second.interface:
         return f"{interface} is complete"
-    device = view.second.interface
-    return f"{interface} is complete, and packets to {other.bare} leave through {device}"
+    device, there = view.second.interface, "the outside" if other.is_example else other.bare
+    return f"{interface} is complete, and packets to {there} leave through {device}"
