@@ -20,6 +20,7 @@ from services.npc.tests.core.test_names_in_the_table import (
 )
 from tests.kernel.namespaces import netns
 from weave_model.prefix import Prefix
+from weave_netlink.nftables import expression
 from weave_npc.answer_listener import HOLD_S, AnswerListener
 from weave_npc.core.enforcement.table import diff
 from weave_npc.core.facts import Pod
@@ -106,6 +107,13 @@ def test_all_parts_go_with_the_last_name(node, table, enforcement, is_restarted)
 
     listed = node.run("nft", "list", "ruleset")
     assert not [word for word in ("answer", "lookups", "asking", "names4") if word in listed]
+
+
+def test_kernel_that_refuses_both_forms_of_the_queue_is_named(node, monkeypatch):
+    monkeypatch.setattr(answer_rules, "_queue", lambda *_, is_own: expression("unknown"))
+
+    with pytest.raises(OSError, match="neither CONFIG_NFT_QUEUE nor"):
+        node.call(answer_rules.has_own_queue)
 
 
 class Ends:

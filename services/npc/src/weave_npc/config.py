@@ -43,7 +43,7 @@ _LIMITS = Limits()
 
 
 def _parse_name_server(text: str) -> str:
-    if re.fullmatch(f"{_LABEL}/{_LABEL}", text):
+    if re.fullmatch(f"{_LABEL}/(?=[a-z]){_LABEL}", text):
         return text
     with suppress(ValueError):
         if "%" not in text:

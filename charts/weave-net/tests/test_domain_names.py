@@ -1,0 +1,28 @@
+"""A value for domain names that would stop npc is refused before."""
+
+import pytest
+
+from tests.k8s.rendering import Refused, containers, environment, render
+
+
+def test_name_servers_reach_npc():
+    listed = ["dns/coredns", "169.254.25.10", "fd00::a"]
+
+    found = containers({"networkPolicy": {"nameServers": listed}})
+
+    assert environment(found["npc"])["WEAVE_NAME_SERVERS"] == ",".join(listed)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("nameServers", []),
+        ("nameServers", ["10.96.0.0/12"]),
+        ("nameServers", ["kube-dns"]),
+        ("nameGrace", "60"),
+        ("clusterDomain", ""),
+    ],
+)
+def test_wrong_value_is_refused(name, value):
+    with pytest.raises(Refused, match=name):
+        render({"networkPolicy": {name: value}})
