@@ -490,13 +490,13 @@ def test_pods_follow_an_address_that_keepalived_moves(pod, lab, n1, n2, capture,
             wait_for(pod, FIRST)
             stack.enter_context(streams(pod))
 
+            began = time.monotonic()
             if fault == "node":
                 stack.enter_context(unplugged(lab, "n2"))
             else:
                 # The tunnel still answers, and the document still claims the address.
                 n2.kill()
                 first.close()
-            began = time.monotonic()
             wait_until(lambda: both(pod, 0.2) == FIRST and gateways(n1) == ["n3"] * 2, FAILOVER_S)
             print(f"failover after {time.monotonic() - began:.1f} s")
 
