@@ -21,7 +21,7 @@ from services.npc.tests.core.test_names_in_the_table import (
 from tests.kernel.namespaces import netns
 from weave_model.prefix import Prefix
 from weave_netlink.nftables import expression
-from weave_npc.answer_listener import HOLD_S, AnswerListener
+from weave_npc.answer_listener import AnswerListener
 from weave_npc.core.enforcement.table import diff
 from weave_npc.core.facts import Pod
 from weave_npc.core.names.lookups import Allowed, Lookup
@@ -205,13 +205,27 @@ def test_answer_in_the_quiet_second_waits_outside_the_queue(node, table, run, mo
     run(scene)
 
 
-def test_answer_goes_on_if_the_writer_hangs(table, run):
+@pytest.mark.nightly
+def test_answer_waits_for_a_writer_that_compares_large_sets(table, run):
+    async def scene(ends):
+        ends.answer()
+        asyncio.get_running_loop().call_later(1.5, ends.may_write.set)
+
+        assert await ends.received() == GOOD
+        assert (len(table.lookups()), ends.listener.late) == (1, 0)
+
+    run(scene)
+
+
+def test_answer_goes_on_if_the_writer_hangs(table, run, monkeypatch):
+    monkeypatch.setattr("weave_npc.answer_listener.HOLD_S", 0.5)
+
     async def scene(ends):
         start_s = time.monotonic()
         ends.answer()
 
         assert await ends.received() == GOOD
-        assert time.monotonic() - start_s > HOLD_S * 0.9
+        assert time.monotonic() - start_s > 0.45
         assert (table.lookups(), ends.listener.late) == ([], 1)
 
     run(scene)

@@ -16,8 +16,9 @@ from weave_npc.kernel.answer_queue import AnswerQueue, Held, Lost, Overflow, Tic
 from weave_npc.kernel.answer_rules import LEASE_S
 from weave_runtime.logs import once_per
 
-# Then an answer goes on without its addresses. Clients ask again after a second or more.
-HOLD_S = 0.5
+# Then an answer goes on without its addresses. The writer may first have to end a comparison of
+# large sets, which takes more than a second. Stub resolvers give up after five.
+HOLD_S = 3.0
 _RENEW_S = LEASE_S / 5
 # Then other work of the event loop has its turn.
 _TURN_S = 0.005

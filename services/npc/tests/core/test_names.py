@@ -152,6 +152,32 @@ def test_pod_at_a_limit_loses_only_its_own_oldest_addresses(limits, limit):
     assert lookups.evicted == {limit: 7}
 
 
+@pytest.mark.parametrize("limits", [{"names": 3}, {"addresses": 3}, {"node_addresses": 3}])
+def test_limit_spares_the_name_of_a_running_download(limits):
+    lookups = lookups_of(**limits)
+    lookups.learn(POD, "example.org", {SERVER: 10})
+    lookups.expire(10)
+    lookups.sweep(lookups.expired(), {SERVER})
+
+    for number in range(10):
+        lookups.learn(POD, f"n{number}.example.org", {server(number): 20})
+
+    assert lookups.allows(ORG, POD, SERVER, is_running=True)
+    assert server(9) in lookups.addresses_of(ORG)
+
+
+def test_limit_counts_a_download_that_it_cannot_spare():
+    lookups = lookups_of(addresses=3)
+    running = set(map(server, range(3)))
+    lookups.learn(POD, "example.org", dict.fromkeys(running, 10))
+    lookups.expire(10)
+    lookups.sweep(lookups.expired(), running)
+
+    lookups.learn(POD, "example.org", {SERVER: 20})
+
+    assert (lookups.addresses_of(ORG), lookups.evicted) == ({SERVER}, {Limit.ADDRESSES: 1})
+
+
 def test_other_names_do_not_displace_allowed_ones():
     lookups = lookups_of(names=3)
     lookups.learn(POD, "example.org", {SERVER: 10})

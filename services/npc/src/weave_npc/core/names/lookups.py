@@ -6,7 +6,8 @@ connections a name. An expired lookup opens nothing. It stays while a connection
 so that the connection can be judged again.
 
 Each pod has limits of its own, one for allowed lookups and one for the others. At a limit, the pod
-loses its oldest lookup. At the limit of the node, the pod with the most lookups does.
+loses its oldest lookup, but not one that a connection still needs. At the limit of the node, the
+pod with the most lookups does.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ from weave_npc.core.policies.policy import Names
 # Has the allowed lookups of pods that have left. Their neighbours may use the addresses.
 NOBODY = Prefix.host(Family.IPV4, 0)
 _EXPIRED = float("-inf")
+# Bounds the work of one eviction.
+_MOST_SPARED = 100
 
 
 class Lookup(NamedTuple):
@@ -77,6 +80,8 @@ class _Book:
         self.is_allowed = is_allowed
         self.until_s: OrderedDict[Lookup, float] = OrderedDict()
         self.names: Counter[str] = Counter()
+        # Those that a connection has used after they expired.
+        self.in_use: set[Lookup] = set()
 
 
 class Lookups:
@@ -232,7 +237,7 @@ class Lookups:
             book = self._at.get(lookup.address, {}).get(lookup)
             if book is not None and book.until_s[lookup] == _EXPIRED:
                 if lookup.address in in_use:
-                    book.until_s.move_to_end(lookup)
+                    book.in_use.add(lookup)
                 else:
                     self._remove(lookup)
 
@@ -286,8 +291,14 @@ class Lookups:
             self._evict(largest, Limit.NODE_ADDRESSES)
 
     def _evict(self, book: _Book, limit: Limit) -> None:
+        # The newest lookup never comes to the front.
+        for _ in range(min(len(book.until_s) - 2, _MOST_SPARED)):
+            if (oldest := next(iter(book.until_s))) not in book.in_use:
+                break
+            book.until_s.move_to_end(oldest)
         lookup, until_s = next(iter(book.until_s.items()))
-        if book.is_allowed and until_s != _EXPIRED and lookup.pod != NOBODY:
+        is_needed = until_s != _EXPIRED or lookup in book.in_use
+        if book.is_allowed and is_needed and lookup.pod != NOBODY:
             self.evicted[limit] += 1
         self._remove(lookup)
 
@@ -297,6 +308,7 @@ class Lookups:
             return
         self._note(lookup)
         del book.until_s[lookup], self._at[lookup.address][lookup]
+        book.in_use.discard(lookup)
         self._count -= 1
         book.names[lookup.name] -= 1
         if not book.names[lookup.name]:

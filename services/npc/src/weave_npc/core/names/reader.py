@@ -6,6 +6,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from weave_model.metadata_services import METADATA_SERVICES
 from weave_model.prefix import Prefix
 from weave_npc.core.names.lookups import Asker, Lookups
 from weave_npc.core.names.messages import read_answer
@@ -20,7 +21,7 @@ _STREAMS, _STREAM_BYTES = 256, 1 << 18
 # A message has room for 4,000.
 _ADDRESSES_PER_ANSWER = 1000
 # Anyone who controls a name can point it at these. Clouds serve credentials at link-local ones.
-_NEVER = tuple(
+_NEVER = METADATA_SERVICES + tuple(
     Prefix.parse(each)
     for each in (
         *("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "255.255.255.255/32"),
