@@ -201,10 +201,11 @@ def test_status_and_inspect_name_the_gateway(pod, n1, n2):
     assert [view.second.interface for view in views] == ["vxlan-6784", "vxlan-6784", "eth0"]
 
 
-def test_services_nodes_and_answers_take_no_gateway(pod, n1, n2, lab):
+def test_nodes_and_answers_take_no_gateway_and_a_service_follows_its_endpoint(pod, n1, n2, lab):
     """The rules stand for those of kube-proxy and portmap."""
     rules = (
         f"ip daddr 10.96.0.1 dnat ip to {SERVER[0]}; ip6 daddr fd96::1 dnat ip6 to {SERVER[1]}; "
+        f"ip daddr 10.96.0.2 dnat ip to {n2.address}; "
         f"tcp dport 30080 dnat ip to {pod.addresses[0]}:{PORT}; "
         f"tcp dport 30080 dnat ip6 to [{pod.addresses[1]}]:{PORT};"
     )
@@ -216,7 +217,8 @@ def test_services_nodes_and_answers_take_no_gateway(pod, n1, n2, lab):
         for place in (pod, n1, n2):
             stack.enter_context(Server(lambda work, at=place: inside(at, work)).running())
 
-        assert (seen_as(pod, "10.96.0.1"), seen_as(pod, "fd96::1")) == of_node(n1)
+        assert (seen_as(pod, "10.96.0.1"), seen_as(pod, "fd96::1")) == both(pod)
+        assert seen_as(pod, "10.96.0.2") == n1.address
         assert tuple(seen_as(pod, each) for each in of_node(n2)) == of_node(n1)
         assert seen_as(pod, FIRST[0]) == n1.address
         assert {seen_as(pod, n1.address), seen_as(pod, "169.254.20.10")} == {pod.address}

@@ -15,9 +15,8 @@ _PART = "egress"
 
 def choice(case: Case) -> pb.EgressChoice | None:
     """What the router of the source has chosen. None: the packets leave as usual."""
-    view, found = case.source_sandbox and case.source_sandbox.view, case.translation
-    is_translated = found is not None and found.pod.address != found.end.address
-    return view.egress if view and view.HasField("egress") and not is_translated else None
+    view = case.source_sandbox and case.source_sandbox.view
+    return view.egress if view and view.HasField("egress") else None
 
 
 def steps(case: Case) -> Iterator[Step]:

@@ -58,7 +58,7 @@ COMMENTS = {
     (4, 14, 2, 5): ' The tracked connections of the node, and the maximum number of them. At the limit the kernel\n drops packets that begin a connection. 0: unknown.\n',
     (4, 14, 2, 7): ' On the host, for a packet from the destination to the attachment that arrives through the device of\n `second`.\n',
     (4, 14, 2, 8): ' The host routes the destination to this pod, which may not send with that address: "vpn/gateway".\n',
-    (4, 14, 2, 9): ' The entry of the option `egress` that decides about a new connection of the attachment to the\n destination. Absent: none does. It does not apply if a rule translates the destination, as for a\n Service.\n',
+    (4, 14, 2, 9): ' The entry of the option `egress` that decides about a new connection of the attachment to the\n destination. Absent: none does. For a Service, the address of its endpoint decides.\n',
     (4, 15): ' An entry of the option `egress`, as this node sees it (docs/egress.md).\n',
     (4, 15, 3, 0, 2, 0): ' "192.0.2.10".\n',
     (4, 15, 3, 0, 2, 1): ' The peers that say they have it on a device, the latest claim first.\n',

@@ -728,8 +728,7 @@ class InspectResponse(_message.Message):
     @_builtins.property
     def egress(self) -> Global___EgressChoice:
         """The entry of the option `egress` that decides about a new connection of the attachment to the
-        destination. Absent: none does. It does not apply if a rule translates the destination, as for a
-        Service.
+        destination. Absent: none does. For a Service, the address of its endpoint decides.
         """
 
     def __init__(

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from weave_model.attachment import Workload
 from weave_model.egress import Entry
+from weave_model.metadata_services import METADATA_SERVICES
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
@@ -358,8 +359,8 @@ def _seeing(inputs: Inputs) -> tuple[Prefix, ...]:
 
 
 def _inside(inputs: Inputs, reserved: Iterable[Prefix]) -> list[Prefix]:
-    """An egress address is the address of a node."""
-    return [*rules.NOT_FORWARDED, *inputs.options.old.ranges, *sorted(reserved)]
+    """An egress address is that of a node. A gateway would get its own machine's credentials."""
+    return [*rules.NOT_FORWARDED, *METADATA_SERVICES, *inputs.options.old.ranges, *sorted(reserved)]
 
 
 def _substitutes(

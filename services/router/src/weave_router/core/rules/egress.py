@@ -223,8 +223,6 @@ class _Rules:
 
     def _own(self) -> Iterator[str]:
         yield "ct direction reply accept"
-        # A Service, also one with an endpoint outside the cluster.
-        yield "ct status dnat accept"
         yield from (f"{match} accept" for match in self._inside())
         yield drop("ct state invalid,untracked", _NO_ADDRESS)
         for number, entry in self._entries:
