@@ -13,6 +13,7 @@
 {{- $earlier := list }}
 {{- range $entry := .Values.egress }}
 {{- $pods := $.Values.ipam.ranges | default (include "weave-net.recordedRanges" $ | splitList "," | compact) }}
+{{- $pods = concat $pods ($.Values.migration.from | nospace | splitList "," | compact) }}
 {{- $name := $entry.name | default "*" }}
 {{- $seen := list }}
 {{- range $text := $entry.addresses }}

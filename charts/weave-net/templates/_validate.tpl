@@ -10,6 +10,7 @@
 {{- range .Values.trustedSubnets }}{{ $_ := include "weave-net.range" (list "trustedSubnets" .) }}{{ end }}
 {{- range .Values.nonMasqueradeCidrs }}{{ $_ := include "weave-net.range" (list "nonMasqueradeCidrs" .) }}{{ end }}
 {{- range .Values.gatewayPods }}{{ range .networks }}{{ $_ := include "weave-net.range" (list "gatewayPods" .) }}{{ end }}{{ end }}
+{{- range .Values.networkPolicy.nameServers }}{{ if contains ":" . }}{{ $_ := include "weave-net.range" (list "networkPolicy.nameServers" (print . "/128")) }}{{ end }}{{ end }}
 {{- if and .Values.image.digest (contains "@" (print .Values.image.repository .Values.image.tag)) }}
 {{- fail "image.digest is set, and image.repository or image.tag has a digest, too; give it once." }}
 {{- end }}

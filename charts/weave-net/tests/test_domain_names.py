@@ -19,6 +19,8 @@ def test_name_servers_reach_npc():
         ("nameServers", []),
         ("nameServers", ["10.96.0.0/12"]),
         ("nameServers", ["kube-dns"]),
+        ("nameServers", ["fd00:10:96:a"]),
+        ("nameServers", ["fd00::10::a"]),
         ("nameGrace", "60"),
         ("clusterDomain", ""),
     ],

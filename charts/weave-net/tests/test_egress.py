@@ -57,3 +57,12 @@ def test_router_gets_no_variable_without_the_value():
 def test_wrong_entry_is_refused_with_its_cause(entries, cause):
     with pytest.raises(Refused, match=cause):
         render({"egress": entries, "ipam": {"ranges": ["10.32.0.0/12"]}})
+
+
+@pytest.mark.parametrize("entry", [{"addresses": ["10.244.0.9"]}, {"to": ["10.244.1.0/24"]}])
+def test_range_of_the_old_network_is_refused_during_a_migration(entry):
+    entries = [{"namespace": "shop", "addresses": ["192.0.2.10"]} | entry]
+    values = {"ipam": {"ranges": ["10.32.0.0/12"]}, "migration": {"from": "10.244.0.0/16"}}
+
+    with pytest.raises(Refused, match=r"egress: .* inside the address range of pods, 10\.244"):
+        render({"egress": entries, **values})
