@@ -15,6 +15,7 @@ from weave_ipam.codec import documents as ipam
 from weave_ipam.core.documents import Unreadable
 from weave_model import wireguard
 from weave_router import codec as router
+from weave_router.egress import codec as egress
 from weave_router.multicast import codec as groups
 from weave_runtime.store import unreadable
 
@@ -88,3 +89,12 @@ def test_document_of_multicast_groups(sample):
     assert str(document.address) == "10.32.0.9/32"
     assert list(map(str, document.groups)) == ["239.1.1.1/32", "ff15::1/128"]
     assert groups.write(document).hex() == NEWEST["groups"]
+
+
+@each_sample("egress")
+def test_messages_of_egress(sample):
+    document = egress.read(bytes.fromhex(sample["egress"]["document"]))
+
+    assert {str(each): rank for each, rank in document.claims.items()} == {"192.0.2.10/32": 7}
+    assert egress.read_receipt(bytes.fromhex(sample["egress"]["receipt"])) == document.serial
+    assert egress.write(document).hex() == NEWEST["egress"]["document"]
