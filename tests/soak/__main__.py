@@ -1,5 +1,6 @@
 """`make soak`: churn of pods, policies and nodes, with random kills. Fails if an address is given
-twice, a forbidden datagram arrives, the network does not recover, or a gauge keeps growing."""
+twice, a forbidden datagram arrives, one leaves without its egress address, the network does not
+recover, or a gauge keeps growing."""
 
 import argparse
 import json
@@ -20,7 +21,8 @@ ROUND_S = 8
 def run(churn, seed, minutes):
     """Yields the gauges after each round."""
     rng, end = random.Random(seed), time.monotonic() + 60 * minutes
-    faults = [churn.new_machine, churn.cut, *[churn.kill] * 10, *[nullcontext] * 8]
+    faults = [churn.new_machine, churn.cut, churn.lost_gateway]
+    faults += [*[churn.kill] * 10, *[nullcontext] * 7]
     while True:
         for fault in rng.sample(faults, len(faults)):
             began = time.monotonic()
@@ -68,9 +70,10 @@ def main():
         finally:
             for node in churn.nodes:
                 shutil.copytree(node.layout.log_dir, FOLDER / node.name, dirs_exist_ok=True)
-    for name, count in sorted((churn.counts + churn.traffic.counts).items()):
+    for name, count in sorted((churn.counts + churn.traffic.counts + churn.leaving.counts).items()):
         print(f"{name}: {count:,}")
-    print("no address was given twice, and no forbidden datagram arrived")
+    print("no address was given twice, no forbidden datagram arrived,")
+    print("and all datagrams to the outside had an egress address")
     return report(samples)
 
 

@@ -7,21 +7,24 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from tests.lab.kubernetes import PODS, POLICIES, cluster_with_npc, pod_object
+from tests.lab.faults.scene import lab_with_npc
+from tests.lab.kubernetes import FROM_WEB, PODS, POLICIES, Cluster, pod_object
 from tests.lab.test_fast_path import ON
 from tests.lab.test_reinstalled import power_off
-from tests.soak import gauges
+from tests.soak import gauges, outbound
 from tests.soak.judge import Labels, Permissions
 from tests.soak.traffic import Traffic
 from tests.waiting import wait_until
 from weave_kubernetes.testing import api_server
-from weave_lab import LabError
+from weave_lab import LabError, LabSpec
 
 SERVICES = "gossip", "ipam", "router", "cni-shim", "npc"
 PODS_OF_NODE = 5
 TEAMS = 2
 PATIENCE_S = 240
 VARIABLES = ON | {
+    **outbound.VARIABLES,
+    "EXPECT_NPC": "true",
     # Small, so that addresses are used again, and blocks move between nodes.
     "IPALLOC_RANGE": "10.32.0.0/24,fd00:32::/120",
     "WEAVE_POD_SOURCE": "api",
@@ -32,21 +35,28 @@ VARIABLES = ON | {
 
 @contextmanager
 def churning(name, seed, variables):
-    with cluster_with_npc(name, 3, VARIABLES | variables) as cluster, ThreadPoolExecutor() as pool:
-        churn = Churn(cluster, random.Random(seed), pool)
+    spec = LabSpec(name, 3, environment=VARIABLES | variables, host="kubernetes")
+    with (
+        lab_with_npc(spec) as lab,
+        outbound.with_sites(Cluster(lab)) as leaving,
+        ThreadPoolExecutor() as pool,
+    ):
+        churn = Churn(Cluster(lab), random.Random(seed), pool, leaving)
         try:
+            churn.cluster.put_policy("only-web", FROM_WEB)
             churn.fill()
             churn.settle()
             yield churn
         finally:
-            churn.traffic.stop()
+            for each in churn.senders:
+                each.stop()
 
 
 class Churn:
     """No service of n1 is killed, because a restart hides a leak. n2 keeps its disk and kernel
     through all kills. n3 is also replaced by new machines."""
 
-    def __init__(self, cluster, rng, pool):
+    def __init__(self, cluster, rng, pool, leaving):
         self.cluster, self.nodes = cluster, cluster.lab.nodes()
         self.counts = Counter()
         self._rng, self._pool = rng, pool
@@ -55,7 +65,8 @@ class Churn:
         self._policy = None
         self._permissions = Permissions()
         self.traffic = Traffic(self._permissions)
-        self._sending = pool.submit(self.traffic.run)
+        self.leaving = leaving
+        self.senders = {each: pool.submit(each.run) for each in (self.traffic, leaving)}
 
     def round(self, fault):
         """`fault`: one of the methods below that lasts for a `with` block."""
@@ -98,11 +109,20 @@ class Churn:
         self.counts["cuts"] += 1
 
     @contextmanager
+    def lost_gateway(self):
+        node = self.cluster.lab.node(self._rng.choice(sorted(outbound.GATEWAYS)))
+        outbound.change_gateway(node, "delete")
+        yield
+        self.settle()
+        outbound.change_gateway(node, "add")
+        self.counts["lost gateways"] += 1
+
+    @contextmanager
     def new_machine(self):
         node = self.nodes[-1]
         # No pod sends after a power cut, and `power_off` removes the policies.
-        for name in self._names_on(node):
-            self.traffic.remove(name)
+        for name, each in itertools.product(self._names_on(node), self.senders):
+            each.remove(name)
         node.kill("npc")
         power_off(node)
         for name in self._names_on(node):
@@ -127,15 +147,15 @@ class Churn:
         """Waits until exactly the allowed datagrams arrive."""
         for node in self.nodes:
             node.wait_ready(PATIENCE_S)
-        running = self.traffic.last[0] + 1
+        running = {each: each.last[0] + 1 for each in self.senders}
 
-        def is_right():
-            assert not self._sending.done(), self._sending.exception()
-            assert not self.traffic.forbidden, f"forbidden: {self.traffic.forbidden[:10]}"
-            sweep, wrong = self.traffic.last
-            return sweep > running and not wrong
+        def is_right(sender):
+            assert not self.senders[sender].done(), self.senders[sender].exception()
+            assert not sender.forbidden, f"forbidden: {sender.forbidden[:10]}"
+            sweep, wrong = sender.last
+            return sweep > running[sender] and not wrong
 
-        wait_until(is_right, PATIENCE_S, state=self._wrong)
+        wait_until(lambda: all(list(map(is_right, self.senders))), PATIENCE_S, state=self._wrong)
         self._permissions.settle()
         for node, name in itertools.product(self.nodes, SERVICES):
             assert node.service_process(name), f"{name} on {node.name} has ended by itself"
@@ -151,7 +171,7 @@ class Churn:
             f"{source} {'misses' if self._permissions.must_pass(source, target) else 'reaches'}"
             f" {target} at {address}"
             for source, target, address in sorted(self.traffic.last[1])[:20]
-        ]
+        ] + sorted(self.leaving.last[1])[:20]
 
     def _names_on(self, node):
         return [name for name, pod in self._pods.items() if pod.node.name == node.name]
@@ -166,13 +186,15 @@ class Churn:
             twice = set(pod.addresses) & set(other.addresses)
             assert not twice, f"{name} and {other.name} both have {twice}"
         self._pods[name] = pod
-        self.traffic.add(pod)
+        for each in self.senders:
+            each.add(pod)
         status = {"podIPs": [{"ip": each} for each in pod.addresses]}
         self.cluster.request("PATCH", f"{PODS}/{name}", {"status": status})
         self.counts["pods"] += 1
 
     def _delete(self, name):
-        self.traffic.remove(name)
+        for each in self.senders:
+            each.remove(name)
         node = self.cluster.lab.node(self._pods[name].node.name)
         self._retried(lambda: node.delete_pod(name))
         self._forget(name)

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.lab.kubernetes import POLICIES
+from tests.lab.test_deny_rules import CLUSTER_POLICIES
 from tests.soak.churn import churning
 from tests.soak.judge import Labels, Permissions, levels_off
 from tests.waiting import wait_until
@@ -43,3 +44,24 @@ def test_lost_policy_fails_the_run():
 
         with pytest.raises(AssertionError, match="forbidden"):
             churn.settle()
+
+
+@pytest.mark.lab
+@pytest.mark.nightly
+def test_lost_policy_for_domain_names_fails_the_run():
+    with churning("t-soak", 1, {}) as churn:
+        churn.cluster.request("DELETE", f"{CLUSTER_POLICIES}/sites", {})
+        wait_until(lambda: churn.leaving.forbidden)
+
+        with pytest.raises(AssertionError, match=r"example\.com arrived"):
+            churn.settle()
+
+
+@pytest.mark.lab
+@pytest.mark.nightly
+def test_address_of_a_node_as_source_fails_the_run():
+    with (
+        pytest.raises(AssertionError, match=r"example\.org arrived from (10\.99|fd)"),
+        churning("t-soak", 1, {"WEAVE_EGRESS": ""}),
+    ):
+        pass

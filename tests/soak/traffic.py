@@ -16,20 +16,20 @@ PAUSE_S = 0.3
 class Ends:
     def __init__(self, pod):
         self.addresses = [each if ":" in each else f"::ffff:{each}" for each in pod.addresses]
-        self.client, self.server = inside(pod).call(lambda: (_bound(PORT + 1), _bound(PORT)))
+        self.client, self.server = inside(pod).call(lambda: (bound(PORT + 1), bound(PORT)))
 
     def close(self):
         self.client.close()
         self.server.close()
 
 
-def _bound(port):
+def bound(port):
     made = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     made.bind(("::", port))
     return made
 
 
-def _waiting(receiver):
+def waiting(receiver):
     with suppress(BlockingIOError):
         while True:
             yield receiver.recvfrom(200)
@@ -85,8 +85,8 @@ class Traffic:
     def _receive(self):
         arrived = set()
         for target, ends in self._ends.items():
-            self.counts["answers arrived"] += len(list(_waiting(ends.client)))
-            for data, sender in _waiting(ends.server):
+            self.counts["answers arrived"] += len(list(waiting(ends.client)))
+            for data, sender in waiting(ends.server):
                 source, address = data.decode().split()
                 arrived.add((source, target, address))
                 if not self._permissions.may_pass(source, target):
