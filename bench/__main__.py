@@ -19,6 +19,7 @@ from bench import (
     fast_path,
     full_node,
     handmade,
+    lookups,
     multicast,
     names,
     path_cost,
@@ -151,6 +152,7 @@ def main() -> int:
     parser.add_argument("--settings", action="store_true", help="only TCP with each setting")
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--egress", action="store_true", help="only egress addresses")
+    parser.add_argument("--lookups", action="store_true", help="only domain names in policies")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     parser.add_argument("--full-node", action="store_true", help="only a node with 1,000 pods")
     arguments = parser.parse_args()
@@ -162,6 +164,7 @@ def main() -> int:
         for option, part in (
             ("multicast", multicast),
             ("egress", egress),
+            ("lookups", lookups),
             ("names", names),
             ("full_node", full_node),
         ):
@@ -189,6 +192,7 @@ def main() -> int:
                 rows += admitted_pods.idle_rows()
                 rows += multicast.rows(rounds, tell)
                 rows += egress.rows(rounds, tell)
+                rows += lookups.rows(rounds, tell)
                 rows += names.answer_rows(tell)
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
