@@ -19,6 +19,7 @@ nav:
       - address-range.md
       - firewalls.md
       - network-policy.md
+      - egress.md
       - encryption.md
       - multicast.md
       - containers.md
