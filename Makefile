@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-kubeadm conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -134,7 +134,7 @@ bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins
 	scripts/install-debian-packages loads
 	$(BIN)/python -m bench $(ARGS)
 
-soak: setup build ## Churn of pods, policies and nodes with random kills, as root; MINUTES=60 ARGS='--seed 1 --pod-source mesh'
+soak: setup build ## Churn of pods, policies and nodes with random kills, as root, with micromamba; MINUTES=60 ARGS='--seed 1 --pod-source mesh'
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),60) $(ARGS)
 
 bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
@@ -262,6 +262,10 @@ e2e-migration: setup ## Move real clusters from stand-ins of Weave Net and flann
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.cluster download
 	$(ENCLOSED_PYTEST) --timeout 1500 tests/k8s/migration/move.py $(ARGS)
+
+e2e-egress: setup ## The steps of docs/egress.md with CoreDNS and keepalived, under churn and faults; needs what e2e needs, and micromamba
+	$(BIN)/python -m tests.outside.coredns
+	$(MAKE) e2e E2E=tests/k8s/suite/egress.py
 
 e2e-kubeadm: setup ## Clusters of real kubeadm, with a reset and a second join of their machines; needs root and KUBE_BIN_DIR
 	scripts/install-debian-packages cluster

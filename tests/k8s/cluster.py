@@ -277,7 +277,7 @@ class Cluster:
         run("ip", "netns", "del", node.netns)
         # A real boot ends its control groups. With them, the next kubelet never registers.
         for container in node.folder.glob("containerd/io.containerd.grpc.v1.cri/*/*"):
-            for group in Path("/sys/fs/cgroup").glob(f"**/k8s.io/{container.name}"):
+            for group in _control_groups(container.name):
                 with contextlib.suppress(OSError):
                     group.rmdir()
 
@@ -316,6 +316,12 @@ def download_programs() -> None:
     """Gets the programs of a cluster. In the enclosure, this works only if they are there."""
     find_all(list(PACKAGES))
     ordinary_hosts.newer_containerd()
+
+
+def _control_groups(container):
+    """A search of all folders would fail if another container ends meanwhile."""
+    root = Path("/sys/fs/cgroup")
+    return [parent / "k8s.io" / container for parent in (root, *root.iterdir())]
 
 
 def _uses(folder: Path) -> bool:

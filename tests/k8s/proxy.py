@@ -20,10 +20,10 @@ _LEAVE_CONNECTION_TRACKING = (
 )
 
 
-def start(cluster: Cluster, mode: str) -> None:
-    """Starts kube-proxy on each node and returns when all have their rules."""
+def start(cluster: Cluster, mode: str, nodes=()) -> None:
+    """Starts kube-proxy on these nodes, or on all, and returns when they have their rules."""
     program = find("kube-proxy")
-    for node in cluster.nodes:
+    for node in nodes or cluster.nodes:
         cluster.start_program(
             node,
             "kube-proxy",
