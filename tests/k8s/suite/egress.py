@@ -5,6 +5,7 @@ import json
 import random
 import re
 import subprocess
+import sys
 import threading
 import time
 from collections import Counter
@@ -85,7 +86,9 @@ def visits(cluster):
         clean_helm_uninstall(cluster)
 
 
-def test_steps_of_the_page_lead_to_a_working_cluster(cluster, visits, tmp_path):
+def test_steps_of_the_page_lead_to_a_working_cluster(cluster, visits, tmp_path, monkeypatch):
+    # There kubectl finds the plugin.
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")
     assert connects(cluster, "example.com")
     assert visits[-1].client == cluster.nodes[0].address
     for name, text in FILES.items():
