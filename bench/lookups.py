@@ -61,7 +61,8 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     tell("lookups with domain names in a policy")
     environment = {"EXPECT_NPC": "true", "WEAVE_NAME_SERVERS": _RESOLVER}
     with Lab.create(LabSpec("b-lookups", 2, environment=environment, host="kubernetes")) as lab:
-        write(lab.node("n1"), "POST", [{"metadata": {"name": "v1alpha2"}}], folder=_GROUP)
+        for folder, name in ((_GROUP, "v1alpha2"), ("/api/v1/namespaces", "default")):
+            write(lab.node("n1"), "POST", [{"metadata": {"name": name}}], folder=folder)
         for node in lab.nodes():
             node.launch("npc")
         lab.start()
