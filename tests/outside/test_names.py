@@ -20,6 +20,7 @@ from tests.lab.faults.scene import lab_with_npc
 from tests.lab.kubernetes import Cluster
 from tests.lab.spaces import host, inside, underlay
 from tests.lab.test_deny_rules import CLUSTER_POLICIES, pods_of
+from tests.lab.test_fast_path import ON
 from tests.outside import coredns, resolvers, sites
 from tests.waiting import wait_until
 from weave_lab import LabSpec
@@ -29,6 +30,13 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 SERVICE = {4: "10.96.0.10", 6: "fd00:96::a"}
 CACHE = "169.254.20.10"
 GRACE_S = 3
+RANGES = "10.32.0.0/12,fd00:32::/64"
+VARIABLES = {
+    "EXPECT_NPC": "true",
+    "WEAVE_POD_SOURCE": "mesh",
+    "WEAVE_NAME_SERVERS": ",".join([*SERVICE.values(), CACHE]),
+    "WEAVE_NAME_GRACE": f"{GRACE_S}s",
+}
 TO_DNS = {
     "action": "Accept",
     "to": [pods_of("dns")],
@@ -110,17 +118,11 @@ class Scene:
         return inside(pod or self.job).call(lambda: socket.create_connection((address, port), 0.9))
 
 
-@pytest.fixture(scope="module", params=["off", "auto"], ids=["plain", "fast path"])
+@pytest.fixture(scope="module", params=[False, True], ids=["plain", "fast path"])
 def scene(request, tmp_path_factory):
     clients = resolvers.Clients(tmp_path_factory.mktemp("clients"))
-    environment = {
-        "EXPECT_NPC": "true",
-        "WEAVE_POD_SOURCE": "mesh",
-        "WEAVE_FAST_PATH": request.param,
-        "WEAVE_NAME_SERVERS": ",".join([*SERVICE.values(), CACHE]),
-        "WEAVE_NAME_GRACE": f"{GRACE_S}s",
-    }
-    spec = LabSpec("t-names", 2, "10.32.0.0/12,fd00:32::/64", environment, host="kubernetes")
+    environment = VARIABLES | (ON if request.param else {})
+    spec = LabSpec("t-names", 2, RANGES, environment, host="kubernetes")
     with lab_with_npc(spec) as lab, sites.serving(underlay(lab)):
         yield Scene(Cluster(lab), clients)
 
