@@ -74,12 +74,12 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
             found = [_delay(what, selected, elsewhere, rounds) for what in _NAMES]
             _must_be_learned(first)
             found.append(_delay(next(iter(_NAMES)), beside, elsewhere, rounds))
-        ways = [
+        ours, theirs = (
             Way(name, server.enter(), _add(node, f"client-{node.name}").enter(), server.address)
             for name, node, server in (("ours", first, beside), ("another node", second, elsewhere))
-        ]
+        )
         measure = "TCP of other pods on a node with domain names"
-        return found + throughput.compare(measure, *ways, rounds, tell)
+        return found + throughput.compare(measure, ours, theirs, rounds, tell)
 
 
 def _delay(what: str, ours: Pod, reference: Pod, rounds: int) -> Row:
