@@ -10,6 +10,7 @@ from pathlib import Path
 
 # SQLite reuses its WAL after 1,000 pages of 4 KiB.
 _WAL_BYTES = 5 << 20
+_LEARNED_SETS = "names4", "names6", "lookups4", "lookups6"
 
 
 def of_service(node, name):
@@ -29,11 +30,17 @@ def of_node(node):
     objects = [body for each in listed("nft -j list ruleset")["nftables"] for body in each.values()]
     # Sets whose elements expire follow the traffic of the last minute, and have a fixed size.
     objects = [body for body in objects if "timeout" not in body.get("flags", ())]
+    learned = sum(
+        len(body.get("elem", ()))
+        for body in objects
+        if body.get("table") == "weave-npc" and body.get("name", "").startswith(_LEARNED_SETS)
+    )
     folders = node.layout.state_dir, node.layout.run_dir
     files = [path for folder in folders for path in folder.rglob("*") if path.is_file()]
     routes = "ip -j route show table all", "ip -j neighbour show nud permanent", "bridge -j fdb"
     return {
-        "set elements and rules": sum(1 + len(body.get("elem", ())) for body in objects),
+        "set elements and rules": sum(1 + len(body.get("elem", ())) for body in objects) - learned,
+        "set elements of domain names": learned,
         "neighbours, FDB entries and routes": sum(len(listed(each)) for each in routes),
         "links": len(listed("ip -j link")),
         "state files": len(files),

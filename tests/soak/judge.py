@@ -9,6 +9,9 @@ NOISE = {
     "descriptors": (0, 3),
     "threads": (0, 2),
     "rules": (0.1, 0),
+    # Expired lookups go in batches, and a restarted npc keeps its addresses for five minutes.
+    # A leak would add 60 in each round.
+    "names": (0, 400),
     "routes": (0.1, 4),
     "links": (0, 1),
     "files": (0, 3),

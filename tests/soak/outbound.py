@@ -23,7 +23,7 @@ ADDRESSES = [each for addresses in GATEWAYS.values() for each in addresses]
 VARIABLES = {
     "WEAVE_EGRESS": f"default={'+'.join(ADDRESSES)}@{'+'.join(sites.NETWORKS)}",
     "WEAVE_NAME_SERVERS": OUTSIDE,
-    # Short, so that the sets stay small beside the other elements that are counted.
+    # Short, so that the sets level off soon.
     "WEAVE_NAME_GRACE": "1s",
 }
 POLICY = {
