@@ -113,7 +113,9 @@ def test_page_has_each_metric_of_the_reference_and_no_other(lab: Lab) -> None:
     served = set(re.findall(r"^# TYPE (weave\w+)", page, re.MULTILINE))
     sources = Path(__file__).parents[2].glob("services/*/src/*/metrics.py")
     described = {metric.name for path in sources for metric in declared_metrics(path)}
-    assert served == described | {"weave_service_up"}
+    # These exist only with domain names and egress addresses. The tests of those read them.
+    unused = {each for each in described if re.match("weavenpc_names_|weave_router_egress_", each)}
+    assert served == (described - unused) | {"weave_service_up"}
 
 
 def test_alert_names_the_service_that_has_stopped(lab: Lab, server: Prometheus) -> None:

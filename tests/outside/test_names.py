@@ -7,8 +7,10 @@ names of pods, needs a real API server: see tests/k8s/suite/egress.py.
 import contextlib
 import itertools
 import os
+import re
 import signal
 import socket
+from pathlib import Path
 
 import dns.flags
 import dns.message
@@ -16,6 +18,8 @@ import dns.query
 import dns.reversename
 import pytest
 
+import weave_npc
+from scripts.site.metrics import declared_metrics
 from tests.lab.faults.scene import lab_with_npc
 from tests.lab.kubernetes import Cluster
 from tests.lab.spaces import host, inside, underlay
@@ -223,6 +227,16 @@ def test_name_opens_only_the_ports_of_its_rule(scene):
         assert scene.connect(name) == passed([address])
         assert not scene.reaches(address, 22)
         assert scene.reaches(address, 22, scene.dns)
+
+
+def test_npc_serves_each_metric_of_domain_names(scene):
+    source = Path(weave_npc.__file__).with_name("metrics.py")
+    described = [each.name for each in declared_metrics(source) if "_names_" in each.name]
+
+    page = host(scene.node).run("curl", "-sSf", "http://127.0.0.1:6781/metrics")
+
+    assert sorted(re.findall(r"(?m)^# TYPE (weavenpc_names_\w+)", page)) == sorted(described)
+    assert float(re.search(r"(?m)^weavenpc_names_answers_total (.*)", page)[1]) > 0
 
 
 def test_1_names_grant_no_access_to_dns(scene):
