@@ -33,6 +33,7 @@ nav:
       - recovery.md
   - Reference:
       - security.md
+      - report-a-vulnerability.md
       - performance.md
       - api.md
       - examples.md
