@@ -157,7 +157,7 @@ def _add_why(verbs: Any) -> None:
     asked.add_argument(
         "--live",
         action="store_true",
-        help="begin a connection in the pod FROM, and show each chain that its packets meet",
+        help="also show each nftables chain that the test packets meet, on both nodes",
     )
     asked.add_argument("--here", action="store_true", help="do not pass the question on")
     add_verb(
