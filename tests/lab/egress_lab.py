@@ -88,7 +88,7 @@ def exchanges_large(place, address, timeout_s=10.0):
 
 
 def hold(node: Node, addresses, verb="add"):
-    """Puts addresses on the uplink, or takes them off with `del`. The underlay learns it anew."""
+    """Puts addresses on the uplink, or takes them off with `del`. The underlay learns it again."""
     for address in addresses:
         extra = ["nodad"] if ":" in address and verb == "add" else []
         length = 64 if ":" in address else 32

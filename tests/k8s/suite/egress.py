@@ -278,7 +278,7 @@ def churning(cluster, folder):
     (folder / "calls").mkdir()
     (folder / "calls").chmod(0o777)
     first, _, third = cluster.nodes
-    # The second node loses its power. What its pods of `builds` then lose would not count.
+    # The second node loses its power, so it has no pod of `builds`, whose calls must all succeed.
     places = [("shop", node) for node in cluster.nodes] + [("builds", first), ("builds", third)]
     for namespace, node in places:
         command = ["python3", "-c", CALLER, "/calls", str(FIRST_SITE[namespace])]

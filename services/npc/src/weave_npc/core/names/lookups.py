@@ -23,7 +23,7 @@ from weave_model.prefix import Family, Prefix
 from weave_npc.core.policies.policy import Names
 
 # Has the allowed lookups of pods that have left. Their neighbours may use the addresses.
-NOBODY = Prefix.host(Family.IPV4, 0)
+DELETED_PODS = Prefix.host(Family.IPV4, 0)
 _EXPIRED = float("-inf")
 # Bounds the work of one eviction.
 _MOST_SPARED = 100
@@ -202,7 +202,7 @@ class Lookups:
         for lookup, _ in found:
             self._remove(lookup)
         for lookup, until_s in allowed:
-            self._put(lookup._replace(pod=NOBODY), until_s, is_allowed=True)
+            self._put(lookup._replace(pod=DELETED_PODS), until_s, is_allowed=True)
 
     def learn(self, pod: Prefix, name: str, until_s: Mapping[Prefix, float]) -> int:
         """Takes the addresses of an answer, each with the time when it expires.
@@ -298,7 +298,7 @@ class Lookups:
             book.until_s.move_to_end(oldest)
         lookup, until_s = next(iter(book.until_s.items()))
         is_needed = until_s != _EXPIRED or lookup in book.in_use
-        if book.is_allowed and is_needed and lookup.pod != NOBODY:
+        if book.is_allowed and is_needed and lookup.pod != DELETED_PODS:
             self.evicted[limit] += 1
         self._remove(lookup)
 
