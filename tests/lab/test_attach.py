@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
-from ipaddress import IPv4Address
+from ipaddress import IPv4Network
 
 import pytest
 
@@ -65,8 +65,8 @@ def test_attached_namespace_reaches_pods_until_detach(
 def test_attach_assigns_a_requested_address(n1: Node, namespace: list[str]) -> None:
     first, _, length = said(n1, "attach", "plain").partition("/")
     said(n1, "detach", "plain")
-    # An address of the same node, far from those of other tests.
-    wanted = str(IPv4Address(first) + 1000)
+    # A node that missed the first division of the range has only a /25. Other tests use its start.
+    wanted = str(IPv4Network(f"{first}/25", strict=False)[-2])
 
     assert said(n1, "attach", wanted, "plain") == f"{wanted}/{length}"
 
