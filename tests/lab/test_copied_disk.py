@@ -38,6 +38,7 @@ def copy_state(source: Node, target: Node) -> None:
         subprocess.run(["cp", "-a", here, there], check=True)
 
 
+@pytest.mark.nightly
 def test_a_node_with_pods_stays_itself_when_its_state_is_overwritten(lab: Lab) -> None:
     n1, n2, n3 = lab.nodes()
     here, there, far = n2.add_pod("a"), n3.add_pod("b"), n1.add_pod("c")

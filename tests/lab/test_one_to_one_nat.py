@@ -93,6 +93,7 @@ def wait_for_udp(lab):
     wait(lab, lambda status: sum(map(is_straight, status.paths)) == 2)
 
 
+@pytest.mark.nightly
 def test_wireguard_takes_the_external_addresses(lab):
     with no_clear_packet(lab):
         wait_for_udp(lab)

@@ -35,6 +35,7 @@ def prepare(host):
     host.boot()
 
 
+@pytest.mark.nightly
 def test_container_pings_another_by_name_encrypted():
     with hosts("t-readme2") as (one, two):
         with ThreadPoolExecutor() as pool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.k8s import figures
 from tests.k8s.agents import CHART, wait_ready
 from tests.k8s.cluster import ROOT, Cluster
@@ -23,6 +25,7 @@ def test_uninstall_leaves_nothing(cluster: Cluster) -> None:
     figures.note("helm uninstall", f"{seconds:.1f} s")
 
 
+@pytest.mark.nightly
 def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
     secret = ["secret", "-n", "kube-system", "weave-net-mesh"]
     # The whole folder, with the manifest of the uninstall.
