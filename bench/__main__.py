@@ -17,6 +17,7 @@ from bench import (
     attach,
     egress,
     fast_path,
+    flannel,
     full_node,
     handmade,
     lookups,
@@ -150,6 +151,7 @@ def main() -> int:
         "--idle", action="store_true", help="only memory and CPU time of an idle node with npc"
     )
     parser.add_argument("--settings", action="store_true", help="only TCP with each setting")
+    parser.add_argument("--flannel", action="store_true", help="only the comparison with flannel")
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--egress", action="store_true", help="only egress addresses")
     parser.add_argument("--lookups", action="store_true", help="only domain names in policies")
@@ -162,6 +164,7 @@ def main() -> int:
         if arguments.settings:
             return report(settings.rows(arguments.rounds, tell), check=arguments.check)
         for option, part in (
+            ("flannel", flannel),
             ("multicast", multicast),
             ("egress", egress),
             ("lookups", lookups),

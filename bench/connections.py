@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 import subprocess
 import sys
 from collections.abc import Sequence
 
-from bench.figures import Row
+from bench.figures import Row, quartiles
 from bench.plugin import BenchError
-from bench.throughput import ENDS, PORT, TIMEOUT_S, Way
+from bench.throughput import ENDS, PORT, TIMEOUT_S, Way, preferred
 
 # Each takes a port of the client for a minute.
 COUNT = 500
@@ -27,16 +28,19 @@ def compare_connections(
     ratios = [a / b for a, b in zip(rates[ours.name], rates[reference.name], strict=True)]
     mine, theirs = (f"{statistics.median(rates[way.name]):.0f}/s" for way in (ours, reference))
     name = f"{measure} against {reference.name}"
-    return [Row(name, mine, theirs, statistics.median(ratios), floor, is_at_least=True)]
+    figure = statistics.median(ratios)
+    return [Row(name, mine, theirs, figure, floor, is_at_least=True, spread=quartiles(ratios))]
 
 
 def _rate(way: Way) -> float:
-    accepting = _end(way.server, "accept", way.address)
+    cores = os.sched_getaffinity(0)
+    accepting = _end(way.server, "accept", way.address, max(cores))
     try:
         assert accepting.stdout
         if not accepting.stdout.readline():
             raise BenchError(f"{way.name}: the server has exited")
-        output, _ = _end(way.client, "connect", way.address).communicate(timeout=2 * TIMEOUT_S)
+        connecting = _end(way.client, "connect", way.address, min(cores))
+        output, _ = connecting.communicate(timeout=2 * TIMEOUT_S)
         if not output:
             raise BenchError(f"{way.name}: the connections failed")
         return float(output)
@@ -45,6 +49,9 @@ def _rate(way: Way) -> float:
         accepting.communicate()
 
 
-def _end(enter: Sequence[str], role: str, address: str) -> subprocess.Popen[str]:
-    command = [*enter, sys.executable, str(ENDS), role, address, str(PORT), str(COUNT)]
-    return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+def _end(enter: Sequence[str], role: str, address: str, core: int) -> subprocess.Popen[str]:
+    """Pinned, because the scheduler's choice of cores matters more than the path."""
+    program = [sys.executable, str(ENDS), role, address, str(PORT), str(COUNT)]
+    with preferred():
+        command = [*enter, "taskset", "--cpu-list", str(core), *program]
+        return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)

@@ -22,7 +22,7 @@ _CHART = {
 }
 _DIRECT = {"WEAVE_DIRECT": "1"}
 # The speed of a virtual core changes within a second. Many short pairs give a steadier median.
-_SHORTER = 8
+SHORTER = 8
 SETTINGS = {
     "default values": {"WEAVE_RESERVE_MTU": "true"},
     "`fastPath`": ON,
@@ -34,7 +34,7 @@ SETTINGS = {
 def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """Compares each setting with the same path made by hand, and with the bare underlay."""
     found = []
-    rounds *= _SHORTER
+    rounds *= SHORTER
     for name, variables in SETTINGS.items():
         tell(name)
         by_hand = handmade.routes if "WEAVE_DIRECT" in variables else handmade.vxlan
@@ -65,4 +65,4 @@ def between_pods(variables: Mapping[str, str]) -> Iterator[tuple[Way, int]]:
             wait_until(lambda: not any(fast_path(node)["Reason"] for node in nodes))
         (link,) = json.loads(client.exec(["ip", "-json", "link", "show", "eth0"]).stdout)
         way = Way("weave-net", server.enter(), client.enter(), server.address)
-        yield replace(way, burst=way.burst // _SHORTER), link["mtu"]
+        yield replace(way, burst=way.burst // SHORTER), link["mtu"]
