@@ -21,6 +21,7 @@ from tests.debian_kernel.pings import pinging, reaches
 from tests.debian_kernel.tcp_paths import leave_tcp, take_tcp, tcp_path
 from tests.debian_kernel.underlay import ALL_UDP, count, counted, firewall
 from tests.kernel.cluster import Cluster, cluster
+from tests.kernel.test_quoted_plaintext import host_firewall, readable_frames
 from tests.waiting import wait_until
 from weave_model.prefix import format_address
 from weave_router.core import naming
@@ -215,3 +216,11 @@ def test_packets_take_tcp_when_a_firewall_blocks_all_udp(nodes: Cluster) -> None
     # The other node has heard from this one at its new place.
     assert reaches(b.pods[0], a.pods[0].ip)
     assert count(nodes.switch, "clear") == before
+
+
+def test_host_firewall_does_not_quote_a_decrypted_packet(nodes: Cluster) -> None:
+    a, b = nodes.nodes
+    encrypt(a, b)
+    encrypt(b, a)
+
+    assert readable_frames(nodes, host_firewall) == []

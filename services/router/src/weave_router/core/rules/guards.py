@@ -181,6 +181,7 @@ def _guard_out(options: RulesetOptions) -> list[str]:
         # and any client can have these ports, too.
         *when(encryption.refuses_clear, drop(vxlan, wireguard.MUST_ENCRYPT)),
         f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump redirects",
+        *when(encryption.devices, f"meta l4proto {{ {ICMP}, {ICMPV6} }} jump quotes"),
     ]
 
 

@@ -12,6 +12,7 @@ from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT, WIREGU
 from weave_router.core.rules.expressions import HEADER, hook
 
 _AFTER_NAT = 150
+_UDP, _FRAGMENT = 17, 44
 # A message begins with its type and three zero bytes. The header of UDP has 64 bits.
 IS_WIREGUARD = "@th,72,24 0"
 MUST_ENCRYPT = "packets between nodes must be encrypted"
@@ -60,6 +61,7 @@ def chains(encryption: Encryption) -> Iterator[Chain]:
     """The chains that other nodes do not need."""
     if encryption.devices:
         yield Chain("from_wireguard", _from_wireguard())
+        yield Chain("quotes", _quotes())
     after_nat = hook("filter", "postrouting", _AFTER_NAT)
     if encryption.is_process and encryption.devices:
         yield Chain("masqueraded", _masqueraded(encryption), after_nat)
@@ -93,6 +95,25 @@ def from_spare_port() -> list[str]:
 def _from_wireguard() -> list[str]:
     """WireGuard has checked that the source belongs to the peer."""
     return [f"udp dport {TUNNEL_PORT} fib daddr type local notrack accept", "goto from_tunnel"]
+
+
+def _quotes() -> list[str]:
+    """A decrypted VXLAN packet comes from the peer's underlay address. An ICMP error about it, such
+    as that of a host firewall, would take the underlay and quote the pod's packet."""
+    errors = "destination-unreachable, time-exceeded, parameter-problem"
+    # The quote begins at bit 64. These are its protocol and its destination port.
+    quoted4 = f"@th,136,8 {_UDP} @th,240,16 {TUNNEL_PORT}"
+    quoted6 = f"@th,112,8 {_UDP} @th,400,16 {TUNNEL_PORT}"
+    # After a failed reassembly, a fragment header comes before the port.
+    fragment6 = f"@th,112,8 {_FRAGMENT} @th,464,16 {TUNNEL_PORT}"
+    return [
+        drop(test, "an ICMP error must not quote a decrypted packet")
+        for test in (
+            f"ip saddr @universe4 icmp type {{ {errors} }} {quoted4}",
+            f"ip6 saddr @universe6 icmpv6 type {{ {errors} }} {quoted6}",
+            f"ip6 saddr @universe6 icmpv6 type time-exceeded {fragment6}",
+        )
+    ]
 
 
 def _masqueraded(encryption: Encryption) -> list[str]:
