@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
+.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -134,8 +134,14 @@ bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins
 	scripts/install-debian-packages loads
 	$(BIN)/python -m bench $(ARGS)
 
-soak: setup build ## Churn of pods, policies and nodes with random kills, as root, with micromamba; MINUTES=60 ARGS='--seed 1 --pod-source mesh'
+soak: setup build ## Churn of pods, policies and nodes with random kills, as root, with micromamba; MINUTES=60 ARGS='--seed 1 --pod-source mesh --encryption'
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),60) $(ARGS)
+
+soak-wireguard: build ## A short encrypted soak run with the WireGuard of Debian's kernel, in a virtual machine; needs what soak needs
+	scripts/install-debian-packages machine
+	$(BIN)/python -m tests.outside.coredns
+	scripts/run-on-debian-kernel -t 5400 env WHY_SLOWNESS=10 XDG_CACHE_HOME=$(or $(XDG_CACHE_HOME),$(HOME)/.cache) \
+		$(BIN)/python -m tests.soak --encryption --short $(ARGS)
 
 bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
 	$(BIN)/python -m bench.web

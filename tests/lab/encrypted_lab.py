@@ -65,10 +65,10 @@ def unstarted_lab(
 
 
 @contextmanager
-def sleeve(node: Node) -> Iterator[None]:
+def sleeve(node: Node) -> Iterator[subprocess.Popen[bytes]]:
     """WireGuard in user space for this node."""
     # The machine may allow only root to open it.
-    tun = "mknod -m 666 /run/tun c 10 200 && mount --bind /run/tun /dev/net/tun"
+    tun = "[ -e /run/tun ] || (mknod -m 666 /run/tun c 10 200 && mount -B /run/tun /dev/net/tun)"
     done = node.exec(["sh", "-c", tun])
     assert done.returncode == 0, done.stderr
     # Inside the node, this user can also read a checkout below /root.
@@ -85,7 +85,7 @@ def sleeve(node: Node) -> Iterator[None]:
             [*node.enter(), *user, *program], stdout=log, stderr=log, env=node.environment()
         )
     try:
-        yield
+        yield process
     finally:
         process.kill()
         process.wait()

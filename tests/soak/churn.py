@@ -5,23 +5,24 @@ import random
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
-from tests.lab.faults.scene import lab_with_npc
+from tests.lab import encrypted_lab
+from tests.lab.faults.scene import SLOWNESS, launch_npc
 from tests.lab.kubernetes import FROM_WEB, PODS, POLICIES, Cluster, pod_object
 from tests.lab.test_fast_path import ON
 from tests.lab.test_reinstalled import power_off
-from tests.soak import gauges, outbound
+from tests.soak import encryption, gauges, outbound
 from tests.soak.judge import Labels, Permissions
 from tests.soak.traffic import Traffic
 from tests.waiting import wait_until
 from weave_kubernetes.testing import api_server
-from weave_lab import LabError, LabSpec
+from weave_lab import Lab, LabError, LabSpec
 
 SERVICES = "gossip", "ipam", "router", "cni-shim", "npc"
 PODS_OF_NODE = 5
 TEAMS = 2
-PATIENCE_S = 240
+PATIENCE_S = 240 * SLOWNESS
 VARIABLES = ON | {
     **outbound.VARIABLES,
     "EXPECT_NPC": "true",
@@ -34,14 +35,16 @@ VARIABLES = ON | {
 
 
 @contextmanager
-def churning(name, seed, variables):
-    spec = LabSpec(name, 3, environment=VARIABLES | variables, host="kubernetes")
+def churning(name, seed, variables, *, is_encrypted=False):
+    variables = VARIABLES | (encryption.variables() if is_encrypted else {}) | variables
     with (
-        lab_with_npc(spec) as lab,
+        Lab.create(LabSpec(name, 3, environment=variables, host="kubernetes")) as lab,
+        encryption.encrypting(lab) if is_encrypted else nullcontext() as encrypting,
+        _started(lab),
         outbound.with_sites(Cluster(lab)) as leaving,
         ThreadPoolExecutor() as pool,
     ):
-        churn = Churn(Cluster(lab), random.Random(seed), pool, leaving)
+        churn = Churn(Cluster(lab), random.Random(seed), pool, leaving, encrypting)
         try:
             churn.cluster.put_policy("only-web", FROM_WEB)
             churn.fill()
@@ -52,12 +55,20 @@ def churning(name, seed, variables):
                 each.stop()
 
 
+@contextmanager
+def _started(lab):
+    launch_npc(lab)
+    encrypted_lab.start(*lab.nodes())
+    yield
+
+
 class Churn:
     """No service of n1 is killed, because a restart hides a leak. n2 keeps its disk and kernel
     through all kills. n3 is also replaced by new machines."""
 
-    def __init__(self, cluster, rng, pool, leaving):
+    def __init__(self, cluster, rng, pool, leaving, encrypting):
         self.cluster, self.nodes = cluster, cluster.lab.nodes()
+        self.encryption = encrypting
         self.counts = Counter()
         self._rng, self._pool = rng, pool
         self._numbers = itertools.count()
@@ -70,13 +81,18 @@ class Churn:
 
     def round(self, fault):
         """`fault`: one of the methods below that lasts for a `with` block."""
+        if self.encryption:
+            self.encryption.rotate(self._rng.choice(self.nodes))
         with fault():
             self._replace_policy()
             for name in self._rng.sample(sorted(self._pods), 3):
                 self._delete(name)
             self.fill()
             self._relabel(self._rng.choice(sorted(self._pods)))
+        began = time.monotonic()
         self.settle()
+        longest = "longest wait for all datagrams after a round, in s"
+        self.counts[longest] = max(self.counts[longest], round(time.monotonic() - began))
         self.counts["rounds"] += 1
 
     @contextmanager
@@ -97,6 +113,15 @@ class Churn:
         yield
         crashing.result()
         self.counts["killed services"] += len(names)
+
+    @contextmanager
+    def killed_sleeve(self):
+        node = self._rng.choice(self.nodes[1:])
+        self.encryption.kill_sleeve(node)
+        time.sleep(self._rng.uniform(0, 2))
+        self.encryption.start_sleeve(node)
+        self.counts["killed sleeves"] += 1
+        yield
 
     @contextmanager
     def cut(self):
@@ -124,6 +149,9 @@ class Churn:
         for name, each in itertools.product(self._names_on(node), self.senders):
             each.remove(name)
         node.kill("npc")
+        node.kill()
+        if self.encryption:
+            self.encryption.power_off(node)
         power_off(node)
         for name in self._names_on(node):
             node.exec(["ip", "netns", "delete", name])
@@ -132,6 +160,8 @@ class Churn:
         self.cluster.request("DELETE", f"/api/v1/nodes/{node.name}", {})
         new = api_server.node(node.name, node.address, uid=f"machine-{next(self._numbers)}")
         self.cluster.request("POST", "/api/v1/nodes", new)
+        if self.encryption:
+            self.encryption.start_sleeve(node)
         node.launch("npc")
         node.launch()
         node.wait_ready(PATIENCE_S)
@@ -156,13 +186,19 @@ class Churn:
             return sweep > running[sender] and not wrong
 
         wait_until(lambda: all(list(map(is_right, self.senders))), PATIENCE_S, state=self._wrong)
+        if self.encryption:
+            unsettled = self.encryption.unsettled
+            wait_until(lambda: not unsettled(), PATIENCE_S, state=unsettled)
         self._permissions.settle()
         for node, name in itertools.product(self.nodes, SERVICES):
             assert node.service_process(name), f"{name} on {node.name} has ended by itself"
 
     def sample(self):
         n1, n2, _ = self.nodes
-        parts = [(n1, gauges.of_service(n1, name)) for name in SERVICES]
+        processes = {name: n1.service_process(name) for name in SERVICES}
+        if self.encryption and self.encryption.has_sleeve:
+            processes["sleeve"] = self.encryption.sleeves[n1.name]
+        parts = [(n1, gauges.of_process(name, each.pid)) for name, each in processes.items()]
         parts += [(node, gauges.of_node(node)) for node in (n1, n2)]
         return {f"{node.name} {key}": value for node, part in parts for key, value in part.items()}
 

@@ -13,8 +13,8 @@ _WAL_BYTES = 5 << 20
 _LEARNED_SETS = "names4", "names6", "lookups4", "lookups6"
 
 
-def of_service(node, name):
-    process = Path(f"/proc/{node.service_process(name).pid}")
+def of_process(name, pid):
+    process = Path(f"/proc/{pid}")
     status = dict(re.findall(r"(\w+):\s+(\d+)", (process / "status").read_text()))
     return {
         f"{name} KiB of memory": int(status["RssAnon"]) + int(status["VmSwap"]),

@@ -10,13 +10,13 @@ from collections import Counter
 
 import dns.message
 
-from tests.lab.faults.scene import OUTSIDE
+from tests.lab.faults.scene import OUTSIDE, SLOWNESS
 from tests.lab.spaces import host, inside, underlay
 from tests.lab.test_deny_rules import CLUSTER_POLICIES
 from tests.outside import coredns, sites
 from tests.soak.traffic import bound, waiting
 
-PAUSE_S = 1
+PAUSE_S = SLOWNESS
 # With two gateways, each node reaches one while any link is cut.
 GATEWAYS = {"n2": ["192.0.2.10", "2001:db8:2::10"], "n3": ["192.0.2.11", "2001:db8:2::11"]}
 ADDRESSES = [each for addresses in GATEWAYS.values() for each in addresses]
@@ -24,7 +24,7 @@ VARIABLES = {
     "WEAVE_EGRESS": f"default={'+'.join(ADDRESSES)}@{'+'.join(sites.NETWORKS)}",
     "WEAVE_NAME_SERVERS": OUTSIDE,
     # Short, so that the sets level off soon.
-    "WEAVE_NAME_GRACE": "1s",
+    "WEAVE_NAME_GRACE": f"{SLOWNESS}s",
 }
 POLICY = {
     "tier": "Admin",
@@ -72,7 +72,7 @@ class Outbound:
         """Its one socket lasts, so the flow cache may take its connection to the resolver."""
         with self._lock:
             self._sockets[pod.name] = inside(pod).call(lambda: bound(0))
-            self._sockets[pod.name].settimeout(0.5)
+            self._sockets[pod.name].settimeout(0.5 * SLOWNESS)
 
     def remove(self, name):
         with self._lock:

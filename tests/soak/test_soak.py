@@ -6,6 +6,7 @@ from tests.lab.kubernetes import POLICIES
 from tests.lab.test_deny_rules import CLUSTER_POLICIES
 from tests.soak.churn import churning
 from tests.soak.judge import Labels, Permissions, levels_off
+from tests.soak.traffic import MARK
 from tests.waiting import wait_until
 
 
@@ -63,5 +64,15 @@ def test_address_of_a_node_as_source_fails_the_run():
     with (
         pytest.raises(AssertionError, match=r"example\.org arrived from (10\.99|fd)"),
         churning("t-soak", 1, {"WEAVE_EGRESS": ""}),
+    ):
+        pass
+
+
+@pytest.mark.lab
+@pytest.mark.nightly
+def test_plaintext_fails_an_encrypted_run():
+    with (
+        pytest.raises(AssertionError, match=f"plaintext: .*{MARK.hex()}"),
+        churning("t-soak", 1, {"WEAVE_ENCRYPTION": "off"}, is_encrypted=True),
     ):
         pass

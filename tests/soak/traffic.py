@@ -7,10 +7,13 @@ import threading
 from collections import Counter
 from contextlib import suppress
 
+from tests.lab.faults.scene import SLOWNESS
 from tests.lab.spaces import inside
 
 PORT = 7000
-PAUSE_S = 0.3
+PAUSE_S = 0.3 * SLOWNESS
+# In each datagram, for a capture to find.
+MARK = b"plaintext-of-a-pod"
 
 
 class Ends:
@@ -76,7 +79,7 @@ class Traffic:
                     expected.add((source, target, address))
                 # A pod of a node that is being replaced has no route.
                 with suppress(OSError):
-                    data = f"{source} {address}".encode()
+                    data = f"{source} {address} ".encode() + MARK
                     self._ends[source].client.sendto(data, (address, PORT))
                     if not self._permissions.may_pass(source, target):
                         self.counts["forbidden datagrams sent"] += 1
@@ -87,11 +90,11 @@ class Traffic:
         for target, ends in self._ends.items():
             self.counts["answers arrived"] += len(list(waiting(ends.client)))
             for data, sender in waiting(ends.server):
-                source, address = data.decode().split()
+                source, address, _ = data.decode().split()
                 arrived.add((source, target, address))
                 if not self._permissions.may_pass(source, target):
                     self.forbidden.append(f"{source} ({sender[0]}) reached {target} ({address})")
                 # With answers, conntrack and the flow cache treat the connection as established.
                 with suppress(OSError):
-                    ends.server.sendto(b".", sender)
+                    ends.server.sendto(MARK, sender)
         return arrived
