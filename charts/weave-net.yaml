@@ -465,7 +465,6 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: retry}
-            - {name: WEAVE_POD_SOURCE, value: api}
             - {name: WEAVE_STRICT_NODE_EGRESS, value: "false"}
             - {name: WEAVE_NAME_SERVERS, value: "kube-system/kube-dns,169.254.20.10"}
             - {name: WEAVE_CLUSTER_DOMAIN, value: "cluster.local"}

@@ -76,8 +76,8 @@ networkPolicy:
   enabled: true
   # What happens to a new pod while the API server is unreachable: `retry` (the kubelet tries again), `isolate` or `open`.
   unknownPods: retry
-  # Where a node learns about the pods of other nodes: `api` (each node watches all pods), or `mesh` for more than 100 nodes.
-  podSource: api
+  # Where a node learns about the pods of other nodes: `api` (each node watches all pods), `mesh` (each node publishes its own), or `auto`, which takes `mesh` above 100 nodes.
+  podSource: auto
   # Whether a policy with the annotation `policy.weave-net.io/stage: "true"` only reports what it would block: `false`, `true`, or `admin` for the Admin tier, too.
   staging: false
   # Egress policies also judge the connections of a pod to its own node.

@@ -116,6 +116,9 @@ spec:
           command: [/usr/libexec/weave/start-npc, --turned-off]
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            {{- with include "weave-net.apiServerEnv" . }}
+            {{- . | trim | nindent 12 }}
+            {{- end }}
             {{- with include "weave-net.storeEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}
@@ -126,6 +129,8 @@ spec:
           volumeMounts:
             {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}
+            # It also removes npc's annotation from the Node.
+            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- end }}
         {{- if $finishes }}
         # Only in the upgrade that finishes a migration: removes flannel's folders, and old rules in iptables-legacy.
@@ -285,7 +290,10 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: {{ .Values.networkPolicy.unknownPods }}}
+            {{- /* The image of a former release does not know auto, and takes api without the variable. */}}
+            {{- if ne .Values.networkPolicy.podSource "auto" }}
             - {name: WEAVE_POD_SOURCE, value: {{ .Values.networkPolicy.podSource }}}
+            {{- end }}
             {{- include "weave-net.options.npc" . }}
             - {name: WEAVE_STAGING, value: {{ .Values.networkPolicy.staging | quote }}}
             {{- with include "weave-net.apiServerEnv" . }}

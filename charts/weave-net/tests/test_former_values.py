@@ -13,6 +13,8 @@ from tests.k8s.rendering import CHART, agent, containers, environment, notes, on
 # Helm would create another secret each time.
 FIXED = ("--set", "mesh.secret.existingSecret=mine")
 NO_POLICIES = {"networkPolicy": {"enabled": False}}
+# A former default cannot be told from a choice.
+API = {"networkPolicy": {"podSource": "api"}}
 
 
 def values_of(release):
@@ -22,7 +24,7 @@ def values_of(release):
 
 @pytest.mark.parametrize(
     ("release", "meaning"),
-    [("8b88488", NO_POLICIES), ("ad7b1ef1", {}), ("7e9261b2", {}), ("f2279f30", {})],
+    [("8b88488", NO_POLICIES), ("ad7b1ef1", API), ("7e9261b2", API), ("f2279f30", API)],
 )
 def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning, tmp_path):
     """With --reuse-values Helm puts the former values in place of the chart's defaults."""

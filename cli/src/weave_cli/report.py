@@ -239,6 +239,8 @@ def _npc(npc: npc_pb2.GetStatusResponse | None) -> Json | None:
         "StaleSince": npc.stale.since,
         "Policies": npc.policies,
         "StagedPolicies": npc.staged_policies,
+        "PodSource": npc.pod_source,
+        "PodSourceReason": npc.pod_source_reason,
         "Attachments": npc.attachments,
         "Problems": [
             {"Policy": problem.policy, "Texts": list(problem.texts)} for problem in npc.problems

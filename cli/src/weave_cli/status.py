@@ -181,6 +181,8 @@ def _npc(answers: Answers) -> list[str]:
         text.field("Status", "ready" if npc.ready else f"not ready: {npc.reason}"),
         text.field("Policies", _with_detail(npc.policies, staged)),
     ]
+    if npc.pod_source:
+        lines.append(text.field("PodSource", f"{npc.pod_source} ({npc.pod_source_reason})"))
     if npc.HasField("domain_names"):
         names = npc.domain_names
         counts = f"{names.addresses} addresses, {names.answers} answers read"

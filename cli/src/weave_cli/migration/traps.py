@@ -178,7 +178,7 @@ def _notes(old: OldNetwork) -> Iterator[str]:
         yield "Multicast does not cross between the networks. Move the pods of a group together."
     else:
         yield "The agents set a strict rp_filter to loose on the devices of flannel."
-    yield "networkPolicy.podSource must stay api until the migration is finished."
+    yield "networkPolicy.podSource must not be mesh until the migration is finished."
 
 
 def _with_image(cluster: Cluster, pattern: str) -> list[Object]:

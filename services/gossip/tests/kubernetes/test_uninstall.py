@@ -84,6 +84,14 @@ async def test_uninstall_removes_the_marks_of_a_migration(server):
     assert [key for key, value in (left["labels"] | left["annotations"]).items() if value] == ["a"]
 
 
+async def test_uninstall_removes_the_annotation_of_npc(server):
+    await server.put("/api/v1/nodes/n1", {"metadata": {"annotations": {uninstall.PUBLISHER: "x"}}})
+
+    await uninstall.uninstall(server.client(), "ns", "next", "a=b")
+
+    assert not any(server.objects["/api/v1/nodes/n1"]["metadata"]["annotations"].values())
+
+
 @asynccontextmanager
 async def following(server):
     """The Coordination of an agent, whose watchers carry out an uninstall."""

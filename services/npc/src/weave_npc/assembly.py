@@ -78,7 +78,9 @@ class PolicyNode:
         self._unknown_pods = UnknownPods(
             self.cluster, self.admission, self.enforcement.world, config.unknown_pods
         )
-        self.exchange = PodExchange(config, self.enforcement, self.cluster, self.writer.request)
+        self.exchange = PodExchange(
+            config, api, self.enforcement, self.cluster, self.writer.request, rng
+        )
         self.drops = Drops(self.enforcement, kernel.drop_log)
         self._config = config
         self._events = EventWriter(api, self.name)

@@ -15,11 +15,14 @@ from weave_npc import objects
 from weave_npc.admission import Admission
 from weave_npc.config import Config, PodSource
 from weave_npc.core.cluster.early_addresses import EarlyAddresses
+from weave_npc.core.cluster.source_choice import LARGE
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.node_addresses import NodeAddresses
+from weave_npc.node_watches import NodeWatches
 from weave_npc.objects import FoundPolicy
 from weave_npc.policies import Policies
+from weave_runtime.cancelling import cancel_until_done
 
 T = TypeVar("T")
 
@@ -91,6 +94,20 @@ class _Announced(Generic[T]):
         """The last known objects stay."""
 
 
+class _AllOrOwnPods(_Announced[Pod]):
+    """Leaves each list to `on_list`, because it may change the source of the other nodes' pods."""
+
+    def __init__(
+        self, kind: Kind[Pod], on_event: Callable[[], None], on_list: Callable[[list[Pod]], None]
+    ) -> None:
+        super().__init__(kind, on_event)
+        self._on_list = on_list
+
+    def listed(self, items: list[Pod]) -> None:
+        self._on_list(items)
+        self._on_event()
+
+
 class Cluster:
     """Passes changes on to the enforcement. Calls `on_event` after each event."""
 
@@ -116,11 +133,18 @@ class Cluster:
         enforced = enforcement
         self._admission = admission
         self._pods = Kind[Pod](lambda pod: pod.key, self._put_pod, self._remove_pod)
-        of_node = f",spec.nodeName={self._own_node}" if config.pod_source is PodSource.MESH else ""
-        self._pod_selector = _RUNNING + of_node
-        pods = with_query(PODS, {"fieldSelector": self._pod_selector})
+        self._rng = rng
+        self._source = config.usable_pod_source
+        # Whether the known pods are those of all nodes, and whether they should be.
+        self.has_all_pods = self._wants_all_pods = self._source is PodSource.API
+        # Called when that has changed, while the pods of both sources are known.
+        self.on_other_source: Callable[[], None] = lambda: None
+        self._wants_other_pods = asyncio.Event()
+        self._has_nodes = asyncio.Event()
+        self.node_watches = NodeWatches(api, _pods_path, enforcement, on_event, rng)
+        self._followed: dict[str, tuple[Kind[Any], CheckedFollower[Any]]] = {}
+        self._renew_pod_follower()
         kinds: dict[str, tuple[Kind[Any], Codec[Any]]] = {
-            pods: (self._pods, objects.pods()),
             NAMESPACES: (
                 Kind(lambda each: each.name, enforced.put_namespace, enforced.remove_namespace),
                 objects.namespaces(),
@@ -132,20 +156,26 @@ class Cluster:
             NETWORK_POLICIES: (self._policy_kind(), objects.network_policies()),
             CLUSTER_POLICIES: (self._policy_kind(), objects.cluster_policies()),
         }
-        self._followed: dict[str, tuple[Kind[Any], CheckedFollower[Any]]] = {}
         for path, (kind, codec) in kinds.items():
             announced = _Announced(kind, self._tell)
             self._followed[path] = kind, CheckedFollower(api, path, codec, announced, rng)
-        _, self._pod_follower = self._followed[pods]
 
     async def follow(self) -> None:
         """Follows all kinds until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for path, (kind, follower) in self._followed.items():
-                if path == CLUSTER_POLICIES:
+                if path == PODS:
+                    tasks.create_task(self._follow_pods(tasks))
+                elif path == CLUSTER_POLICIES:
                     tasks.create_task(self._follow_where_defined(kind, follower))
                 else:
                     tasks.create_task(follower.run())
+
+    def want_pods(self, *, of_all: bool) -> None:
+        """Follows the pods of all nodes soon, or only those of this one. Never blocks."""
+        if of_all is not self._wants_all_pods:
+            self._wants_all_pods = of_all
+            self._wants_other_pods.set()
 
     async def synced(self) -> None:
         """Returns when all objects are known."""
@@ -154,11 +184,12 @@ class Cluster:
     def missing(self) -> str:
         """The kinds that are not known yet, for status."""
         paths = (path for path, (kind, _) in self._followed.items() if not kind.is_listed)
-        return ", ".join(path.partition("?")[0].rpartition("/")[2] for path in paths)
+        return ", ".join(path.rpartition("/")[2] for path in paths)
 
     def lapse(self) -> Lapse | None:
         """Since when changes of any kind may be missing, and why. None: all are followed."""
-        lapses = (follower.lapse for _, follower in self._followed.values())
+        lapses = [follower.lapse for _, follower in self._followed.values()]
+        lapses += self.node_watches.lapses()
         oldest = min(filter(None, lapses), default=None)
         return oldest if oldest and time.time() - oldest.since_unix_s >= STALE_AFTER_S else None
 
@@ -177,7 +208,7 @@ class Cluster:
                 )
         except TimeoutError as error:
             raise self._api.away(error) from error
-        if self._pod_follower.has_reached(version):
+        if self._followed[PODS][1].has_reached(version):
             # The pod may have ended since the answer.
             return self._enforcement.world.pods.get(key)
         for pod in found:
@@ -188,6 +219,36 @@ class Cluster:
         """The running pods of this node that have addresses, sorted."""
         known = self._enforcement.world.pods
         return tuple(known[key] for key in sorted(self._own_pods) if known[key].addresses)
+
+    async def _follow_pods(self, tasks: asyncio.TaskGroup) -> None:
+        if self._source is PodSource.AUTO:
+            # A start in a large cluster must not list all pods.
+            await self._has_nodes.wait()
+            self._wants_all_pods = len(self._enforcement.world.nodes) <= LARGE
+        while True:
+            self._wants_other_pods.clear()
+            following = tasks.create_task(self._renew_pod_follower().run())
+            await self._wants_other_pods.wait()
+            await cancel_until_done(following)
+
+    def _renew_pod_follower(self) -> CheckedFollower[Pod]:
+        of_all = self._wants_all_pods
+        node = "" if of_all else self._own_node
+        listener = _AllOrOwnPods(self._pods, self._tell, lambda pods: self._take(pods, of_all))
+        follower = CheckedFollower(self._api, _pods_path(node), objects.pods(), listener, self._rng)
+        self._pod_selector = _pod_selector(node)
+        self._followed[PODS] = self._pods, follower
+        return follower
+
+    def _take(self, pods: list[Pod], of_all: bool) -> None:
+        """The pods of the new source come before those of the former one go."""
+        had_all, self.has_all_pods = self.has_all_pods, of_all
+        if had_all and not of_all:
+            self.on_other_source()
+            self.early_addresses.clear()
+        self._pods.listed(pods)
+        if of_all and not had_all:
+            self.on_other_source()
 
     def _put_pod(self, pod: Pod) -> None:
         if pod.node == self._own_node:
@@ -212,6 +273,17 @@ class Cluster:
             await asyncio.sleep(DEFINITION_LOOK_S)
 
     def _tell(self) -> None:
+        if self._followed[NODES][0].is_listed:
+            self._has_nodes.set()
         if not self.missing():
             self._synced.set()
         self._on_event()
+
+
+def _pod_selector(node: str) -> str:
+    """Selects the running pods of a node. Empty: of all nodes."""
+    return f"{_RUNNING},spec.nodeName={node}" if node else _RUNNING
+
+
+def _pods_path(node: str) -> str:
+    return with_query(PODS, {"fieldSelector": _pod_selector(node)})

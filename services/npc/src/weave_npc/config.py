@@ -34,6 +34,7 @@ class Unknown(enum.Enum):
 class PodSource(enum.Enum):
     """The source of the pods of other nodes."""
 
+    AUTO = "auto"
     API = "api"
     MESH = "mesh"
 
@@ -99,14 +100,14 @@ class Config(StoreOptions):
         "or the pod starts isolated, or open",
     )
     pod_source: PodSource = option(
-        PodSource.API,
+        PodSource.AUTO,
         chart="networkPolicy.podSource",
         harmless=True,
-        help="where the pods of other nodes come from: the API server, or the mesh, "
-        "where each node publishes its own",
+        help="where the pods of other nodes come from: the API server; the mesh, "
+        "where each node publishes its own; or with auto, the mesh in a large cluster",
     )
     migration_from: tuple[Prefix, ...] = option(
-        (), parse=parse_range, help="pod CIDRs of an old network; needs --pod-source api"
+        (), parse=parse_range, help="pod CIDRs of an old network; not with --pod-source mesh"
     )
     staging: Staging = option(
         Staging.NONE,
@@ -181,6 +182,11 @@ class Config(StoreOptions):
     turned_off: bool = option(
         False, help="remove the policies and the state of an earlier run, and exit"
     )
+
+    @property
+    def usable_pod_source(self) -> PodSource:
+        """`pod_source`, except during a migration: only the API server knows the old pods."""
+        return PodSource.API if self.migration_from else self.pod_source
 
     def __post_init__(self) -> None:
         if not self.kube_node:

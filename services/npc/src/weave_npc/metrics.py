@@ -86,7 +86,7 @@ class PolicyCollector(Collector):
             "Policies with problems, which `weave status` describes.",
             len(node.cluster.policies.problems),
         )
-        if node.exchange.needs_mesh:
+        if not node.cluster.has_all_pods:
             yield _gauge(
                 "weavenpc_foreign_pod_addresses",
                 "Addresses that other nodes publish for their pods and do not own; ignored.",

@@ -14,8 +14,11 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgspec
 
+from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.api import ApiRefused, Page, WatchEvent
+from weave_kubernetes.taints import is_not_ready
 from weave_model.errors import Invalid
+from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
@@ -54,6 +57,7 @@ class FoundPolicy(NamedTuple):
 class _Annotations(msgspec.Struct):
     # The kubelet names a static pod by this, the API server by the uid of its copy.
     mirror: str = msgspec.field(name="kubernetes.io/config.mirror", default="")
+    publisher: str = msgspec.field(name=PUBLISHER, default="")
 
 
 class Metadata(msgspec.Struct, rename="camel"):
@@ -107,12 +111,23 @@ class _NodeAddress(msgspec.Struct):
     address: str
 
 
+class _Condition(msgspec.Struct):
+    type: str = ""
+    status: str = ""
+
+
 class _NodeStatus(msgspec.Struct):
     addresses: list[_NodeAddress] | None = None
+    conditions: list[_Condition] | None = None
+
+
+class _NodeSpec(msgspec.Struct):
+    taints: list[dict[str, Any]] | None = None
 
 
 class _Node(msgspec.Struct):
     metadata: Metadata
+    spec: _NodeSpec = msgspec.field(default_factory=_NodeSpec)
     status: _NodeStatus = msgspec.field(default_factory=_NodeStatus)
 
 
@@ -200,7 +215,15 @@ def nodes() -> ObjectCodec[Any, Node]:
     def convert(raw: _Node) -> Node:
         listed = (each for each in raw.status.addresses or () if each.type not in _NO_ADDRESS)
         addresses = tuple(hosts(each.address for each in listed))
-        return Node(raw.metadata.name, raw.metadata.labels or {}, addresses, uid=raw.metadata.uid)
+        return Node(
+            raw.metadata.name,
+            raw.metadata.labels or {},
+            addresses,
+            uid=raw.metadata.uid,
+            publisher=_publisher(raw.metadata),
+            is_kubelet_unready=_Condition("Ready", "False") in (raw.status.conditions or ()),
+            is_agent_unready=any(map(is_not_ready, raw.spec.taints or ())),
+        )
 
     return ObjectCodec(_Node, convert)
 
@@ -226,6 +249,13 @@ def hosts(texts: Iterable[str]) -> Iterator[Prefix]:
     for text in texts:
         with suppress(Invalid):
             yield read_address(text.strip(), "address")
+
+
+def _publisher(metadata: Metadata) -> PeerName | None:
+    with suppress(ValueError):
+        if metadata.annotations and metadata.annotations.publisher:
+            return PeerName.parse(metadata.annotations.publisher)
+    return None
 
 
 def _version_of(raw: Any) -> str:

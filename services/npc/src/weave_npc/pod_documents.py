@@ -86,9 +86,12 @@ class Reader:
         )
 
 
-def read_non_pods(document: bytes | None) -> tuple[Prefix, ...]:
-    """The addresses that a node has given to something else than a pod."""
-    return tuple(_addresses(_unpack_leniently(document).non_pods[:_MAX_NON_PODS]))
+def read_head(document: bytes | None) -> tuple[tuple[Prefix, ...], bool]:
+    """The addresses that a node has given to something else than a pod, and whether it says that
+    the document has all its pods."""
+    message = _unpack_leniently(document)
+    is_whole = message.HasField("is_partial") and not message.is_partial
+    return tuple(_addresses(message.non_pods[:_MAX_NON_PODS])), is_whole
 
 
 def read_news(before: bytes | None, after: bytes | None) -> News:

@@ -46,7 +46,7 @@ class _Document(NamedTuple):
 class RemotePods:
     """Passes the pods of other nodes on to the enforcement. Calls `on_event` after each change.
 
-    With `early`, the pods come from the API server, and only their addresses are passed on.
+    While the pods come from the API server, only their addresses are passed on.
     """
 
     def __init__(
@@ -56,12 +56,16 @@ class RemotePods:
         enforcement: Enforcement,
         on_event: Callable[[], None],
         own_node: str,
-        early: EarlyAddresses | None = None,
     ) -> None:
         self.rings: dict[Family, RingView] = {}
         # As published: a peer may not own them.
         self.non_pods: dict[PeerName, tuple[Prefix, ...]] = {}
-        self._early = early
+        self._early: EarlyAddresses | None = None
+        self._gives_pods = asyncio.Event()
+        self._gives_pods.set()
+        self._believed: frozenset[PeerName] | None = None
+        # The peers whose documents are unreadable, or may lack pods.
+        self._partial: set[PeerName] = set()
         self._has_ring = asyncio.Event()
         self._gossip = gossip
         self._ipam = ipam
@@ -79,9 +83,8 @@ class RemotePods:
         """Follows until it is cancelled. While gossip or ipam is down, the last state stays."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow_ring())
-            if self._early is None:
-                tasks.create_task(self._log_foreign())
-            else:
+            tasks.create_task(self._log_foreign())
+            if self._early is not None:
                 # Only the owner of an address can say that a pod has lost it.
                 await self._has_ring.wait()
             tasks.create_task(self._follow_documents())
@@ -93,6 +96,38 @@ class RemotePods:
     def missing(self) -> str:
         """What the service waits for. Empty: nothing."""
         return next(iter(self._missing), "")
+
+    def give_addresses(self, early: EarlyAddresses) -> None:
+        """Takes the pods back, and from now on corrects those of the API server."""
+        if self._early is None:
+            self._early = early
+            self._gives_pods.clear()
+            for ring in self.rings.values():
+                early.learn_ring(ring)
+            for peer, document in self._documents.items():
+                early.hear(str(peer), pod_documents.read_news(None, document.payload))
+            self._apply(self._claims.admit(frozenset()))
+
+    def give_pods(self) -> None:
+        """Passes whole pods on, as at the start."""
+        self._early = None
+        self._gives_pods.set()
+        self._apply(self._claims.admit(self._believed))
+
+    def believe(self, peers: frozenset[PeerName]) -> bool:
+        """Takes whole pods only from these peers. Returns whether that is a change."""
+        is_other, self._believed = peers != self._believed, peers
+        if is_other and self._early is None:
+            self._apply(self._claims.admit(peers))
+        return is_other
+
+    def is_complete(self, peer: PeerName) -> bool | None:
+        """Whether the document of a peer gives all its pods. None: the document, or the part of
+        the ring with its addresses, may be on its way."""
+        if peer not in self._documents:
+            return None
+        owns_all = self._claims.owns_all(peer)
+        return False if peer in self._partial else owns_all or None
 
     @property
     def foreign(self) -> int:
@@ -126,9 +161,8 @@ class RemotePods:
 
     def _learn_ring(self, ring: RingView) -> None:
         self.rings[ring.family] = ring
-        if self._early is None:
-            self._apply(self._claims.learn_ring(ring))
-        else:
+        self._apply(self._claims.learn_ring(ring))
+        if self._early is not None:
             self._early.learn_ring(ring)
 
     def _hear(self, peer: PeerName, document: _Document | None) -> None:
@@ -142,11 +176,14 @@ class RemotePods:
             self._documents[peer] = document
         before, after = (each.payload if each else None for each in (known, document))
         self.non_pods.pop(peer, None)
-        if non_pods := pod_documents.read_non_pods(after):
+        self._partial.discard(peer)
+        non_pods, is_whole = pod_documents.read_head(after)
+        if non_pods:
             self.non_pods[peer] = non_pods
-        if self._early is None:
-            self._apply(self._claims.hear(peer, after))
-        else:
+        if document is not None and not is_whole:
+            self._partial.add(peer)
+        self._apply(self._claims.hear(peer, after))
+        if self._early is not None:
             self._early.hear(str(peer), pod_documents.read_news(before, after))
 
     def _apply(self, difference: Difference) -> None:
@@ -167,7 +204,10 @@ class RemotePods:
         try:
             node, pods = self._reader.read(peer, document)
         except Invalid as error:
-            self._unread[peer] = str(error)
+            self._partial.add(peer)
+            # Its addresses may still be of use.
+            if self._early is None:
+                self._unread[peer] = str(error)
             return []
         # The pods of this node come from the API server.
         return pods if node != self._own_node else []
@@ -196,6 +236,7 @@ class RemotePods:
         before: dict[PeerName, Foreign] = {}
         told: dict[PeerName, Foreign] = {}
         while True:
+            await self._gives_pods.wait()
             await pulse(_LOOK_S)
             now = dict(self._claims.foreign)
             lasting = {peer: each for peer, each in now.items() if before.get(peer) == each}

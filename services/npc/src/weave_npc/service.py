@@ -65,6 +65,8 @@ class NpcService(NpcServicer):
             repairs=node.writer.repairs,
             staged_policies=len(node.cluster.policies.staged),
             stale=codec.stale_message(node.cluster.lapse()),
+            pod_source=node.exchange.source.value,
+            pod_source_reason=node.exchange.source_reason,
             unreadable_records=unreadable.files(self._state_dir),
         )
         if node.names is not None and node.names.is_active:

@@ -6,14 +6,21 @@ pods would get the old policies of their addresses.
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import os
 
+from weave_kubernetes.api import ApiClient
 from weave_model.errors import DomainError
 from weave_npc.config import Config
 from weave_npc.kernel.table import PolicyTable
+from weave_npc.publisher_annotation import annotate
 from weave_runtime import removal
 from weave_runtime.process import Supervisor
 from weave_runtime.store import open_store
+
+# The agent starts only afterwards.
+_API_S = 3.0
 
 log = logging.getLogger(__name__)
 
@@ -21,6 +28,7 @@ log = logging.getLogger(__name__)
 async def clean(config: Config, _supervisor: Supervisor) -> None:
     """Removes the table and the state. A failure is only logged, because the network of the node
     must start."""
+    await _remove_annotation(config)
     try:
         table = PolicyTable()
         try:
@@ -38,3 +46,14 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
         log.warning("old network policies may still be in force: %s", error)
     else:
         log.info("network policies are turned off")
+
+
+async def _remove_annotation(config: Config) -> None:
+    """The last document of this node stays in the mesh. It must not count when policies are turned
+    on again."""
+    try:
+        if any(config.state_dir.glob("*")):
+            async with asyncio.timeout(_API_S):
+                await annotate(ApiClient.in_cluster(os.environ), config.kube_node, None)
+    except (OSError, DomainError) as error:
+        log.warning("the Node may keep the annotation of npc: %s", str(error) or "no answer")

@@ -95,7 +95,9 @@ class NodePods(_message.Message):
     node: _builtins.str
     """Name of the Node in the Kubernetes cluster."""
     is_partial: _builtins.bool
-    """Some pods did not fit. So a pod that is missing may still have its addresses."""
+    """Some pods did not fit. So a pod that is missing may still have its addresses.
+    Absent: the writer is of a release that leaves pods out without saying so.
+    """
     @_builtins.property
     def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodePods.Pod]: ...
     @_builtins.property
@@ -110,12 +112,14 @@ class NodePods(_message.Message):
         node: _builtins.str = ...,
         pods: _abc.Iterable[Global___NodePods.Pod] | None = ...,
         non_pods: _abc.Iterable[_builtins.bytes] | None = ...,
-        is_partial: _builtins.bool = ...,
+        is_partial: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
+    _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
 
 Global___NodePods: _TypeAlias = NodePods  # noqa: Y015

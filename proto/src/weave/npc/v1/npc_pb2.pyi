@@ -242,6 +242,8 @@ class GetStatusResponse(_message.Message):
     STAGED_POLICIES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
     DOMAIN_NAMES_FIELD_NUMBER: _builtins.int
+    POD_SOURCE_FIELD_NUMBER: _builtins.int
+    POD_SOURCE_REASON_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     reason: _builtins.str
@@ -252,6 +254,10 @@ class GetStatusResponse(_message.Message):
     """How often the table in the kernel differed from the policies and was repaired."""
     staged_policies: _builtins.int
     """Policies that only report what they would block; they are among `policies`."""
+    pod_source: _builtins.str
+    """Where the pods of other nodes come from now: "api" or "mesh"."""
+    pod_source_reason: _builtins.str
+    """Why, as text for people."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Problem]: ...
     @_builtins.property
@@ -278,11 +284,13 @@ class GetStatusResponse(_message.Message):
         staged_policies: _builtins.int = ...,
         stale: Global___GetStatusResponse.Stale | None = ...,
         domain_names: Global___GetStatusResponse.DomainNames | None = ...,
+        pod_source: _builtins.str = ...,
+        pod_source_reason: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["domain_names", b"domain_names", "stale", b"stale"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,6 +23,7 @@ from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.uninstall_sign import UninstallSign
+from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.pauses import Pauses
@@ -115,22 +116,24 @@ async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
 
 
 async def _clean_node_objects(api: ApiClient) -> None:
-    """Removes our taint, the marks of a migration, and the word that weave-net is up."""
+    """Removes our taint, label and annotations, and the word that weave-net is up."""
 
     def marks(node: Object) -> tuple[str, bool, bool, bool]:
         is_tainted = any(map(is_not_ready, (node.get("spec") or {}).get("taints") or ()))
         said = [each.get("reason") for each in (node.get("status") or {}).get("conditions") or ()]
         metadata = node["metadata"]
         named = {*(metadata.get("labels") or ()), *(metadata.get("annotations") or ())}
-        return metadata["name"], is_tainted, WORKS in said, bool(named & {LABEL, ANNOTATION})
+        is_marked = bool(named & {LABEL, ANNOTATION, PUBLISHER})
+        return metadata["name"], is_tainted, WORKS in said, is_marked
 
     patch = {"status": {"conditions": [{"type": "NetworkUnavailable", "reason": "WeaveIsRemoved"}]}}
     try:
         nodes, _ = await api.list_as(NODES, marks)
-        for name, is_tainted, is_up, has_migrated in nodes:
-            if has_migrated:
+        for name, is_tainted, is_up, is_marked in nodes:
+            if is_marked:
                 # With the label, the next install would switch the node at once.
-                unmark = {"metadata": {"labels": {LABEL: None}, "annotations": {ANNOTATION: None}}}
+                annotations = {ANNOTATION: None, PUBLISHER: None}
+                unmark = {"metadata": {"labels": {LABEL: None}, "annotations": annotations}}
                 kind = "application/merge-patch+json"
                 await api.request("PATCH", f"{NODES}/{name}", unmark, kind=kind)
             if is_tainted:

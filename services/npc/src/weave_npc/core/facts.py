@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
 Labels = Mapping[str, str]
@@ -32,8 +33,8 @@ class PodKey(NamedTuple):
 
     namespace: str
     name: str
-    # The peer that published the pod; empty for one from the API server. So no node can replace the
-    # pod of another one by using its name.
+    # The peer that published the pod, or the node whose own watch reported it. Otherwise empty. So
+    # no node can replace the pod of another one by using its name.
     peer: str = ""
 
     def __str__(self) -> str:
@@ -86,6 +87,11 @@ class Node:
     uid: str = ""
     # The name of its peer in the mesh; empty: unknown.
     peer: str = ""
+    # The peer that publishes its pods, according to the API server.
+    publisher: PeerName | None = None
+    # The kubelet itself says so, as it does until a pod network is installed.
+    is_kubelet_unready: bool = False
+    is_agent_unready: bool = False
 
     def has(self, address: Prefix) -> bool:
         """Whether the host itself has this address."""

@@ -40,7 +40,24 @@ class Claims:
         self._documents: dict[PeerName, bytes] = {}
         self._owned: dict[Family, dict[PeerName, tuple[Prefix, ...]]] = {}
         self._believed: dict[PeerName, dict[PodKey, Pod]] = {}
+        self._admitted: frozenset[PeerName] | None = None
+        # Peers that are not admitted, and whose entry in `foreign` is not worked out.
+        self._unchecked: set[PeerName] = set()
         self.foreign: dict[PeerName, Foreign] = {}
+
+    def admit(self, peers: frozenset[PeerName] | None) -> Difference:
+        """Accepts pods only from these peers. None: from all, as at the start."""
+        before, self._admitted = self._admitted, peers
+        if before is None or peers is None:
+            return self._judge(() if before is peers else list(self._documents))
+        return self._judge(before ^ peers)
+
+    def owns_all(self, peer: PeerName) -> bool:
+        """Whether a peer owns each address of its document, also if it is not admitted."""
+        if peer in self._unchecked:
+            self._unchecked.remove(peer)
+            self._believable(peer)
+        return bool(self._owned) and peer not in self.foreign
 
     def hear(self, peer: PeerName, document: bytes | None) -> Difference:
         """Takes the document of a peer. None: the peer has none any more."""
@@ -64,7 +81,13 @@ class Claims:
         difference = Difference([], [])
         for peer in peers:
             before = self._believed.pop(peer, {})
-            after = self._believable(peer)
+            self.foreign.pop(peer, None)
+            self._unchecked.discard(peer)
+            after = {}
+            if self._admitted is None or peer in self._admitted:
+                after = self._believable(peer)
+            elif peer in self._documents:
+                self._unchecked.add(peer)
             if after:
                 self._believed[peer] = after
             difference.came.extend(pod for key, pod in after.items() if before.get(key) != pod)
@@ -72,7 +95,6 @@ class Claims:
         return difference
 
     def _believable(self, peer: PeerName) -> dict[PodKey, Pod]:
-        self.foreign.pop(peer, None)
         document = self._documents.get(peer)
         if document is None or not self._owned:
             return {}

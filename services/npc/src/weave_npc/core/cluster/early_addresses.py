@@ -70,6 +70,10 @@ class EarlyAddresses:
         self._lost.pop(key, None)
         self._reported.pop(key, None)
 
+    def clear(self) -> None:
+        """Forgets all that the mesh has said. The caller removes the pods of other nodes."""
+        self._published, self._lost, self._reported = {}, {}, {}
+
     def learn_ring(self, ring: RingView) -> None:
         """Takes the changed ring of one family."""
         self._rings[ring.family] = ring

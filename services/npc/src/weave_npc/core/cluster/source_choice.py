@@ -1,0 +1,156 @@
+"""Decides where `podSource=auto` takes the pods of other nodes from.
+
+A small cluster uses the API server, and a large one the mesh. Only the Nodes count for the size.
+Some nodes of a large cluster may not publish all their pods: they have no agent, an old one, or too
+many pods. A few of them are watched one by one at the API server. If there are many, one watch of
+all pods is cheaper.
+
+All nodes come to the same decision at about the same time, and each change costs the API server a
+list for each of them. So each limit has a second one for the way back, and the shell chooses the
+delay of the most expensive change at random.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from weave_model.peer import PeerName
+from weave_npc.core.facts import Node, Pod
+
+# A cluster is large above LARGE nodes, and stays so down to SMALL.
+LARGE, SMALL = 100, 80
+# Nodes that do not publish all their pods: with FEW the mesh is taken, above MANY it is left.
+FEW, MANY = 5, 10
+# Each watch is one more connection from each node to the API server.
+MOST_WATCHED = 20
+# A document, the ring and the Node of a peer do not arrive at the same moment.
+SETTLE_S = 5.0
+# An agent that restarts has its taint for a shorter time.
+RESTART_S = 60.0
+# A start gives up on the mesh if no further document comes for so long.
+SILENCE_S = 30.0
+
+
+@dataclass(slots=True)
+class Survey:
+    """The other nodes, by what they publish."""
+
+    # Their documents are missing, or lack pods.
+    lacking: set[str] = field(default_factory=set)
+    # How many of these may only be late.
+    awaited: int = 0
+    # Their agents are not ready, so their documents may be out of date.
+    stopped: set[str] = field(default_factory=set)
+    complete: int = 0
+
+
+def survey(
+    nodes: Iterable[Node], pods: Iterable[Pod], is_complete: Callable[[PeerName], bool | None]
+) -> Survey:
+    """`is_complete` tells whether a peer publishes all its pods. None: that is not known yet."""
+    found, joining = Survey(), set[str]()
+    for node in nodes:
+        if node.publisher is None:
+            (joining if node.is_kubelet_unready else found.lacking).add(node.name)
+        elif answer := is_complete(node.publisher):
+            found.complete += 1
+            if node.is_agent_unready:
+                found.stopped.add(node.name)
+        else:
+            found.lacking.add(node.name)
+            found.awaited += answer is None
+    # A node that joins starts no pods until its agent runs. One with pods is not joining.
+    if joining:
+        found.lacking.update(pod.node for pod in pods if pod.node in joining and pod.addresses)
+    return found
+
+
+class Choice(NamedTuple):
+    """The source and its reason. With the mesh, the pods of `watched` come from the API server."""
+
+    is_mesh: bool
+    reason: str
+    watched: frozenset[str] = frozenset()
+
+
+class SourceChoice:
+    """`delay_s`: how long too many nodes may lack documents before the mesh is left."""
+
+    def __init__(self, delay_s: float) -> None:
+        self._delay_s = delay_s
+        self._last: Choice | None = None
+        self._is_large = False
+        # Since when each node has been lacking or stopped.
+        self._since: dict[str, float] = {}
+        self._too_many_since: float | None = None
+        # At the start: the most complete documents so far, and the time of that.
+        self._progress = -1, 0.0
+
+    @property
+    def has_timers(self) -> bool:
+        """Whether the choice can change by time alone."""
+        return self._last is None or (self._last.is_mesh and bool(self._since))
+
+    def choose(
+        self, nodes: int, look: Callable[[], Survey], now: float, *, has_mesh: bool
+    ) -> Choice | None:
+        """`look` is called only in a large cluster. `has_mesh`: gossip and ipam have answered.
+
+        None: a start should wait for more documents.
+        """
+        self._is_large = nodes >= SMALL if self._is_large else nodes > LARGE
+        if not self._is_large:
+            self._last = Choice(False, f"the cluster has at most {LARGE} nodes")
+            return self._last
+        found = look()
+        if self._last is None and self._should_wait(found, now, has_mesh=has_mesh):
+            return None
+        self._since = {name: self._since.get(name, now) for name in found.lacking | found.stopped}
+        if self._fits_mesh(len(found.lacking), now):
+            watched = self._watched(found, now)
+            self._last = Choice(True, _mesh_reason(nodes, watched, found), watched)
+        else:
+            lacking = f"{len(found.lacking)} nodes, such as {min(found.lacking)}"
+            self._last = Choice(False, f"the mesh does not have all pods of {lacking}")
+        return self._last
+
+    def _should_wait(self, found: Survey, now: float, *, has_mesh: bool) -> bool:
+        if found.complete > self._progress[0]:
+            self._progress = found.complete, now
+        if now - self._progress[1] >= SILENCE_S or len(found.lacking) - found.awaited > MANY:
+            return False
+        return not has_mesh or len(found.lacking) > MANY
+
+    def _fits_mesh(self, lacking: int, now: float) -> bool:
+        if lacking <= MANY or self._last is None or not self._last.is_mesh:
+            self._too_many_since = None
+            return lacking <= (MANY if self._last is None or self._last.is_mesh else FEW)
+        if self._too_many_since is None:
+            self._too_many_since = now
+        return now - self._too_many_since < self._delay_s
+
+    def _watched(self, found: Survey, now: float) -> frozenset[str]:
+        is_running = self._last is not None and self._last.is_mesh
+        before = self._last.watched if self._last else frozenset()
+
+        def is_due(name: str) -> bool:
+            if name in before:
+                return True
+            if name in found.stopped:
+                return now - self._since[name] >= RESTART_S
+            return not is_running or now - self._since[name] >= SETTLE_S
+
+        due = filter(is_due, self._since)
+        ranked = sorted(due, key=lambda name: (name in found.stopped, name not in before, name))
+        return frozenset(ranked[:MOST_WATCHED])
+
+
+def _mesh_reason(nodes: int, watched: frozenset[str], found: Survey) -> str:
+    reason = f"the cluster has {nodes} nodes"
+    if watched:
+        reason += f"; the API server for {', '.join(sorted(watched))}"
+    if len(watched) == MOST_WATCHED and (unknown := len(found.lacking - watched)):
+        reason += f"; pods of {unknown} more nodes may be unknown"
+    return reason

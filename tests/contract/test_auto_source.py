@@ -1,0 +1,269 @@
+"""`podSource=auto` between a fake API server, a fake gossip and a ring. n1 reads, and n2 has a pod.
+
+Two nodes count as a small cluster here, and four as a large one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import tempfile
+import zlib
+from pathlib import Path
+
+import pytest
+
+from tests.contract.gossip_pair import publish, side
+from tests.contract.test_pods_in_the_mesh import WEB, Ring
+from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
+from weave.npc.v1 import documents_pb2
+from weave_ipam.testing.gossip import FakeGossip
+from weave_ipam.testing.mesh import Coordinated, Mesh
+from weave_kubernetes.annotations import PUBLISHER
+from weave_kubernetes.testing.fixtures import server
+from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
+from weave_npc import auto_source, cluster, pod_documents, publisher_annotation, turned_off
+from weave_npc.admission import Admission
+from weave_npc.cluster import NAMESPACES, NODES, Cluster
+from weave_npc.config import Config
+from weave_npc.core.cluster import source_choice
+from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.core.facts import Pod
+from weave_npc.pod_exchange import PodExchange
+from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.server import Server
+from weave_runtime.store import open_store
+from weave_runtime.testing.waiting import eventually
+
+__all__ = ["server"]
+
+ONE, TWO = (PeerName(bytes([2, 0, 0, 0, 0, last])) for last in (1, 2))
+[ADDRESS] = WEB.addresses
+# The labels tell which source a pod is from.
+PUBLISHED = Pod(WEB.key, {"from": "mesh"}, WEB.addresses)
+
+
+def document(*pods, **changes):
+    message = documents_pb2.NodePods.FromString(zlib.decompress(pod_documents.write("n2", pods)[0]))
+    for name, value in changes.items():
+        message.ClearField(name) if value is None else setattr(message, name, value)
+    return zlib.compress(message.SerializeToString())
+
+
+class Ipam(Ring):
+    async def List(self, _request, _context):  # noqa: N802 - the name of the RPC
+        return ipam_pb2.ListResponse()
+
+
+class Scene:
+    def __init__(self, api, other, folder):
+        self.api, self.other, self.folder = api, other, folder
+        # What the kernel could have got after each event.
+        self.seen = []
+
+    async def put_node(self, name, peer=None, ready="True", taints=()):
+        item = {
+            "metadata": {"annotations": {PUBLISHER: str(peer)} if peer else {}},
+            "spec": {"taints": [{"key": key} for key in taints]},
+            "status": {"conditions": [{"type": "Ready", "status": ready}]},
+        }
+        await self.api.put(f"{NODES}/{name}", item)
+
+    async def grow(self):
+        for name in ("n3", "n4"):
+            await self.put_node(name, ready="False")
+
+    async def shrink(self):
+        for name in ("n3", "n4"):
+            await self.api.delete(f"{NODES}/{name}")
+
+    async def publish(self, payload):
+        await publish(self.other, "pods", "", payload)
+
+    def sources(self):
+        return [pod.labels["from"] for pod in self.world.pods_at(ADDRESS)]
+
+    async def until(self, source, *sources):
+        await eventually(
+            lambda: (self.exchange.source.value, self.sources()) == (source, list(sources))
+        )
+
+    def lists_of_all_pods(self):
+        return [each for each in self.api.requests if "/pods?" in each and "nodeName" not in each]
+
+    @contextlib.asynccontextmanager
+    async def npc(self, **options):
+        config = Config(kube_node="n1", run_dir=self.folder, state_dir=self.folder, **options)
+        enforcement, api, rng = Enforcement(), self.api.client(), random.Random(1)
+        self.world = enforcement.world
+
+        def changed():
+            asyncio.get_running_loop().call_soon(lambda: self.seen.append(self.sources()))
+
+        def on_event():
+            changed()
+            self.exchange.request()
+
+        async with await open_store("", self.folder / "state", owner="npc") as store:
+            admission = Admission(enforcement, store, "n1", "boot")
+            known = Cluster(api, enforcement, admission, on_event, rng, config)
+            self.exchange = PodExchange(config, api, enforcement, known, changed, rng)
+            tasks = [asyncio.create_task(known.follow())]
+            try:
+                async with asyncio.timeout(15):
+                    await known.synced()
+                    tasks.append(asyncio.create_task(self.exchange.run()))
+                    await self.exchange.synced()
+                self.seen = [self.sources()]
+                yield
+            finally:
+                await cancel_until_done(*tasks)
+                await self.exchange.close()
+            assert all(task.cancelled() for task in tasks)
+
+
+@pytest.fixture
+async def scene(server, monkeypatch):
+    for module, values in {
+        source_choice: {"LARGE": 3, "SMALL": 3, "SETTLE_S": 0, "RESTART_S": 0},
+        cluster: {"LARGE": 3},
+        publisher_annotation: {"SMALL": 3, "_RETRY_S": 0.01},
+        auto_source: {"PAUSE_S": 0.005, "LEAVE_MESH_S": (0, 0)},
+    }.items():
+        for name, value in values.items():
+            monkeypatch.setattr(module, name, value)
+    mesh, coordinated = Mesh(), Coordinated()
+    async with contextlib.AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="wauto-")))
+        for name, peer in (("gossip", ONE), ("other", TWO)):
+            (folder / name).mkdir()
+            path = folder / name / "api.sock"
+            await stack.enter_async_context(FakeGossip(path, mesh.add(peer), coordinated))
+        (folder / "ipam").mkdir()
+        ipam = Server(folder / "ipam/api.sock", ready=str)
+        ipam.add(ipam_pb2_grpc.add_IpamServicer_to_server, Ipam(ONE, TWO))
+        await stack.enter_async_context(ipam)
+        made = Scene(server, await side(stack, path), folder)
+        await made.put_node("n1")
+        await made.put_node("n2", TWO)
+        await made.publish(document(PUBLISHED))
+        pod = {
+            "metadata": {"namespace": "shop", "labels": {"from": "api"}},
+            "spec": {"containers": [{}], "nodeName": "n2"},
+            "status": {"podIPs": [{"ip": "10.40.0.5"}]},
+        }
+        await server.put(f"{NAMESPACES}/shop/pods/web", pod)
+        yield made
+
+
+def publisher_of_n1(scene):
+    return scene.api.objects[f"{NODES}/n1"]["metadata"]["annotations"].get(PUBLISHER)
+
+
+async def test_pod_is_known_all_the_time_while_a_cluster_grows_and_shrinks(scene):
+    async with scene.npc():
+        first = scene.sources(), publisher_of_n1(scene)
+
+        await scene.grow()
+        await scene.until("mesh", "mesh")
+        await eventually(lambda: publisher_of_n1(scene) == str(ONE))
+        await scene.shrink()
+        await scene.until("api", "api")
+        # The mesh corrects addresses again.
+        seen = list(scene.seen)
+        await scene.publish(document())
+        await scene.until("api")
+
+    assert first == (["api"], None)
+    assert all(seen)
+
+
+async def test_start_in_a_large_cluster_never_lists_all_pods(scene):
+    await scene.grow()
+
+    async with scene.npc():
+        assert scene.sources() == ["mesh"]
+        assert scene.exchange.source_reason == "the cluster has 4 nodes"
+
+    assert not scene.lists_of_all_pods()
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [
+        document(is_partial=True),
+        document(is_partial=None),
+        document(Pod(WEB.key, addresses=(Prefix.parse("10.244.0.5"),))),
+        document(Pod(WEB.key, addresses=WEB.addresses * 3)),
+    ],
+    ids=["partial", "old agent", "other network", "unreadable"],
+)
+async def test_node_that_does_not_publish_all_pods_is_watched_until_it_does(scene, payload):
+    await scene.grow()
+    await scene.publish(payload)
+
+    async with scene.npc():
+        reason = scene.exchange.source_reason
+        await scene.publish(document(PUBLISHED))
+        await scene.until("mesh", "mesh")
+
+    assert reason == "the cluster has 4 nodes; the API server for n2"
+    assert {tuple(each) for each in scene.seen} == {("api",), ("mesh",)}
+    assert not scene.lists_of_all_pods()
+
+
+async def test_pods_of_a_peer_that_no_node_names_do_not_count(scene):
+    await scene.grow()
+    await scene.put_node("n2", PeerName(b"stray!"))
+    await scene.api.delete(f"{NAMESPACES}/shop/pods/web")
+
+    async with scene.npc():
+        assert scene.sources() == []
+        await scene.put_node("n2", TWO)
+        await scene.until("mesh", "mesh")
+
+
+async def test_api_server_replaces_the_document_of_an_agent_that_is_down(scene):
+    await scene.grow()
+    async with scene.npc():
+        await scene.put_node("n2", TWO, taints=["weave-net.io/not-ready"])
+        await scene.until("mesh", "api")
+        seen = list(scene.seen)
+        await scene.api.delete(f"{NAMESPACES}/shop/pods/web")
+        await scene.until("mesh")
+
+    assert {tuple(each) for each in seen} == {("api",), ("mesh",)}
+
+
+async def test_many_nodes_without_documents_bring_back_the_api_server(scene, monkeypatch):
+    monkeypatch.setattr(source_choice, "MANY", 1)
+    monkeypatch.setattr(source_choice, "FEW", 0)
+    await scene.grow()
+    async with scene.npc():
+        await scene.put_node("n2")
+        await scene.until("mesh", "api")
+        await scene.put_node("n3")
+        await scene.until("api", "api")
+
+    assert all(scene.seen)
+
+
+async def test_migration_keeps_the_api_server(scene):
+    await scene.grow()
+
+    async with scene.npc(migration_from=(Prefix.parse("10.244.0.0/16"),)):
+        found = scene.sources(), scene.exchange.source_reason
+
+    assert found == (["api"], "a migration is running")
+    assert publisher_of_n1(scene) is None
+
+
+async def test_node_without_policies_names_no_publisher(scene, monkeypatch):
+    await scene.put_node("n1", ONE)
+    monkeypatch.setattr(turned_off.ApiClient, "in_cluster", lambda _: scene.api.client())
+
+    await turned_off._remove_annotation(Config(kube_node="n1", state_dir=scene.folder))
+
+    assert publisher_of_n1(scene) is None
