@@ -1,8 +1,9 @@
 """`make bench-pods`: what a change of a pod costs with each `networkPolicy.podSource`.
 
-A lab of three nodes runs once with each source. The labels of pods on the first node change, one
-after the other. CPU time and bytes are those of the second node. The rest is arithmetic on
-these figures, for clusters of 100 and 1,000 nodes. Needs root, for the lab.
+A lab of three nodes runs with each source, and with the default values once for each size of
+cluster. The API server then has as many Nodes, all but three of them still joining. The labels of
+pods on the first node change, one after the other. CPU time and bytes are those of the second node.
+The rest is arithmetic on these figures, for clusters of 100 and 1,000 nodes. Needs root.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import sys
 import time
 from pathlib import Path
@@ -20,6 +22,7 @@ from weave_lab import Lab, LabSpec, Node
 from weave_model.prefix import Prefix, format_address
 
 PODS = "/api/v1/namespaces/default/pods"
+NODES = "/api/v1/nodes"
 # The policy service publishes its pods at most ten times a second.
 PERIOD_S = 0.15
 SETTLE_S = 5.0
@@ -66,15 +69,23 @@ class Usage(NamedTuple):
         return Usage(*(now - then for now, then in zip(self, before, strict=True)))
 
 
-def measure(source: str, pods: int, changes: int) -> Usage:
-    """The cost of one change of a pod for a node that does not run it."""
-    environment = {"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": source}
+class Cost(NamedTuple):
+    """Of one change of a pod for a node that does not run it, and the source that npc names."""
+
+    used: Usage
+    source: str
+
+
+def measure(source: str, pods: int, changes: int, nodes: int = 3) -> Cost:
+    """`source` is empty for the default."""
+    environment = {"EXPECT_NPC": "true"} | ({"WEAVE_POD_SOURCE": source} if source else {})
     spec = LabSpec(name="b-pods", nodes=3, host="kubernetes", environment=environment)
     with Lab.create(spec) as lab:
         for node in lab.nodes():
             node.launch("npc")
         lab.start()
         owner, witness = lab.node("n1"), lab.node("n2")
+        add_joining_nodes(owner, nodes - 3)
         # The other pods exist only at the API server, with the next addresses.
         write(owner, "POST", [pod("first-0", "n1", "", 0)])
         first = Prefix.parse(owner.add_pod("first-0", "uid-first-0").address)
@@ -94,7 +105,23 @@ def measure(source: str, pods: int, changes: int) -> Usage:
         before = Usage.of(witness)
         time.sleep(busy_s)
         idle = Usage.of(witness).since(before)
-    return Usage(*(each / changes for each in busy.since(idle)))
+        [in_use] = re.findall(r"PodSource: (\w+)", witness.exec(["weave", "status"]).stdout)
+    return Cost(Usage(*(each / changes for each in busy.since(idle))), in_use)
+
+
+def add_joining_nodes(node: Node, count: int) -> None:
+    """Creates Nodes whose kubelets wait for a pod network."""
+    status = {"conditions": [{"type": "Ready", "status": "False"}]}
+    write(node, "POST", [each | {"status": status} for each in _joining(count)], folder=NODES)
+
+
+def remove_joining_nodes(node: Node, count: int) -> None:
+    """Deletes some of them."""
+    write(node, "DELETE", _joining(count), folder=NODES)
+
+
+def _joining(count: int) -> list[Object]:
+    return [{"metadata": {"name": f"joining-{number}"}} for number in range(count)]
 
 
 def write(
@@ -112,34 +139,38 @@ def write(
         raise RuntimeError(done.stderr)
 
 
-def table(costs: dict[str, Usage]) -> str:
-    """The figures as Markdown."""
-    lines = ["| | " + " | ".join(costs) + " |", "|---|" + "---|" * len(costs)]
-
-    def row(measure: str, form: str, figures: list[float]) -> None:
-        lines.append(f"| {measure} | " + " | ".join(form % each for each in figures) + " |")
-
-    used = list(costs.values())
-    row("one change of a pod: received by another node", "%.1f kB", [u[0] / 1e3 for u in used])
-    row("CPU time of its npc", "%.2f ms", [u.npc_s * 1e3 for u in used])
-    row("CPU time of its gossip", "%.2f ms", [u.gossip_s * 1e3 for u in used])
-    api, mesh = costs["api"], costs["mesh"]
+def table(api: Cost, mesh: Cost, default: dict[int, Cost]) -> str:
+    """The figures as Markdown. `default` is by the number of nodes."""
+    lines = ["| nodes | measure | api | mesh | default |", "|---|---|---|---|---|"]
     # Each node publishes its pods with both sources.
-    object_bytes = api.received_bytes - mesh.received_bytes
-    for nodes in CLUSTERS:
-        events, documents = API_EVENTS * nodes / POD_PERIOD_S, MESH_EVENTS * nodes / POD_PERIOD_S
-        # With the mesh as source, the API server sends a pod only to its own node.
-        sent = [events * object_bytes * each for each in (nodes, 1)]
-        row(f"{nodes} nodes: sent by the API server", "%.1f MB/s", [each / 1e6 for each in sent])
-        cores = [events * SERVER_S * each for each in (nodes, 1)]
-        row(f"{nodes} nodes: CPUs of the API server for that", "%.2f", cores)
-        published = documents * mesh.received_bytes
-        received = [events * object_bytes + published, published]
-        row(f"{nodes} nodes: received by a node", "%.0f kB/s", [each / 1e3 for each in received])
-        npc_s = [events * api.npc_s, documents * mesh.npc_s]
-        busy = [(each + documents * mesh.gossip_s) * 100 for each in npc_s]
-        row(f"{nodes} nodes: CPU of a node", "%.1f %%", busy)
+    object_bytes = api.used.received_bytes - mesh.used.received_bytes
+    for nodes, cost in default.items():
+        columns = [_figures(each, nodes, object_bytes) for each in (api, mesh, cost)]
+        lines += (
+            f"| {nodes} | {name} | {' | '.join(each[name] for each in columns)} |"
+            for name in columns[0]
+        )
     return "\n".join(lines)
+
+
+def _figures(cost: Cost, nodes: int, object_bytes: float) -> dict[str, str]:
+    used, has_all = cost.used, cost.source == "api"
+    events, documents = API_EVENTS * nodes / POD_PERIOD_S, MESH_EVENTS * nodes / POD_PERIOD_S
+    # With the mesh as source, the API server sends a pod only to its own node.
+    sent = events * (nodes if has_all else 1)
+    from_api = object_bytes if has_all else 0
+    received = events * from_api + documents * (used.received_bytes - from_api)
+    busy = (events if has_all else documents) * used.npc_s + documents * used.gossip_s
+    return {
+        "source in use": cost.source,
+        "one change of a pod: received by another node": f"{used.received_bytes / 1e3:.1f} kB",
+        "CPU time of its npc": f"{used.npc_s * 1e3:.2f} ms",
+        "CPU time of its gossip": f"{used.gossip_s * 1e3:.2f} ms",
+        "sent by the API server": f"{sent * object_bytes / 1e6:.1f} MB/s",
+        "CPUs of the API server for that": f"{sent * SERVER_S:.2f}",
+        "received by a node": f"{received / 1e3:.0f} kB/s",
+        "CPU of a node": f"{busy * 100:.1f} %",
+    }
 
 
 def _processor_s(node: Node, service: str) -> float:
@@ -157,8 +188,9 @@ def main() -> None:
     parser.add_argument("--pods", type=int, default=30, help="pods of a node")
     parser.add_argument("--changes", type=int, default=300)
     given = parser.parse_args()
-    costs = {source: measure(source, given.pods, given.changes) for source in ("api", "mesh")}
-    print(table(costs))
+    api, mesh = (measure(source, given.pods, given.changes) for source in ("api", "mesh"))
+    default = {nodes: measure("", given.pods, given.changes, nodes) for nodes in CLUSTERS}
+    print(table(api, mesh, default))
 
 
 if __name__ == "__main__":
