@@ -19,6 +19,7 @@ from weave_model.version import VERSION
 from weave_runtime import exports, logs, memory, removal
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.config import describe
+from weave_runtime.core_dumps import forbid_core_dumps
 from weave_runtime.options import CommonOptions
 
 C = TypeVar("C", bound=CommonOptions)
@@ -26,7 +27,6 @@ C = TypeVar("C", bound=CommonOptions)
 GRACE_S = 10.0
 # How long tasks and exporters may take after the grace period before the process is killed.
 _LAST_RESORT_S = 5
-_PR_SET_DUMPABLE = 4
 
 log = logging.getLogger(__name__)
 
@@ -150,19 +150,6 @@ def raise_file_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     except (OSError, ValueError) as error:
         log.warning("limit of open files stays at %s: %s", soft, error)
-
-
-def forbid_core_dumps() -> None:
-    """A core dump would contain keys and the secret of the mesh."""
-    _, hard = resource.getrlimit(resource.RLIMIT_CORE)
-    # With 0, Linux still gives the dump to a program that the host has chosen (core_pattern).
-    if hard != 0:
-        resource.setrlimit(resource.RLIMIT_CORE, (1, hard))
-    else:
-        # This also hides the process from debuggers, and the import costs memory.
-        import ctypes
-
-        ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, ctypes.c_ulong(0))
 
 
 def _remove_state(state_dir: Path) -> None:

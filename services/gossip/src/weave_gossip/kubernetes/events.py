@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import uuid
+import os
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
@@ -52,7 +52,7 @@ class EventWriter:
     def _event(self, notice: Notice) -> dict[str, object]:
         moment = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
         # The name does not contain the Node's name, because both together could be too long.
-        suffix = notice.key or uuid.uuid4().hex[:16]
+        suffix = notice.key or os.urandom(8).hex()
         return {
             "apiVersion": "v1",
             "kind": "Event",

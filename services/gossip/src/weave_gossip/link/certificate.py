@@ -1,14 +1,18 @@
 """Creates the TLS certificates of a peer. The certificate authority is derived from the shared
-secret."""
+secret. `credentials` runs this module as a program."""
 
 from __future__ import annotations
 
 import datetime as dt
+import json
+import sys
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
+
+from weave_runtime.core_dumps import forbid_core_dumps
 
 # Certificates never expire, because clocks of peers may be wrong: a node that boots in 1970 must be
 # able to join. RFC 5280, section 4.1.2.5: this last moment means "no expiry".
@@ -92,3 +96,15 @@ def _authority_name(key: ec.EllipticCurvePrivateKey) -> x509.Name:
     # change of the secret.
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key()).digest.hex()
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"weave mesh {identifier}")])
+
+
+def main() -> None:
+    """Reads the authority and the common name, and prints both results. Both are JSON."""
+    forbid_core_dumps()
+    authority, name = json.load(sys.stdin)
+    made = authority_certificate(authority), peer_certificate(authority, name)
+    sys.stdout.write(f"\n{json.dumps([each.decode() for each in made])}\n")
+
+
+if __name__ == "__main__":
+    main()

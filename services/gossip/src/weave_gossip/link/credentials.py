@@ -3,8 +3,12 @@ router gets another value for WireGuard."""
 
 from __future__ import annotations
 
+import json
+import subprocess
+import sys
 from dataclasses import dataclass, field
 
+from weave_gossip.errors import StartError
 from weave_gossip.link.secret import derive_key
 
 
@@ -21,10 +25,25 @@ class Credentials:
 
 
 def make_credentials(secret: str, cluster_id: str, name: str) -> Credentials:
-    """The credentials of the peer with this name. Blocks while scrypt runs."""
-    # A mesh without a secret does not need X.509 in memory.
-    from weave_gossip.link.certificate import authority_certificate, peer_certificate
-
+    """The credentials of the peer with this name. Blocks. Raises StartError."""
     key = derive_key(secret, cluster_id)
-    authority, chain = authority_certificate(key.authority), peer_certificate(key.authority, name)
-    return Credentials(key.key_id, authority.decode(), chain.decode(), key.pair_value)
+    authority, chain = _certificates(key.authority, name)
+    return Credentials(key.key_id, authority, chain, key.pair_value)
+
+
+def _certificates(authority: int, name: str) -> list[str]:
+    """The modules for X.509 need 3 MB, and only the start uses them. So a process of its own makes
+    the certificates. Keys pass only through its pipes."""
+    command = [sys.executable, "-P", "-m", "weave_gossip.link.certificate"]
+    order = json.dumps([authority, name]).encode()
+    try:
+        done = subprocess.run(command, input=order, capture_output=True, check=False)
+    except OSError as error:
+        raise StartError(f"cannot make the certificate of this peer: {error}") from error
+    if done.returncode:
+        said = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        reason = said or f"{' '.join(command)} ended with status {done.returncode}"
+        raise StartError(f"cannot make the certificate of this peer: {reason}")
+    # A hook of the Python installation may have printed something before.
+    certificates: list[str] = json.loads(done.stdout.splitlines()[-1])
+    return certificates
