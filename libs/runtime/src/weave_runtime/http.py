@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from http import HTTPStatus
+from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, NamedTuple, Self
 
 import h11
@@ -67,9 +70,7 @@ class PageServer(ABC):
     async def __aenter__(self) -> Self:
         """Listens. Raises Conflict with the address and the option."""
         try:
-            self._server = await asyncio.start_server(
-                self._serve, self._host, self._port, limit=_MAX_HEAD_BYTES
-            )
+            self._server = await self._listen()
         except OSError as error:
             raise Conflict(f"cannot listen on {self._name}: {error.strerror}") from error
         return self
@@ -85,6 +86,15 @@ class PageServer(ABC):
             await asyncio.sleep(0)
         finally:
             self._server.close()
+
+    async def _listen(self) -> asyncio.Server:
+        start = partial(asyncio.start_server, self._serve, limit=_MAX_HEAD_BYTES)
+        try:
+            address = str(IPv4Address(self._host or ""))
+        except ValueError:
+            return await start(self._host, self._port)
+        # uvloop would start four threads to resolve this address, and keep them.
+        return await start(sock=socket.create_server((address, self._port)))
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._open[writer] = None

@@ -7,7 +7,6 @@ the services removes the mark first.
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 MARK = "uninstalled"
@@ -25,6 +24,9 @@ def is_marked(run_dir: Path) -> bool:
 
 def empty(folder: Path) -> None:
     """Removes everything in a directory. Idempotent. Raises OSError."""
+    # With its compression libraries it needs 0.3 MB in each service.
+    import shutil
+
     for path in folder.iterdir() if folder.is_dir() else ():
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)

@@ -12,7 +12,6 @@ import contextlib
 import json
 import logging
 import os
-import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -45,6 +44,13 @@ class _Plugin(NamedTuple):
     versions: frozenset[str]
 
 
+def _has_iptables() -> bool:
+    # Only AUTO needs this module, which takes 0.3 MB.
+    import shutil
+
+    return bool(shutil.which("iptables", path=_PATH))
+
+
 class Chain:
     """Finds the executables in `bin_dir`. Calls `offer` whenever the shared versions change.
 
@@ -63,7 +69,7 @@ class Chain:
         names: Sequence[str],
         bin_dir: Path,
         offer: Callable[[Sequence[str]], None],
-        has_iptables: Callable[[], bool] = lambda: bool(shutil.which("iptables", path=_PATH)),
+        has_iptables: Callable[[], bool] = _has_iptables,
         bundled: Path | None = None,
         *,
         others: Callable[[], Sequence[str]] = tuple,
