@@ -15,7 +15,8 @@ def field(label: str, value: object) -> str:
 
 def printable(value: object) -> str:
     """The text with `?` for each control character. Pods and other peers choose some values."""
-    return "".join(each if each.isprintable() else "?" for each in str(value))
+    text = str(value)
+    return text if text.isprintable() else "".join(c if c.isprintable() else "?" for c in text)
 
 
 def peer(name: str, nickname: str) -> str:

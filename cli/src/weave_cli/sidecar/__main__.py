@@ -22,7 +22,7 @@ from weave_model.options import option
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_model.version import VERSION
-from weave_runtime import logs
+from weave_runtime import logs, memory
 from weave_runtime.addresses import parse_listener
 from weave_runtime.config import load_or_exit
 from weave_runtime.http import HttpServer
@@ -85,6 +85,7 @@ async def run(config: Config) -> int:
             is_uninstalled=lambda: observer.is_uninstalled,
         )
         async with HttpServer(config.http_addr, ready=lambda: observer.why_not_ready):
+            supervisor.start("memory", memory.keep_trimmed())
             supervisor.start("readiness", observer.follow_readiness())
             supervisor.start("story", observer.tell_story())
             supervisor.start("taint", scheduling.run())
@@ -102,6 +103,7 @@ def main() -> int:
     config = load_or_exit(Config, sys.argv[1:], os.environ, prog="python -m weave_cli.sidecar")
     logs.set_up("weave", logging.INFO, config.log_format.value)
     log.info("weave-net, version %s", VERSION)
+    memory.share_one_heap()
     try:
         return asyncio.run(run(config))
     except DomainError as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from weave_cli.sidecar.story import Story
 from weave_client import Node
 from weave_runtime import removal
 from weave_runtime.http_client import HttpError, fetch
+from weave_runtime.pulse import pulse, until_pulse_s
 from weave_runtime.self_check import SelfCheck
 from weave_runtime.waits import is_set_within
 
@@ -49,11 +51,16 @@ class Observer:
     async def follow_readiness(self) -> None:
         """Runs until cancelled."""
         now = asyncio.get_running_loop().time
-        start = patient_until = now()
+        start = patient_until = mesh_due = now()
         while True:
-            (of_add, shortage), (of_mesh, _) = await asyncio.gather(
-                _readiness(*_CNI_SHIM), _readiness(*_GOSSIP)
-            )
+            # Only the story needs gossip's page: the kubelet reads it, too.
+            if self.why_not_ready or now() >= mesh_due:
+                mesh_due = now() + _STORY_S - _READY_S / 2
+                (of_add, shortage), (of_mesh, _) = await asyncio.gather(
+                    _readiness(*_CNI_SHIM), _readiness(*_GOSSIP)
+                )
+            else:
+                (of_add, shortage), of_mesh = await _readiness(*_CNI_SHIM), ""
             no_add = of_add or shortage
             if not no_add:
                 patient_until = now() + _READY_S + _PATIENCE_S
@@ -63,7 +70,7 @@ class Observer:
             if reason != self.why_not_ready and (not reason or now() - start > _START_S):
                 self._changed.set()
             self.why_not_ready = reason
-            await asyncio.sleep(_NOT_READY_S if reason else _READY_S)
+            await pulse(_NOT_READY_S if reason else _READY_S)
 
     async def tell_story(self) -> None:
         """Runs until cancelled."""
@@ -71,7 +78,9 @@ class Observer:
         check = SelfCheck("read the status of this node")
         while True:
             await asyncio.sleep(peers * _PER_PEER_S)
-            await is_set_within(self._changed, _STORY_S)
+            # At the moment of `peers.serve`, because each call wakes gRPC's threads for seconds.
+            periods = math.ceil(0.9 + peers * _PER_PEER_S / _STORY_S)
+            await is_set_within(self._changed, until_pulse_s(periods * _STORY_S))
             self._changed.clear()
             with check.attempt():
                 answers = await asyncio.to_thread(ask, self._node, *brief, "router", brief=brief)

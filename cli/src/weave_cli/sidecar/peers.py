@@ -9,8 +9,6 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from weave_cli.answers import ask
 from weave_cli.web import problems
 from weave_cli.why import passing
@@ -18,6 +16,7 @@ from weave_client import AsyncNode, Node, NotAnswering
 from weave_model.errors import DomainError
 from weave_model.version import VERSION
 from weave_runtime import replication
+from weave_runtime.pulse import pulse
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
@@ -47,8 +46,8 @@ async def serve(run_dir: Path) -> None:
             async for message in messages:
                 try:
                     payload = message.payload[:_MAX_QUESTION_BYTES]
-                    question = msgspec.json.decode(payload, type=passing.Question)
-                except (msgspec.DecodeError, ValueError, RecursionError):
+                    question = passing.decode(payload, passing.Question)
+                except ValueError:
                     continue
                 if answering and not answering.done():
                     busy = passing.Answer(question.id, 2, "it answers another question: try again")
@@ -70,8 +69,8 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
             found = problems.to_publish(answers)
             if now() >= reword_at or {p.part for p in found} != {p.part for p in told.problems}:
                 told, reword_at = problems.Published(VERSION, found), now() + _REWORD_S
-            await document.publish(msgspec.json.encode(told))
-            await asyncio.sleep(PERIOD_S)
+            await document.publish(passing.encode(told))
+            await pulse(PERIOD_S)
 
 
 async def _answer(
@@ -107,4 +106,4 @@ async def _why(run_dir: Path, *words: str) -> tuple[int, str]:
 async def _send(gossip: GossipAsyncStub, peer: str, answer: passing.Answer) -> None:
     # The peer reports a missing answer.
     with contextlib.suppress(DomainError):
-        await replication.send(gossip, peer, passing.TOPIC_ANSWERS, msgspec.json.encode(answer))
+        await replication.send(gossip, peer, passing.TOPIC_ANSWERS, passing.encode(answer))

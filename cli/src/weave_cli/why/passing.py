@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import threading
-from typing import Any
+from dataclasses import asdict, dataclass
+from typing import Any, TypeVar
 
 import grpc
-import msgspec
 
 from weave.gossip.v1 import gossip_pb2
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError
@@ -20,7 +21,8 @@ LIMIT_S = 50.0
 _RECEIPT_S = 3.0
 
 
-class Question(msgspec.Struct):
+@dataclass(frozen=True, slots=True)
+class Question:
     """The words of `weave why`."""
 
     id: str
@@ -29,7 +31,8 @@ class Question(msgspec.Struct):
     port: str
 
 
-class Answer(msgspec.Struct):
+@dataclass(frozen=True, slots=True)
+class Answer:
     """What the command printed. Without an exit status, it has only begun."""
 
     id: str
@@ -37,12 +40,31 @@ class Answer(msgspec.Struct):
     text: str = ""
 
 
+M = TypeVar("M", Question, Answer)
+
+
+def encode(message: Any) -> bytes:
+    """A dataclass as JSON, for other nodes."""
+    return json.dumps(asdict(message), ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def decode(payload: bytes, kind: type[M]) -> M:
+    """Raises ValueError."""
+    # It needs 1 MB, and most nodes never get a question.
+    import msgspec
+
+    try:
+        return msgspec.json.decode(payload, type=kind)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(str(error)) from error
+
+
 def ask(node: Node, peer: str, *words: str) -> Answer | None:
     """None: the peer does not answer."""
     question = Question(os.urandom(8).hex(), *words)
-    payload = msgspec.json.encode(question)
+    payload = encode(question)
     with (
-        contextlib.suppress(ServiceError, grpc.RpcError, msgspec.DecodeError),
+        contextlib.suppress(ServiceError, grpc.RpcError, ValueError),
         contextlib.ExitStack() as stack,
     ):
         receiving = gossip_pb2.ReceiveRequest(topic=TOPIC_ANSWERS)
@@ -56,7 +78,7 @@ def ask(node: Node, peer: str, *words: str) -> Answer | None:
         request = gossip_pb2.SendRequest(peer=peer, topic=TOPIC_QUESTIONS, payload=payload)
         node.gossip.Send(request, timeout=ANSWER_TIMEOUT_S)
         for message in (each for each in stream if each.source == peer):
-            answer = msgspec.json.decode(message.payload, type=Answer)
+            answer = decode(message.payload, Answer)
             if answer.id == question.id:
                 silence.cancel()
                 if answer.status is not None:

@@ -7,5 +7,9 @@ import asyncio
 
 async def pulse(period_s: float) -> None:
     """Sleeps until the next multiple of `period_s` on the loop's clock. 0: yields once."""
-    now = asyncio.get_running_loop().time()
-    await asyncio.sleep(period_s - now % period_s if period_s else 0)
+    await asyncio.sleep(until_pulse_s(period_s))
+
+
+def until_pulse_s(period_s: float) -> float:
+    """How long `pulse` would sleep."""
+    return period_s - asyncio.get_running_loop().time() % period_s if period_s else 0
