@@ -53,7 +53,7 @@ MARK_PRIORITY = -90
 _LAST_NAT = 1_000_000
 # Identifies our rule in a foreign chain.
 FOREIGN_COMMENT = "weave-net: forward overlay packets"
-# Two addresses per family for each peer that a mesh can have. This takes 512 KiB of kernel memory.
+# Two addresses per family for each peer that a mesh can have. This takes 1 MiB of kernel memory.
 MAX_PEER_ADDRESSES = 32_768
 _ADDRESS_TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
 # The declaration of each set. Interval sets hold prefixes, the others single addresses.
@@ -71,9 +71,9 @@ SETS: Mapping[str, str] = {
     # Peers that may send VXLAN to the spare port, and those for which WireGuard leaves that port.
     **{f"{stem}{f}": f"type {_ADDRESS_TYPE[f]}" for stem in ("spare", "reopened") for f in Family},
     # Link-local addresses of the peers' tunnels.
-    "ends6": f"type ipv6_addr; size {MAX_PEER_ADDRESSES}",
+    "ends6": "type ipv6_addr",
     # Overlay addresses of peers whose tunnels are probed over IPv4.
-    "ends4": f"type ipv4_addr; size {MAX_PEER_ADDRESSES}",
+    "ends4": "type ipv4_addr",
 }
 
 
