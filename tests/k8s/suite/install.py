@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import socket
 import sys
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.k8s import figures
+from tests.k8s import agent_memory, figures
 from tests.k8s.agents import (
     CHART,
     agents,
@@ -19,7 +20,7 @@ from tests.k8s.agents import (
     wait_ready,
     weave,
 )
-from tests.k8s.cluster import HOST, PODS, ROOT, Cluster, KubeNode, run, wait
+from tests.k8s.cluster import HOST, PODS, ROOT, Cluster, ClusterError, KubeNode, run, wait
 from tests.k8s.monitoring import operator_kinds
 from tests.k8s.ordinary_hosts import FORBIDDEN_PORT
 from tests.k8s.traffic import PORT
@@ -37,6 +38,8 @@ SUPPORTED = sorted((ROOT / CHART / "ci").iterdir())
 READY_S = 30
 MATRIX_PODS = 12
 HOST_PORT = 18080
+# Of a whole agent with the chart's defaults. It has 146 MiB.
+ANONYMOUS_MIB = 152
 
 
 def test_cluster_has_both_major_versions_of_containerd(cluster):
@@ -202,12 +205,29 @@ def test_image_has_no_compiler(cluster: Cluster) -> None:
     assert cluster.kubectl(*command, "sh", "-c", compilers) == ""
 
 
-def test_memory_of_the_agents(cluster: Cluster) -> None:
-    figures.note_memory(cluster)
+def test_memory_of_the_agents_stays_below_its_limit_and_their_requests(cluster):
+    """The limit leaves out the page cache, which depends on what else the machine has read."""
+    requests = {
+        each["name"]: int(each["resources"]["requests"]["memory"].removesuffix("Mi"))
+        for each in agents(cluster)[0]["spec"]["containers"]
+    }
+    uses = []
 
-    reported = {what for what, _ in figures.noted}
-    containers = agents(cluster)[0]["spec"]["containers"]
-    assert {f"working set of {item['name']}" for item in containers} <= reported
+    def is_settled():
+        uses[:] = agent_memory.read(cluster)
+        is_whole = all(agent.keys() == requests.keys() for agent in uses)
+        return is_whole and agent_memory.of_largest_agent(uses).anonymous <= ANONYMOUS_MIB
+
+    # A report may still count the `kubectl exec` of an earlier test.
+    with contextlib.suppress(ClusterError):
+        wait("the memory settles", is_settled)
+
+    agent_memory.note(uses)
+    largest = agent_memory.of_largest_agent(uses)
+    assert [agent.keys() for agent in uses] == [requests.keys()] * len(cluster.nodes)
+    assert largest.anonymous <= ANONYMOUS_MIB
+    assert largest.working_set <= sum(requests.values())
+    assert all(agent[name].anonymous <= requests[name] for agent in uses for name in requests)
 
 
 def test_later_client_enters_the_enclosure_of_the_running_cluster(cluster):
