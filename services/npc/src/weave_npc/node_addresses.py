@@ -77,6 +77,9 @@ class NodeAddresses:
         self._published: dict[str, tuple[str, ...]] = {}
         self._rings: dict[str, RingView | None] = {}
         self._changed = asyncio.Event()
+        # The peers to judge again at the next look, and those with an address without an owner.
+        self._stale: set[str] = set()
+        self._unconfirmed: set[str] = set()
         # The peers with an overlay address: by their names, and by uid and name of their nodes.
         self._known: dict[str, _Peer] = {}
         self._of_node: dict[str, tuple[str, _Peer]] = {}
@@ -113,6 +116,7 @@ class NodeAddresses:
 
     async def follow(self) -> None:
         """Follows gossip and ipam until it is cancelled."""
+        self._stale.update(self._known)
         async with (
             connect(self._config.run_dir / "gossip/api.sock") as to_gossip,
             connect(self._config.run_dir / "ipam/api.sock") as to_ipam,
@@ -128,7 +132,7 @@ class NodeAddresses:
             rings = follow("ring", ipam.WatchRing, ipam_pb2.WatchRingRequest(), ring)
             tasks.create_task(self._mirror(peers, self._peers))
             tasks.create_task(self._mirror(endpoints, self._published))
-            tasks.create_task(self._mirror(rings, self._rings))
+            tasks.create_task(self._mirror_rings(rings))
             while True:
                 await self._changed.wait()
                 self._changed.clear()
@@ -140,6 +144,14 @@ class NodeAddresses:
             async for state in states:
                 into.clear()
                 into.update(state.items)
+                self._stale |= state.changed | state.removed
+                self._changed.set()
+
+    async def _mirror_rings(self, watch: AsyncGenerator[State[str, RingView | None], None]) -> None:
+        async with aclosing(watch) as states:
+            async for state in states:
+                before, self._rings = self._rings, dict(state.items)
+                self._stale |= self._unconfirmed | _owners_of_changes(before, self._rings)
                 self._changed.set()
 
     async def _look(self) -> None:
@@ -154,7 +166,13 @@ class NodeAddresses:
 
     def _believed(self) -> Iterator[tuple[str, _Peer]]:
         rings = {ring.family: ring for ring in self._rings.values() if ring}
+        stale, self._stale = self._stale, set()
+        self._unconfirmed -= stale
         for name, peer in (self._known | self._peers).items():
+            if name not in stale:
+                if name in self._known:
+                    yield name, self._known[name]
+                continue
             before = self._known.get(name, peer).overlay
             overlay = []
             for address, text in _parsed(self._published.get(name) or before):
@@ -162,6 +180,8 @@ class NodeAddresses:
                 owner = ring.owner_of(address) if ring else None
                 if text in before if owner is None else str(owner) == name:
                     overlay.append(text)
+                    if owner is None:
+                        self._unconfirmed.add(name)
             if overlay:
                 yield name, msgspec.structs.replace(peer, overlay=tuple(overlay))
 
@@ -181,6 +201,16 @@ class NodeAddresses:
             if node.uid in changed or node.name in changed or node.name == self._config.kube_node:
                 self.put(node)
         self._on_change()
+
+
+def _owners_of_changes(*states: Mapping[str, RingView | None]) -> set[str]:
+    """At least the owners of the blocks that only one of two states has."""
+    # `read_ring` returns the same object for a block that has not changed.
+    old, new = (
+        {id(block): block for ring in rings.values() if ring for block in ring.blocks}
+        for rings in states
+    )
+    return {str((old.get(key) or new[key]).owner) for key in old.keys() ^ new.keys()}
 
 
 @lru_cache(maxsize=8192)
