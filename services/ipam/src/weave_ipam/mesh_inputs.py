@@ -68,6 +68,12 @@ def _is_older(payload: bytes, epoch: Epoch) -> bool:
     return isinstance(document, RingDocument) and document.epoch < epoch
 
 
+def _info(peer: Peer) -> PeerInfo:
+    return PeerInfo(
+        peer.name, peer.nickname, peer.reachable, peer.incarnation, peer.node_uid, peer.collision
+    )
+
+
 class MeshInputs:
     """Receives changes from gossip and posts them to the owner."""
 
@@ -89,6 +95,7 @@ class MeshInputs:
         self._messages = 0
         # Nicknames for the texts of the status.
         self.peers: dict[PeerName, Peer] = {}
+        self._infos: dict[PeerName, PeerInfo] = {}
         # The nicknames of all peers that have registered in Coordination.
         self.registered: dict[PeerName, str] = {}
         self._returns: dict[str, tuple[Registration, ...]] = dict.fromkeys(
@@ -110,18 +117,12 @@ class MeshInputs:
         if own != self._name:
             self._fail(f"gossip's peer name is {own}, but this process started as {self._name}")
             return
+        self._infos = {
+            name: self._infos[name] if self.peers.get(name) is peer else _info(peer)
+            for name, peer in peers.items()
+        }
         self.peers = dict(peers)
-        infos = [
-            PeerInfo(
-                peer.name,
-                peer.nickname,
-                peer.reachable,
-                peer.incarnation,
-                peer.node_uid,
-                peer.collision,
-            )
-            for peer in peers.values()
-        ]
+        infos = self._infos.values()
         self._owner.post(lambda now: self._gossip.peers_changed(infos, now), "peers")
 
     def on_documents(

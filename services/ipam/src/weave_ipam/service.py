@@ -28,11 +28,16 @@ LIMIT_S = 300.0
 SHORT_LIMIT_S = 30.0
 
 
-def _ring(_: Family, view: RingView) -> ipam_pb2.RingView:
-    return rpc.view_to_proto(view)
+class _RingMessages:
+    """Converts a ring once for all watchers."""
 
+    def __init__(self) -> None:
+        self._last: dict[Family, tuple[RingView, ipam_pb2.RingView]] = {}
 
-_ring_event = event_encoder(ipam_pb2.WatchRingResponse, "ring", _ring)
+    def __call__(self, family: Family, view: RingView) -> ipam_pb2.RingView:
+        if family not in self._last or self._last[family][0] is not view:
+            self._last[family] = view, rpc.view_to_proto(view)
+        return self._last[family][1]
 
 
 class Node(Protocol):
@@ -78,6 +83,7 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
         self._hold_file = hold_file
         self._state_dir = state_dir
         self._node = node
+        self._ring_event = event_encoder(ipam_pb2.WatchRingResponse, "ring", _RingMessages())
         self._clock = clock
 
     async def Allocate(
@@ -201,7 +207,7 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
         self, request: ipam_pb2.WatchRingRequest, _context: Any
     ) -> AsyncIterator[ipam_pb2.WatchRingResponse]:
         async for event in self._node.ring.subscribe(request.resume_token):
-            yield _ring_event(event)
+            yield self._ring_event(event)
 
     async def Check(self, request: ipam_pb2.CheckRequest, _context: Any) -> ipam_pb2.CheckResponse:
         findings = await self._node.check(repair=request.repair)

@@ -112,11 +112,12 @@ class Replicas:
 
     def living(self, genesis: Genesis) -> dict[PeerName, RingDocument]:
         """Returns the documents of living peers that belong to the ring with this genesis."""
+        first = self.first_range()
         return {
             writer: document
             for writer, document in self.documents.items()
             if document.genesis == genesis
-            and widening.belongs(document, self.first_range())
+            and widening.belongs(document, first)
             and not self._lives.is_over(writer, document)
         }
 
