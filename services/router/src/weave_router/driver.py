@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 
 # Probes that are due within this time are sent together.
 _QUANTUM_S = 0.02
+# The loop's timers count whole milliseconds, and would end just before a deadline.
+_ROUNDING_S = 0.002
 # A decision visits all peers. The pause after it is this many times as long, so a burst of inputs
 # shares one decision and leaves time for other work.
 _PAUSE_FACTOR = 5
@@ -88,7 +90,7 @@ class Driver:
         self._wake = asyncio.Event()
         self._echoes: Mapping[ProbeKind, Echo] = {}
         self._wire: Wire | None = None
-        self._decide_at = 0.0
+        self._decide_at = self._sleeps_until = 0.0
 
     async def adopt(self, found: KernelState, stored: StoredMode | None) -> None:
         """Takes over the paths of the last process."""
@@ -168,7 +170,8 @@ class Driver:
                     self._wake.clear()
                     at = max(paths.next_deadline(), now + _QUANTUM_S)
                     at = min(at, self._decide_at) if paths.is_stale else at
-                    await is_set_within(self._wake, at - time.monotonic())
+                    self._sleeps_until = at
+                    await is_set_within(self._wake, at + _ROUNDING_S - time.monotonic())
         finally:
             for each in (*echoes.values(), self._wire):
                 if each:
@@ -181,7 +184,10 @@ class Driver:
         try:
             match effect:
                 case effects.SendProbe(kind, probe):
+                    self._paths.probe_sent(kind, probe.token, time.monotonic())
                     self._echoes[kind].send(probe.target, probe.size, probe.token)
+                    # An answer must not wait for the other probes, or its RTT would include them.
+                    self._hear(kind)
                 case effects.SendPortProbe(datagram, source):
                     assert self._wire is not None
                     self._wire.send(datagram, source)
@@ -197,10 +203,12 @@ class Driver:
             log.debug("could not send a probe", extra={"reason": str(error)})
 
     def _hear(self, *kinds: ProbeKind) -> None:
+        paths = self._paths
         for kind in kinds:
             for token in self._echoes[kind].received():
-                self._paths.probe_answered(kind, token, time.monotonic())
-                self._wake.set()
+                paths.probe_answered(kind, token, time.monotonic())
+                if paths.is_stale or paths.next_deadline() < self._sleeps_until:
+                    self._wake.set()
 
     def _hear_ports(self) -> None:
         for datagram in self._wire.received() if self._wire else ():

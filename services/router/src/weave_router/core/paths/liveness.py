@@ -40,6 +40,8 @@ _LATEST = 100
 _FEWEST = 20
 # The weight of a new sample in TCP (RFC 6298).
 _RTT_GAIN = 0.125
+# Routine probes leave at multiples of this time. To wake the process costs more than a probe.
+BEAT_S = 1.0
 
 
 class State(enum.Enum):
@@ -48,6 +50,11 @@ class State(enum.Enum):
     UNKNOWN = "unknown"
     UP = "up"
     DOWN = "down"
+
+
+def on_beat(at: float, latest: float) -> float:
+    """The multiple of `BEAT_S` that is nearest to `at`, and not after `latest`."""
+    return min(round(at / BEAT_S), latest // BEAT_S) * BEAT_S
 
 
 class Liveness:
@@ -111,6 +118,8 @@ class Liveness:
             self._up_since = now
             self._counted = self._latest = 0
         self.next_at = now + self._pause(interval_s)
+        if self.state is State.UP and not self._shortest_s:
+            self.next_at = on_beat(self.next_at, now + interval_s * (1 + _JITTER))
 
     def _lost(self, now: float) -> None:
         self._is_waiting = False

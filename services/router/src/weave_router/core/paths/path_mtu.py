@@ -15,6 +15,8 @@ import enum
 import random
 from dataclasses import dataclass
 
+from weave_router.core.paths.liveness import on_beat
+
 # Losses until a size counts as too large. If 10 % of packets are lost, one in a thousand such
 # decisions is wrong.
 TRIES = 3
@@ -146,7 +148,8 @@ class PathMtu:
 
     def _settle(self, now: float, interval_s: float) -> None:
         self._trial = _Trial(Phase.SETTLED, self.mtu or self._floor)
-        self.next_at = now + self._jittered(max(CHECK_INTERVAL_S, 4 * interval_s))
+        pause_s = max(CHECK_INTERVAL_S, 4 * interval_s)
+        self.next_at = on_beat(now + self._jittered(pause_s), now + pause_s * (1 + _JITTER))
         if self._trial.size < self._ceiling:
             self.next_at = max(now, min(self.next_at, self._raise_at))
 

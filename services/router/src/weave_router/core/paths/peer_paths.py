@@ -265,6 +265,10 @@ class PeerPaths:
             self.is_stale |= path != need.path
             need.path, need.ask_at = path, now + _TCP_PERIOD_S
 
+    def probe_sent(self, kind: ProbeKind, token: int, now: float) -> None:
+        """Takes the time at which a probe leaves."""
+        self._probers[kind].sent(token, now)
+
     def probe_answered(self, kind: ProbeKind, token: int, now: float) -> None:
         """Takes the answer to a probe."""
         prober = self._probers[kind]

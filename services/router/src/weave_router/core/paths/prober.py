@@ -19,7 +19,7 @@ from weave_router.core.paths.path_mtu import PathMtu
 
 # Interval for a path that is up. With many peers, the rate below makes it longer.
 INTERVAL_S = 2.0
-# Small probes of one node per second. Each costs some 40 us of CPU.
+# Small probes of one node per second.
 RATE = 20.0
 # IP, ICMP echo and the token.
 SMALL_BYTES = 64
@@ -196,7 +196,17 @@ class Prober:
 
     def next_at(self) -> float | None:
         """When the next probe is due. None: never."""
-        return self._queue[0][0] if self._queue else None
+        while self._queue:
+            at, peer = self._queue[0]
+            if peer in self._paths and self._paths[peer].next_at == at:
+                return at
+            heapq.heappop(self._queue)
+        return None
+
+    def sent(self, token: int, now: float) -> None:
+        """A probe leaves now. Its RTT does not include the wait for those before it."""
+        if token in self._sent:
+            self._sent[token].at = now
 
     def addressee(self, token: int) -> PeerName | None:
         """The peer that a probe was sent to."""
