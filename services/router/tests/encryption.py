@@ -48,6 +48,7 @@ def play(router, verdict=None, route=None):
 def poll(router):
     """Lets the router decide and read its devices now."""
     router.node.paths.is_stale = True
+    router.node.paths.agenda.note_all()
     router.node.paths.tick(math.inf)
     router.driver.decide()
 

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from weave_model.peer import PeerName
+from weave_router.core.changes.keys import changed, replaced
 from weave_router.core.encryption import Mode, Stage
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import describe
@@ -40,6 +41,7 @@ class PathReport:
         self._node = node
         self._wanted = node.paths.snapshot().wanted
         self._verdicts: Mapping[PeerName, Verdict] = {}
+        self._states: list[State] = []
         self._on_fallback_port: set[PeerName] = set()
         self._unencrypted_since: dict[PeerName, float] = {}
         self._lasting: dict[PeerName, Reason] = {}
@@ -54,16 +56,19 @@ class PathReport:
             is_changing = paths.progress.is_changing
             log.info("encryption: %s", "changing keys" if is_changing else "keys have changed")
         lines = defaultdict(list)
-        for peer in after.paths:
+        news = replaced(before.paths, after.paths) | changed(self._lasting, lasting)
+        for peer in sorted(news & after.paths.keys()):
             for line in self._lines(peer, paths, lasting.get(peer)):
                 lines[line].append(node.mesh.title(peer))
         for line, titles in lines.items():
             for title in titles if len(titles) <= _MAX_LINES else [f"{len(titles)} peers"]:
                 log.info("->[%s]: %s", title, line)
-        if {v.state for v in paths.verdicts.values()} != {v.state for v in self._verdicts.values()}:
+        found = [verdict.state for verdict in paths.verdicts.values()]
+        states, self._states = self._states, [state for state in State if state in found]
+        if states != self._states:
             self.on_states()
         self._wanted, self._verdicts, self._lasting = after, paths.verdicts, lasting
-        self._on_fallback_port.intersection_update(after.paths)
+        self._on_fallback_port -= news - after.paths.keys()
         node.problems.tell("encryption", [Problem("not-encrypted", *f) for f in self._faults(now)])
         node.problems.tell("claims", node.mesh.describe_claims(node.own.name, paths.owners))
 
@@ -98,8 +103,8 @@ class PathReport:
         node = self._node
         found = {
             peer: reason
-            for peer, path in node.peer_paths().items()
-            if peer in node.mesh.present and paths.chosen is not Mode.OFF
+            for peer, path in (node.peer_paths() if paths.chosen is not Mode.OFF else {}).items()
+            if peer in node.mesh.present
             # A missing key of this node is a problem already.
             if (reason := path.health.not_encrypted) and reason is not Reason.NO_OWN_KEY
         }
@@ -114,16 +119,15 @@ class PathReport:
         for reason in Reason:
             if peers := [peer for peer, each in self._lasting.items() if each is reason]:
                 yield f"no encrypted packets pass to {self._named(peers)}: {reason.value}", False
-        present = facts.present - {self._node.own.name}
-        told = present.intersection(paths, facts.endpoints)
-        gets_key = self._node.paths.gets_key
-        if not gets_key and (held := sorted(p for p in told if paths[p].stage is Stage.HOLD)):
+        on_hold = {peer for peer, path in paths.items() if path.stage is Stage.HOLD}
+        held = sorted(peer for peer in on_hold if peer in facts.present and peer in facts.endpoints)
+        if held and not self._node.paths.gets_key:
             text = (
                 f"no packets pass to {self._named(held)}: nodes in mode `on` accept only encrypted "
                 "packets, and this node does not encrypt; see `weave encryption status`"
             )
             # A few nodes in mode `on` must not make all others not ready.
-            yield text, 2 * len(held) > len(present)
+            yield text, 2 * len(held) > len(facts.present - {self._node.own.name})
 
     def _named(self, peers: Sequence[PeerName]) -> str:
         named = ", ".join(map(self._node.mesh.title, peers[:_MAX_NAMED]))

@@ -43,11 +43,19 @@ class Mesh:
     knows_endpoints: bool = False
     # The current one comes first. None: gossip has not told them yet.
     secrets: tuple[MeshSecret, ...] | None = None
+    # The last result of `without`, after the peers and the name that it is for.
+    _without: tuple[object, PeerName | None, tuple[Peer, ...]] = None, None, ()
 
     @property
     def gather_s(self) -> float:
         """How long work that visits all peers waits for further news. A new node causes several."""
         return len(self.told) // 100 * _GATHER_S_PER_100
+
+    def without(self, name: PeerName | None) -> tuple[Peer, ...]:
+        """All peers except one."""
+        if self._without[0] is not self.peers or self._without[1] != name:
+            self._without = self.peers, name, tuple(p for p in self.peers or () if p.name != name)
+        return self._without[2]
 
     def title(self, peer: PeerName) -> str:
         """The name of a peer in logs and status."""

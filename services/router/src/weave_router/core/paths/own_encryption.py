@@ -9,6 +9,7 @@ from typing import NamedTuple
 from weave_model.errors import Conflict, NotReady
 from weave_model.peer import PeerName
 from weave_router.core import naming
+from weave_router.core.changes.keys import changed
 from weave_router.core.chosen_mode import Choice, Said, StoredMode, choose, latest, next_mode
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import MAX_KEY_ROUND, START, Progress, following
@@ -41,6 +42,16 @@ class Device(NamedTuple):
     def connected(self) -> frozenset[PeerName]:
         """The peers that have a session with it."""
         return frozenset(peer for peer, key in self.keys.items() if key in self.found.answered)
+
+    def changed_peers(self, before: Device) -> set[PeerName]:
+        """The peers that have another key or state than in an earlier reading."""
+        if before is self:
+            return set()
+        old, new = before.found, self.found
+        keys = changed(old.sources, new.sources) | changed(old.places, new.places)
+        keys.update(old.answered ^ new.answered, old.without_headers ^ new.without_headers)
+        keys.update(old.by_tcp ^ new.by_tcp, old.unreached ^ new.unreached)
+        return changed(before.keys, self.keys) | {p for p, key in self.keys.items() if key in keys}
 
 
 class Failure(NamedTuple):

@@ -17,8 +17,9 @@ peers.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from types import MappingProxyType
 
 from weave_model.peer import PeerName
@@ -77,8 +78,9 @@ def choose(
     present: Collection[PeerName],
     before: Mapping[PeerName, Path],
     direct: Mapping[PeerName, Direct] = NOTHING_DIRECT,
+    among: Iterable[PeerName] | None = None,
 ) -> dict[PeerName, Path]:
-    """The path to every peer that is probed.
+    """The path to every peer that is probed, or to those `among` them.
 
     `present`: peers in contact with the mesh; only these get a new relay. `before`: the previous
     paths. They stay while nothing is known, and they break ties. `direct`: peers that may be
@@ -86,8 +88,8 @@ def choose(
     """
     relays = _Relays(own, verdicts, reaches)
     paths = {}
-    for peer, verdict in verdicts.items():
-        was = before.get(peer, Path())
+    for peer in verdicts if among is None else among:
+        verdict, was = verdicts[peer], before.get(peer, Path())
         way = direct.get(peer)
         if way is None or not _is_direct(way.verdict, was):
             tunnel = Path() if was.kind is PathKind.DIRECT else was
@@ -129,8 +131,7 @@ def encrypted_relays(
 
     `consents`: what the peers publish. `trusted`: the peers that form such a pair with this node.
     """
-    known = ((p, v) for p, v in verdicts.items() if v.state is not State.UNKNOWN)
-    needy = [peer for peer, verdict in known if not _is_good(verdict) and peer in consents]
+    needy = [peer for peer, verdict in verdicts.items() if peer in consents and is_bad(verdict)]
     return {
         relay: reach.without(
             [p for p in needy if consent.accepts(p) and consents[p].accepts(relay)]
@@ -139,6 +140,11 @@ def encrypted_relays(
         if relay not in trusted
         for consent in [consents.get(relay, NO_CONSENT)]
     }
+
+
+def is_bad(verdict: Verdict) -> bool:
+    """Whether the tunnel is known not to work. Only then the path depends on relays."""
+    return verdict.state is not State.UNKNOWN and not _is_good(verdict)
 
 
 def describe(path: Path, title: Callable[[PeerName], str] = str) -> str:
@@ -159,7 +165,10 @@ class _Relays:
         self._own = own
         self.verdicts = verdicts
         self._reaches = reaches
-        self._known = {p for p, v in verdicts.items() if _is_good(v) and p in reaches}
+
+    @cached_property
+    def _known(self) -> set[PeerName]:
+        return {p for p, v in self.verdicts.items() if _is_good(v) and p in self._reaches}
 
     def ways_to(self, peer: PeerName, only: PeerName | None = None) -> dict[PeerName, int]:
         """The relays that reach a peer, each with the MTU of that path."""

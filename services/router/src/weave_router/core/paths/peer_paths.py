@@ -5,6 +5,8 @@ order, so no part has to wake another one:
 
     mode -> verdicts of probes -> routes -> trust and stage of each peer -> ports -> TCP -> devices
 
+It takes them only for the peers on its `Agenda`. All others keep their path.
+
 `wanted` is the result, and `applied` is what the kernel follows. Other nodes drop plaintext and
 remove keys because of this node's documents. So those tell only what is applied.
 """
@@ -12,17 +14,20 @@ remove keys because of this node's documents. So those tell only what is applied
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf
+from typing import TypeVar
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming, trust
+from weave_router.core.changes.keys import changed
 from weave_router.core.chosen_mode import StoredMode, is_outdated
 from weave_router.core.encryption import Mode, Offer, Stage, stage
 from weave_router.core.key_change import Progress
 from weave_router.core.paths import claims, effects, own_encryption, path_choice, probes
+from weave_router.core.paths.agenda import Agenda
 from weave_router.core.paths.facts import Facts
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.own_encryption import Device, Failure, OwnEncryption
@@ -46,7 +51,7 @@ from weave_router.core.unencrypted import Reason, why_not_with_peer
 
 # The kernel reports no handshake, so the devices are polled: during a change, and otherwise.
 _BUSY_S, _IDLE_S = 1.0, 10.0
-# A decision visits all peers. Without devices, a large cluster repeats it less often.
+# Without devices, a large cluster decides less often without a reason.
 _PER_PEER_S = 0.012
 # Each question for WireGuard makes the kernel look for the module.
 _ASK_S = 10.0
@@ -63,6 +68,8 @@ _SEARCH_S = 20.0
 # How long the node with the higher name waits for a TCP path of the other one.
 _TURN_S = 3.0
 _UNKNOWN, _TUNNEL = Verdict(), Path()
+
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +135,28 @@ class _TcpNeed:
     lost_at: float = inf
 
 
+@dataclass(slots=True)
+class _Visit:
+    """The peers that one decision looks at."""
+
+    peers: dict[PeerName, Peer]
+    # Their names, and those of the peers that are gone. None: there are no others.
+    names: set[PeerName] | None
+
+    def merged(self, old: Mapping[PeerName, _T], new: Mapping[PeerName, _T]) -> dict[PeerName, _T]:
+        """The new values of the visited peers, and the old ones of all others."""
+        if self.names is None:
+            return dict(new)
+        values = {**old, **new}
+        for name in self.names - new.keys():
+            values.pop(name, None)
+        return values
+
+    def others(self, names: set[PeerName]) -> set[PeerName]:
+        """Those of these peers that are not visited."""
+        return set() if self.names is None else names - self.names
+
+
 class PeerPaths:
     """The paths of one node. Other parts use the outputs, and only the driver calls inputs."""
 
@@ -148,11 +177,22 @@ class PeerPaths:
         # The first sessions were open, so new pods reach the other nodes.
         self.is_open = False
         self.is_stale = True
+        self.agenda = Agenda()
         self._rng = rng or random.SystemRandom()
         self._effects: list[effects.Effect] = []
         self._inherited = Inheritance(KernelState(), ())
         self._peers: dict[PeerName, _Memory] = {}
+        self._absent: set[PeerName] = set()
         self._routes: Mapping[PeerName, Path] = {}
+        self._claimed: Mapping[Prefix, Collection[PeerName]] = {}
+        self._used_relays: set[PeerName] = set()
+        self._probed: Mapping[PeerName, tuple[str, Prefix]] = {}
+        # Peers that are probed at their overlay address, or not at all.
+        self._without_link_local: set[PeerName] = set()
+        self._ways: Mapping[PeerName, Way] = {}
+        # Peers whose first session is awaited, and those that should answer through WireGuard.
+        self._awaited: set[PeerName] = set()
+        self._silent: set[PeerName] = set()
         self._probers: dict[ProbeKind, Prober] = {}
         self._trials: PortTrials | None = None
         self._chooser, self._ports = PortChooser(), PortChoice()
@@ -182,6 +222,7 @@ class PeerPaths:
         own.is_sleeve = any(link.is_tun for link in found.links)
         self.applied = Decision(own.stored, own.names if rounds else ())
         self._inherited = Inheritance(found, universes)
+        self.agenda.note_all()
 
     def start_probes(self, kinds: Iterable[ProbeKind]) -> None:
         """The driver has sockets for these kinds."""
@@ -189,10 +230,12 @@ class PeerPaths:
         slow |= dict.fromkeys(probes.OF_PROTOCOLS, probes.PROTOCOL_INTERVAL_S)
         self._probers = {kind: Prober(self._rng, slow.get(kind, 0)) for kind in kinds}
         self.is_stale = True
+        self.agenda.note_all()
 
     def start_port_probes(self) -> None:
         """The driver has bound the fallback port."""
         self._trials, self.is_stale = PortTrials(self._rng), True
+        self.agenda.note_all()
 
     def learn(self, facts: Facts) -> None:
         """Takes the current facts."""
@@ -219,9 +262,13 @@ class PeerPaths:
         self.applied = decision
         for name, peer in self._peers.items():
             if path := decision.paths.get(name):
-                since = now if peer.encrypted_since is None else peer.encrypted_since
-                peer.encrypted_since = since if path.stage.is_encrypted else None
-                peer.applied_trust = path.trust
+                is_encrypted = path.stage.is_encrypted
+                if is_encrypted != (peer.encrypted_since is not None):
+                    peer.encrypted_since = now if is_encrypted else None
+                    self.agenda.note([name])
+                if peer.applied_trust is not path.trust:
+                    peer.applied_trust = path.trust
+                    self.agenda.note([name])
 
     def wireguard_found(self, now: float, *, is_there: bool) -> None:
         """Takes whether the kernel has WireGuard, or sleeve can do its work."""
@@ -256,7 +303,10 @@ class PeerPaths:
             own.is_pending &= None in request.tunnels.values()
             for name, peer in self._peers.items():
                 seen = (d.found.sources.get(d.keys.get(name, b"")) for d in devices.values())
-                peer.sources = [each for each in seen if each] if peer.is_witness else ()
+                sources = tuple(each for each in seen if each) if peer.is_witness else ()
+                if sources != peer.sources:
+                    peer.sources = sources
+                    self.agenda.note([name])
         own.step_keys(self.facts, self.applied.moved, now)
 
     def tcp_path_found(self, asked: effects.FindTcpPath, path: TcpPath | None, now: float) -> None:
@@ -273,9 +323,11 @@ class PeerPaths:
         """Takes the answer to a probe."""
         prober = self._probers[kind]
         changes, peer = prober.changes, prober.addressee(token)
-        was_unproven = peer is not None and self._lacks_encrypted_probe(peer)
+        if peer is not None and self._lacks_encrypted_probe(peer):
+            self.is_stale = True
+            self.agenda.note([peer])
         prober.answered(token, now)
-        self.is_stale |= was_unproven or prober.changes != changes
+        self.is_stale |= prober.changes != changes
 
     def port_probe_received(self, datagram: Datagram, now: float) -> None:
         """Takes an answer, or answers a question."""
@@ -326,12 +378,19 @@ class PeerPaths:
         is_busy = own.progress.is_changing or (own.failure is not None and own.mode is not Mode.OFF)
         if facts.options is None or facts.peers is None:
             self.verdicts = {}
+            self.agenda.note_all()
             for each in (*self._probers.values(), self._trials):
                 if each:
                     each.follow({}, now)
         else:
-            paths = self._decide_paths(facts.options, facts.peers, now)
-            self._choose_ports(paths, now)
+            # While a peer is `on` and is to stay so, no relayed packet may leave as plaintext.
+            is_strict = (own.choice is None or own.choice.mode is Mode.ON) and Mode.ON in [
+                endpoint.offer.mode for endpoint in facts.endpoints.values()
+            ]
+            visit = self._begin_visit(facts.options, now, is_strict=is_strict)
+            paths = self._decide_paths(facts.options, visit, now, is_strict=is_strict)
+            self._choose_ports(visit, paths, now)
+            self._note_sessions(visit)
             is_busy |= self._ask_for_tcp(facts.options.name, now) | self._await_sessions(now)
         # Without options there is no plan that could make a device.
         before, devices = self.wanted, own.names if facts.options else self.applied.devices
@@ -372,7 +431,8 @@ class PeerPaths:
 
     def faults(self, now: float) -> list[tuple[str, bool]]:
         """Why the node does not encrypt as it should, and whether that stops its pods."""
-        is_in_use = any(path.stage.is_encrypted for path in self.wanted.paths.values())
+        paths = self.wanted.paths if self.own.mode is not Mode.OFF else {}
+        is_in_use = any(path.stage.is_encrypted for path in paths.values())
         return list(self.own.faults(self.facts, now, is_in_use=is_in_use))
 
     @property
@@ -408,11 +468,12 @@ class PeerPaths:
         if not self._probers or self.facts.options is None or self.facts.peers is None:
             return None
         if self.is_stale or now > self._reach_until:
-            if any(peer.name not in self._peers for peer in self.facts.peers):
+            if self.is_stale and any(peer.name not in self._peers for peer in self.facts.peers):
                 return None
-            self._reach = path_choice.own_reach(self.verdicts, self._present(now))
-            ends = (peer.present_until for peer in self._peers.values())
-            self._reach_until = min((end for end in ends if end >= now), default=inf)
+            ends = {name: self._peers[name].present_until for name in self._absent}
+            present = self._peers.keys() - (name for name, end in ends.items() if end < now)
+            self._reach = path_choice.own_reach(self.verdicts, present)
+            self._reach_until = min((end for end in ends.values() if end >= now), default=inf)
         return self._reach
 
     def quality(self, peer: PeerName) -> Quality:
@@ -427,31 +488,60 @@ class PeerPaths:
 
     # The steps of a decision
 
+    def _begin_visit(self, options: Options, now: float, *, is_strict: bool) -> _Visit:
+        facts, agenda = self.facts, self.agenda
+        for prober in self._probers.values():
+            agenda.note(prober.take_changed())
+        names = agenda.take(facts, self.own, (is_strict, self._ports), now)
+        if names is None or agenda.has_news:
+            self._claimed = claims.claimants(options.name, agenda.peers.values())
+            # Of several peers with one overlay address, only the first is probed there.
+            rivals = self._visit(None if names is None else names | self._without_link_local)
+            before, ends = self._probed, probe_ends(options, rivals.peers.values(), facts.endpoints)
+            self._probed = rivals.merged(before, ends)
+            self._without_link_local = {
+                p for p in rivals.peers if p not in ends or ends[p][1].family is Family.IPV4
+            }
+            if names is not None:
+                names.update(changed(before, self._probed), *self._claimed.values())
+        return self._visit(names)
+
+    def _visit(self, names: set[PeerName] | None) -> _Visit:
+        return _Visit(dict(self.agenda.peers) if names is None else self._in_order(names), names)
+
+    def _in_order(self, names: Collection[PeerName]) -> dict[PeerName, Peer]:
+        peers = self.agenda.peers
+        return {name: peers[name] for name in sorted(names) if name in peers}
+
     def _decide_paths(
-        self, options: Options, peers: Sequence[Peer], now: float
+        self, options: Options, visit: _Visit, now: float, *, is_strict: bool
     ) -> dict[PeerName, PeerPath]:
-        facts, own = self.facts, self.own
-        self._remember(options, peers, now)
-        probed = probe_ends(options, peers, facts.endpoints)
+        facts, own, before = self.facts, self.own, self.wanted.paths
+        verdicts, routes = self.verdicts, self._routes
+        self._remember(options, visit, now)
         if self._probers:
-            self._choose_routes(options, probes.targets(facts, options, probed), now)
-        claimed = claims.claimants(options.name, peers)
-        held = {a: name for name, path in self.wanted.paths.items() for a in path.underlay}
-        self.owners = claims.settle(claimed, self.verdicts, facts.present, {**held, **self.owners})
-        relays = {route.via for route in self._routes.values()}
-        for peer in peers:
-            memory = self._peers[peer.name]
-            memory.trust = self._trust(options, peer, now, is_relay=peer.name in relays)
-            memory.stage = self._stage(peer.name)
-        # While a peer is `on` and is to stay so, no relayed packet may leave as plaintext.
-        is_strict = (own.choice is None or own.choice.mode is Mode.ON) and any(
-            endpoint.offer.mode is Mode.ON for endpoint in facts.endpoints.values()
-        )
-        vteps = wireguard.overlay_ends(facts.endpoints, facts.rings or {}) if own.names else {}
+            probed = {name: end for name in visit.peers if (end := self._probed.get(name))}
+            targets = probes.targets(facts, options, visit.peers.values(), probed)
+            self._choose_routes(options, visit, targets, now)
+        self._settle_claims()
+        self._note_relays(visit)
+        for name, peer in visit.peers.items():
+            memory = self._peers[name]
+            was = memory.trust, memory.stage, verdicts.get(name), routes.get(name)
+            memory.trust = self._trust(options, peer, now, is_relay=name in self._used_relays)
+            memory.stage = self._stage(name)
+            verdict, route = self.verdicts.get(name), self._routes.get(name)
+            # Each of these results is an input of the next decision, too.
+            has_moved = was != (memory.trust, memory.stage, verdict, route)
+            has_fault = (verdict and path_choice.is_bad(verdict)) or (route and route.via)
+            if has_moved or has_fault or memory.pause:
+                self.agenda.note([name])
+        endpoints = {name: facts.endpoints[name] for name in visit.peers if name in facts.endpoints}
+        vteps = wireguard.overlay_ends(endpoints, facts.rings or {}) if own.names else {}
         paths = {}
-        for peer in peers:
-            name, memory = peer.name, self._peers[peer.name]
-            endpoint, at = facts.endpoints.get(name), memory.stage
+        for name, peer in visit.peers.items():
+            memory = self._peers[name]
+            endpoint, at = endpoints.get(name), memory.stage
             is_mutual = memory.trust is not None and memory.trust.is_mutual
             is_inside = at.is_encrypted and name in vteps
             path = PeerPath(
@@ -462,7 +552,7 @@ class PeerPaths:
                 self._wireguard(name, vteps[name]) if is_inside else None,
                 on_fallback_port=name in self._ports.spare and at in (Stage.LISTEN, Stage.TRY),
                 reopened=tuple(a for a in peer.underlay if a in self._ports.reopened),
-                probe=probed.get(name),
+                probe=self._probed.get(name),
                 allows_transit=not is_mutual
                 and (at.is_encrypted or (at.is_plain and not is_strict)),
                 trust=memory.trust,
@@ -470,34 +560,42 @@ class PeerPaths:
                 accepts_fallback_port=endpoint.has_spare_port if endpoint else None,
             )
             paths[name] = replace(path, health=self._health(options, name, path))
-        return paths
+        merged = visit.merged(before, paths)
+        has_order = visit.names is None or not self.agenda.has_news
+        return merged if has_order else {name: merged[name] for name in self.agenda.peers}
 
-    def _remember(self, options: Options, peers: Sequence[Peer], now: float) -> None:
+    def _remember(self, options: Options, visit: _Visit, now: float) -> None:
         """A new peer begins where the kernel of the last process left it."""
-        known, self._peers, found = self._peers, {}, self._inherited
-        for peer in peers:
-            if (memory := known.get(peer.name)) is None:
+        found, visited = self._inherited, {}
+        for name, peer in visit.peers.items():
+            if (memory := self._peers.get(name)) is None:
                 at, trusted = found.take(peer)
                 memory = _Memory(at, trusted, trusted)
             until = min(memory.present_until, now + _ABSENCE_S)
-            memory.present_until = inf if peer.name in self.facts.present else until
-            self._peers[peer.name] = memory
+            memory.present_until = inf if name in self.facts.present else until
+            visited[name] = memory
+        self._peers = visit.merged(self._peers, visited)
+        self._absent = visit.others(self._absent) | (visited.keys() - self.facts.present)
         if self.facts.rings is not None and (kernel := found.take_kernel()):
+            peers = self.agenda.peers.values()
             judged = (p for p, v in self.verdicts.items() if v.state is not State.UNKNOWN)
             routes = adopt(options.name, kernel.routes, peers, self.facts.rings)
             self._routes = routes | {name: self._routes.get(name, _TUNNEL) for name in judged}
             spare = self._ports.spare.union(tunnels.on_spare_port(kernel.fdb, peers))
             self._ports = replace(self._ports, spare=spare)
 
-    def _choose_routes(self, options: Options, targets: probes.Targets, now: float) -> None:
-        facts, present, before = self.facts, self._present(now), self.verdicts
+    def _choose_routes(
+        self, options: Options, visit: _Visit, targets: probes.Targets, now: float
+    ) -> None:
+        facts, before = self.facts, self.verdicts
+        present = {name for name in visit.peers if now <= self._peers[name].present_until}
 
         def probe(kind: ProbeKind) -> dict[PeerName, Verdict]:
             if kind not in self._probers:
                 return {}
-            self._probers[kind].follow(targets[kind], now)
+            self._probers[kind].follow(targets[kind], now, visit.names)
             self._probers[kind].watch(facts.watched if kind in probes.OF_TUNNELS else (), now)
-            return self._probers[kind].verdicts()
+            return self._probers[kind].verdicts(visit.peers)
 
         first, doubted = {}, {}
         for kind in probes.OF_TUNNELS:
@@ -505,19 +603,39 @@ class PeerPaths:
                 first[name] = verdict
                 if name in present and (verdict.is_in_doubt or verdict.state is State.DOWN):
                     doubted[name] = targets[kind][name]
+        self.agenda.note(doubted)
         targets[ProbeKind.POD] = probes.pod_targets(facts, options, doubted)
         pod = probe(ProbeKind.POD)
-        self.verdicts = {p: probes.joined(v, pod.get(p), before.get(p)) for p, v in first.items()}
-        if any(v.state is not before.get(p, _UNKNOWN).state for p, v in self.verdicts.items()):
+        verdicts = {p: probes.joined(v, pod.get(p), before.get(p)) for p, v in first.items()}
+        self.verdicts = visit.merged(before, verdicts)
+        if any(v.state is not before.get(p, _UNKNOWN).state for p, v in verdicts.items()):
             self._request = None
         links, protocols = targets[ProbeKind.DIRECT], list(map(probe, probes.OF_PROTOCOLS))
         direct = {
             p: Direct(links[p].link, probes.of_direct(v, (o[p] for o in protocols if o)), v)
             for p, v in probe(ProbeKind.DIRECT).items()
         }
-        self._routes = path_choice.choose(
-            options.name, self.verdicts, self._relays(), present, self._routes, direct
+        relays = self._relays() if any(map(path_choice.is_bad, verdicts.values())) else {}
+        routes = path_choice.choose(
+            options.name, self.verdicts, relays, present, self._routes, direct, verdicts
         )
+        self._routes = visit.merged(self._routes, routes)
+
+    def _settle_claims(self) -> None:
+        paths = self.wanted.paths if self._claimed else {}
+        held = {a: name for name, path in paths.items() for a in path.underlay} | {**self.owners}
+        self.owners = claims.settle(self._claimed, self.verdicts, self.facts.present, held)
+        for names in self._claimed.values():
+            self.agenda.note(names)
+
+    def _note_relays(self, visit: _Visit) -> None:
+        """A relay is not trusted. So the rest of the decision also visits the peers that have
+        become one, or are none any more."""
+        routes = (self._routes.get(name, _TUNNEL) for name in visit.peers)
+        before, self._used_relays = self._used_relays, {r.via for r in routes if r.via}
+        if visit.names is not None and (more := before ^ self._used_relays):
+            visit.names |= more
+            visit.peers = self._in_order(visit.names)
 
     def _relays(self) -> Mapping[PeerName, Reach]:
         """If this node sends no plaintext, its relays must not do so either."""
@@ -615,14 +733,19 @@ class PeerPaths:
         has_secret = offer is not None and own.secret_with(offer) is not None
         return why_not_with_peer(offer, has_secret=has_secret, has_session=own.has_session(name))
 
-    def _choose_ports(self, paths: Mapping[PeerName, PeerPath], now: float) -> None:
+    def _choose_ports(self, visit: _Visit, paths: Mapping[PeerName, PeerPath], now: float) -> None:
         if self._trials is None:
             return
-        # A peer without a document may have the port: gossip may have lost its state.
-        able = {name for name, path in paths.items() if path.accepts_fallback_port is not False}
-        ways = {p: way for p, path in paths.items() if p in able and (way := self._way(p, path))}
+
+        def able(names: Iterable[PeerName]) -> Iterable[PeerName]:
+            """A peer without a document may have the port: gossip may have lost its state."""
+            return (p for p in names if p in paths and paths[p].accepts_fallback_port is not False)
+
+        found = {p: way for p in able(visit.peers) if (way := self._way(p, paths[p]))}
+        ways = self._ways = visit.merged(self._ways, found)
         self._trials.follow({name: way.aim for name, way in ways.items()}, now)
-        ports = self._chooser.choose(ways, self._trials.findings(), self._ports.spare & able, now)
+        spare = frozenset(able(self._ports.spare))
+        ports = self._chooser.choose(ways, self._trials.findings(), spare, now)
         self.is_stale |= ports != self._ports
         self._ports = ports
 
@@ -677,21 +800,26 @@ class PeerPaths:
                     self._effects.append(effects.FindTcpPath(name, round_, waits, *udp))
         return is_busy
 
+    def _note_sessions(self, visit: _Visit) -> None:
+        facts, own = self.facts, self.own
+        stages = [(name, self._peers[name].stage) for name in visit.peers]
+        self._awaited = visit.others(self._awaited) | {
+            name
+            for name, at in stages
+            if at.is_encrypted and name in facts.present and not own.has_session(name)
+            if name not in facts.endpoints or facts.offer(name).key
+        }
+        silent = {name for name, at in stages if at is Stage.TRY or self._is_silent(name)}
+        self._silent = visit.others(self._silent) | silent
+
     def _await_sessions(self, now: float) -> bool:
         """Returns whether a peer should answer through WireGuard, and does not."""
-        facts, own = self.facts, self.own
-        awaits = any(
-            (peer.stage.is_encrypted and name in facts.present and not own.has_session(name))
-            and (name not in facts.endpoints or facts.offer(name).key)
-            for name, peer in self._peers.items()
-        )
+        facts, own, awaits = self.facts, self.own, bool(self._awaited)
         if facts.knows_mesh:
             self._open_at = min(self._open_at, now + _OPEN_S)
             lacks_key = own.mode is not Mode.OFF and not own.lacks_secret and not own.key
             self.is_open |= not (awaits or lacks_key) or now >= self._open_at
-        return awaits or any(
-            peer.stage is Stage.TRY or self._is_silent(name) for name, peer in self._peers.items()
-        )
+        return awaits or bool(self._silent)
 
     def _arrange_devices(self) -> None:
         own, options = self.own, self.facts.options
@@ -739,9 +867,6 @@ class PeerPaths:
         if self.facts.options:
             source = tunnels.source(self.facts.options, datagram.address.family)
             self._effects.append(effects.SendPortProbe(datagram, source))
-
-    def _present(self, now: float) -> set[PeerName]:
-        return {name for name, peer in self._peers.items() if now <= peer.present_until}
 
     def _owned(self, options: Options, peer: Peer) -> tuple[Prefix, ...]:
         """A peer could claim the address of a pod or of another peer, and get its packets."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 import random
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import takewhile
 
@@ -141,21 +141,29 @@ class Prober:
     _queue: list[tuple[float, PeerName]] = field(default_factory=list)
     # How often a verdict has changed.
     changes: int = 0
+    _changed: set[PeerName] = field(default_factory=set)
 
     @property
     def interval_s(self) -> float:
         """The interval between small probes of one peer."""
         return max(INTERVAL_S, len(self._paths) / RATE)
 
-    def follow(self, targets: Mapping[PeerName, Target], now: float) -> None:
-        """Probes exactly these peers from now on. If a target changed, its
-        measurement starts again."""
-        for peer in self._paths.keys() - targets.keys():
+    def follow(
+        self,
+        targets: Mapping[PeerName, Target],
+        now: float,
+        among: Iterable[PeerName] | None = None,
+    ) -> None:
+        """Probes exactly these peers from now on. With `among`, peers outside it stay as they are.
+        If a target changed, its measurement starts again."""
+        concerned = self._paths.keys() if among is None else self._paths.keys() & among
+        for peer in concerned - targets.keys():
             del self._paths[peer]
             self._down.discard(peer)
             self.changes += 1
         fresh = {p: t for p, t in targets.items() if self._target(p) != t}
-        set_up_at = now + len(targets) // 100 * _SET_UP_S_PER_100
+        count = len(self._paths) + sum(peer not in self._paths for peer in fresh)
+        set_up_at = now + count // 100 * _SET_UP_S_PER_100
         spread_s = len(fresh) / RATE
         for peer, target in fresh.items():
             first_at = set_up_at + self.rng.uniform(0, spread_s)
@@ -189,7 +197,7 @@ class Prober:
             if path is not None and path.next_at == at:
                 was = path.standing
                 probes += self._due_of(peer, path, now)
-                self.changes += path.standing != was
+                self._note(peer, has_changed=path.standing != was)
                 self._schedule(peer)
         self._forget(now)
         return probes
@@ -226,11 +234,16 @@ class Prober:
                 path.mtu.restart(now)
         else:
             path.mtu.answered(sent.size, now, self.interval_s)
-        self.changes += path.standing != before
+        self._note(sent.peer, has_changed=path.standing != before)
         self._schedule(sent.peer)
 
-    def verdicts(self) -> dict[PeerName, Verdict]:
-        """The verdict on each peer."""
+    def take_changed(self) -> set[PeerName]:
+        """The peers whose verdict a probe has changed since the last call."""
+        taken, self._changed = self._changed, set()
+        return taken
+
+    def verdicts(self, among: Iterable[PeerName] | None = None) -> dict[PeerName, Verdict]:
+        """The verdict on each peer, or on each of these that is probed."""
         return {
             peer: Verdict(
                 path.liveness.state,
@@ -240,7 +253,8 @@ class Prober:
                 path.target.width,
                 path.liveness.is_in_doubt,
             )
-            for peer, path in self._paths.items()
+            for peer in (self._paths if among is None else among)
+            if (path := self._paths.get(peer))
         }
 
     def quality(self, peer: PeerName) -> Quality:
@@ -249,6 +263,11 @@ class Prober:
         if path is None:
             return Quality()
         return Quality(path.liveness.rtt_s, path.liveness.loss_percent, path.liveness.passed_at)
+
+    def _note(self, peer: PeerName, *, has_changed: bool) -> None:
+        if has_changed:
+            self.changes += 1
+            self._changed.add(peer)
 
     def _target(self, peer: PeerName) -> Target | None:
         path = self._paths.get(peer)

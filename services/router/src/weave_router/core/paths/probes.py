@@ -13,7 +13,7 @@ from weave_router.core.paths.facts import Facts
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Target, Verdict
 from weave_router.core.planner import tunnels
-from weave_router.core.planner.inputs import Options
+from weave_router.core.planner.inputs import Options, Peer
 from weave_router.core.planner.probe_ends import Ends
 from weave_router.core.planner.routes import blocks_by_owner
 
@@ -45,8 +45,8 @@ OF_PROTOCOLS = ProbeKind.DIRECT_UDP, ProbeKind.DIRECT_TCP
 Targets = dict[ProbeKind, dict[PeerName, Target]]
 
 
-def targets(facts: Facts, options: Options, ends: Ends) -> Targets:
-    """The targets of all tunnels and direct paths.
+def targets(facts: Facts, options: Options, peers: Iterable[Peer], ends: Ends) -> Targets:
+    """The targets of the tunnels with these ends, and of the direct paths to these peers.
 
     A direct probe goes to the peer's overlay address as if that were on our link. Its source is our
     overlay address: a network that checks sources may drop these packets and let others pass.
@@ -65,7 +65,7 @@ def targets(facts: Facts, options: Options, ends: Ends) -> Targets:
             found[ProbeKind.TUNNEL][name] = target
         elif source is not None:
             found[ProbeKind.IPV4_TUNNEL][name] = replace(target, source=source)
-    for peer in facts.peers or ():
+    for peer in peers:
         link = facts.direct_link(peer)
         if link and source and (overlay := _first_ipv4(facts.endpoints[peer.name].overlay)):
             ceiling = min(options.mtu, facts.endpoints[peer.name].mtu or options.mtu)
