@@ -81,4 +81,5 @@ async def test_relay_sends_no_packet_of_a_strict_node_unencrypted(
         node.learn_endpoints({PEER: keyless, THIRD: replace(keyless, offer=Offer(third))})
         poll(router)
 
-        assert routes.relayed(node.inputs()) == ([] if relays else [Prefix.parse("10.40.0.0/13")])
+        relayed = routes.relayed(node.inputs(), routes.blocks_by_owner(node.mesh.rings))
+        assert relayed == ([] if relays else [Prefix.parse("10.40.0.0/13")])

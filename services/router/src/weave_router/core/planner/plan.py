@@ -21,13 +21,16 @@ from weave_router.core.planner import (
     tunnels,
 )
 from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.memo import Memo
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import LEGACY_CHAIN, Blocker, KernelState, LinkKind
 
 
-def plan(inputs: Inputs, found: KernelState) -> KernelState:
-    """The desired state. The same arguments always give the same result."""
+def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> KernelState:
+    """The desired state. It depends on `inputs` and `found` alone: the `memo` of earlier plans
+    only saves work."""
+    memo = memo or Memo()
     found, egress = found.without_egress(), inputs.egress
     # Also of links that are gone: a repair opens the new link without a round.
     subnets = frozenset((p.link, net) for p in inputs.ports for net in p.subnets)
@@ -39,13 +42,13 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
     devices = tunnels.devices(options)
     vxlans = [link for link in devices if link.kind is LinkKind.VXLAN]
     if inputs.rings is not None and (paths := inputs.settled_paths) is not None:
-        neighbours, fdb = tunnels.entries(options, paths, vxlans)
-        block_routes = [*routes.block_routes(inputs, paths), *routes.into_wireguard(inputs, paths)]
+        neighbours, fdb = tunnels.entries(options, paths, vxlans, memo)
+        block_routes = routes.block_routes(inputs, paths, memo)
     else:
         block_routes = routes.found_block_routes(inputs, found)
-        neighbours = [n for n in found.neighbours if n.link in naming.VXLAN.values()]
-        fdb = list(found.fdb)
-    neighbours += [entry for port in inputs.ports for entry in ports.neighbours(port)]
+        neighbours = frozenset(n for n in found.neighbours if n.link in naming.VXLAN.values())
+        fdb = found.fdb
+    neighbours |= {entry for port in inputs.ports for entry in ports.neighbours(port)}
     all_routes = routes.by_place(block_routes, routes.port_routes(inputs))
     placed, rules = precedence.arranged(all_routes, inputs, found)
     return KernelState(
@@ -53,8 +56,8 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
         addresses=tunnels.addresses(inputs, devices, found),
         routes=placed | egress.routes,
         rules=rules | egress.rules,
-        neighbours=frozenset(neighbours),
-        fdb=frozenset(fdb),
+        neighbours=neighbours,
+        fdb=fdb,
         sysctls=frozenset(switches.wanted(options, found)),
         accepts=frozenset(b.where for b in _refusing(inputs, found) if _can_pass(b)),
         ruleset=ruleset.text(
@@ -78,7 +81,7 @@ def plan(inputs: Inputs, found: KernelState) -> KernelState:
                 egress=egress.addition,
             )
         ),
-        sets={**sets.elements(inputs, found), **egress.sets},
+        sets={**sets.elements(inputs, found, memo), **egress.sets},
     )
 
 

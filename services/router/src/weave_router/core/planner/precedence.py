@@ -60,17 +60,18 @@ def separated(inputs: Inputs, found: KernelState) -> frozenset[Family]:
 
 
 def arranged(
-    routes: Iterable[Route], inputs: Inputs, found: KernelState
+    routes: frozenset[Route], inputs: Inputs, found: KernelState
 ) -> tuple[frozenset[Route], frozenset[Rule]]:
     """Puts each route into its table. Adds `throw` routes and the rules that lead to the table."""
     families = separated(inputs, found)
-    by_key = {}
-    for route in routes:
-        if route.kind is not RouteKind.THROW:
-            placed = replace(route, table=table(route.destination.family, families))
-            by_key[placed.key] = placed
+    tables = {family: table(family, families) for family in Family}
+    routes = routes.difference([route for route in routes if route.kind is RouteKind.THROW])
+    moved = [route for route in routes if route.table != tables[route.destination.family]]
+    placed = (replace(route, table=tables[route.destination.family]) for route in moved)
+    routes = routes.difference(moved).union(placed)
     if not families:
-        return frozenset(by_key.values()), frozenset()
+        return routes, frozenset()
+    by_key = {route.key: route for route in routes}
     ranges = [universe for universe in universes(inputs) if universe.family in families]
     for other in inputs.host_routes:
         inner = other.destination

@@ -13,7 +13,7 @@ the same, but its rule would make all lookups of the host longer (docs/adr/0012)
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, coalesce, subtract
@@ -21,6 +21,7 @@ from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.attach import ports
 from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.memo import Memo
 from weave_router.core.planner.peer_path import (
     PathKind,
     PeerPath,
@@ -30,10 +31,14 @@ from weave_router.core.state import KernelState, Route, RouteKind
 Paths = Mapping[PeerName, PeerPath]
 
 
-def by_place(blocks: Iterable[Route], pods: Iterable[Route]) -> frozenset[Route]:
+def by_place(blocks: frozenset[Route], pods: Iterable[Route]) -> frozenset[Route]:
     """One route for each destination. A route to an own pod replaces that
     of a peer's equal block."""
-    return frozenset({route.destination: route for route in (*blocks, *pods)}.values())
+    own = {route.destination: route for route in pods}
+    # Numbers are compared faster than prefixes.
+    starts = {destination.address for destination in own}
+    near = [route for route in blocks if route.destination.address in starts]
+    return blocks.difference(r for r in near if r.destination in own).union(own.values())
 
 
 def port_routes(inputs: Inputs) -> Iterable[Route]:
@@ -43,29 +48,42 @@ def port_routes(inputs: Inputs) -> Iterable[Route]:
             yield from ports.routes(port, inputs.overlay or ())
 
 
-def block_routes(inputs: Inputs, paths: Paths) -> list[Route]:
-    """The routes of all blocks and of space without an owner. The ring must be known."""
-    routes = [
-        route
-        for name, blocks in blocks_by_owner(inputs.rings or {}).items()
-        for block in blocks
-        if name in paths and (route := _block_route(inputs, paths, name, block))
-    ]
-    return [*_unreachable(inputs, routes), *routes]
+def block_routes(inputs: Inputs, paths: Paths, memo: Memo) -> frozenset[Route]:
+    """The routes of all blocks and VTEPs, and of space without an owner. The ring must be known."""
+    relays = {name: paths.get(path.route.via) for name, path in paths.items() if path.route.via}
+    values = paths, owners(inputs, memo), relays
+    routes = memo.union(_routes_to, values, Inputs(inputs.options, inputs.overlay))
+    return routes.union(_unreachable(inputs, routes))
 
 
-def into_wireguard(inputs: Inputs, paths: Paths) -> Iterable[Route]:
+def owners(inputs: Inputs, memo: Memo) -> Mapping[PeerName, Sequence[Prefix]]:
+    """`blocks_by_owner` for the rings of a plan."""
+    return memo.latest("blocks", blocks_by_owner, inputs.rings or {})
+
+
+def _routes_to(
+    name: PeerName,
+    path: PeerPath,
+    blocks: Sequence[Prefix] | None,
+    relay: PeerPath | None,
+    inputs: Inputs,
+) -> Iterable[Route]:
+    paths = {name: path} | ({path.route.via: relay} if path.route.via and relay else {})
+    found = (_block_route(inputs, paths, name, block) for block in blocks or ())
+    return {r.destination: r for r in (*found, *_into_wireguard(inputs, path)) if r}.values()
+
+
+def _into_wireguard(inputs: Inputs, path: PeerPath) -> Iterable[Route]:
     """Routes to the VTEPs inside WireGuard. They are more specific than those of the blocks.
 
     An IPv6 route takes much memory. So an IPv6 address gets none if the peer's FDB entries name
     only its IPv4 address. Packets to it take the route of its block, as those to pods do.
     """
-    for path in paths.values():
-        if inside := path.wireguard:
-            used = set(map(path.vtep, path.ends))
-            for vtep in inside.vteps:
-                if vtep.family is Family.IPV4 or vtep in used or used.isdisjoint(inside.vteps):
-                    yield Route(vtep, link=inside.device, source=_source(inputs, vtep))
+    if inside := path.wireguard:
+        used = set(map(path.vtep, path.ends))
+        for vtep in inside.vteps:
+            if vtep.family is Family.IPV4 or vtep in used or used.isdisjoint(inside.vteps):
+                yield Route(vtep, link=inside.device, source=_source(inputs, vtep))
 
 
 def _unreachable(inputs: Inputs, routes: Iterable[Route]) -> Iterable[Route]:
@@ -79,33 +97,34 @@ def _unreachable(inputs: Inputs, routes: Iterable[Route]) -> Iterable[Route]:
             r.destination for r in inputs.host_routes if r.destination.length > universe.length
         ]
         for part in subtract([universe], inputs.services):
-            if not any(each.contains(part) for each in (*blocks, *inner)):
+            wide = (each for each in (*blocks, *inner) if each.length <= part.length)
+            if not any(each.contains(part) for each in wide):
                 yield Route(part, RouteKind.UNREACHABLE)
 
 
-def found_block_routes(inputs: Inputs, found: KernelState) -> list[Route]:
+def found_block_routes(inputs: Inputs, found: KernelState) -> frozenset[Route]:
     """The block routes as found, while ring or peers are unknown."""
     links = {port.link for port in inputs.ports}
     pods = {address for port in inputs.ports for address in port.addresses}
-    return [
-        route
+    kept = {
+        route.destination: route
         for route in found.routes
         if route.link not in links
         and not route.link.startswith(naming.POD_LINK_PREFIX)
         and route.destination not in pods
-    ]
+    }
+    return frozenset(kept.values())
 
 
-def relayed(inputs: Inputs) -> list[Prefix] | None:
+def relayed(inputs: Inputs, owned: Mapping[PeerName, Sequence[Prefix]]) -> list[Prefix] | None:
     """Blocks that this node relays no packets to. None: still unknown."""
     if inputs.rings is None or (paths := inputs.settled_paths) is None:
         return None
     return [
         block
-        for name, blocks in blocks_by_owner(inputs.rings).items()
-        if (path := paths.get(name))
+        for name, path in paths.items()
         if path.route.kind is PathKind.RELAY or not path.allows_transit
-        for block in blocks
+        for block in owned.get(name, ())
     ]
 
 

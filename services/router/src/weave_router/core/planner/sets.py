@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, coalesce
@@ -11,6 +11,7 @@ from weave_router.core.attach import ports
 from weave_router.core.changes.diff import UpdateSets
 from weave_router.core.planner import routes
 from weave_router.core.planner.inputs import Inputs
+from weave_router.core.planner.memo import Memo
 from weave_router.core.planner.peer_path import PathKind
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.connections import Masquerade
@@ -18,19 +19,20 @@ from weave_router.core.state import EGRESS_SETS, Element, KernelState
 from weave_router.core.trust import covers
 
 
-def elements(inputs: Inputs, found: KernelState) -> dict[str, frozenset[Element]]:
+def elements(inputs: Inputs, found: KernelState, memo: Memo) -> dict[str, frozenset[Element]]:
     """Elements by set. Those that depend on unknown inputs stay as found."""
     sets: dict[str, frozenset[Element]] = {}
-    for stem, prefixes in (_prefix_sets(inputs) | _port_sets(inputs, found)).items():
+    of_blocks = _prefix_sets(inputs, routes.owners(inputs, memo))
+    for stem, prefixes in (of_blocks | _address_sets(inputs, found)).items():
         for family in Family:
             name = f"{stem}{family}"
             if prefixes is None:
                 sets[name] = found.sets.get(name, frozenset())
                 continue
             wanted = [prefix for prefix in prefixes if prefix.family is family]
-            # Interval sets reject overlaps. Adjacent blocks of several owners are merged.
-            sets[name] = frozenset(coalesce(wanted) if ruleset.holds_prefixes(name) else wanted)
-    sets["ends6"] = _tunnel_ends(inputs, found)
+            make = _intervals if ruleset.holds_prefixes(name) else frozenset
+            sets[name] = memo.latest(name, make, wanted)
+    sets["ends6"] = _tunnel_ends(inputs, found, memo)
     if inputs.rings is None:
         # Only the ring tells whether a peer that the mesh has forgotten still has pods.
         for name in ("peers4", "peers6"):
@@ -65,18 +67,20 @@ def addresses(stem: str, of: Mapping[str, frozenset[Element]]) -> frozenset[Pref
     return frozenset(element for element in found if isinstance(element, Prefix))
 
 
-def masquerade(inputs: Inputs) -> Masquerade:
+def masquerade(inputs: Inputs, memo: Memo | None = None) -> Masquerade:
     """What the rules masquerade with these sets."""
-    contents = _prefix_sets(inputs)
+    own, owned = inputs.options.name, routes.owners(inputs, memo or Memo())
+    direct = {p for p, path in (inputs.paths or {}).items() if path.route.kind is PathKind.DIRECT}
+    # An IPv6 block is never reached without a tunnel.
     tunnelled = [
         block
-        for name, blocks in routes.blocks_by_owner(inputs.rings or {}).items()
+        for name, blocks in owned.items()
         for block in blocks
-        if name != inputs.options.name and not _is_direct(inputs, name, block)
+        if name != own and not (name in direct and block.family is Family.IPV4)
     ]
     return Masquerade(
-        tuple(contents["universe"] or ()),
-        tuple(contents["local"] or ()),
+        tuple(routes.universes(inputs)),
+        tuple(owned.get(own, ())),
         tuple(tunnelled),
         hides_clients=not inputs.options.settings.no_masq_local,
         unmasqueraded=(*inputs.options.settings.non_masquerade_cidrs, *inputs.options.old.ranges),
@@ -92,12 +96,6 @@ def changes_judgement(operation: UpdateSets) -> bool:
     )
 
 
-def _is_direct(inputs: Inputs, owner: PeerName, block: Prefix) -> bool:
-    """Whether the block is reached without a tunnel. An IPv6 block never is."""
-    path = (inputs.paths or {}).get(owner)
-    return path is not None and path.route.kind is PathKind.DIRECT and block.family is Family.IPV4
-
-
 def _trusted(inputs: Inputs, found: KernelState) -> list[Prefix]:
     """The addresses of trusted peers. A smaller subnet applies even while the peers are unknown."""
     known = addresses("trusted", found.sets)
@@ -109,48 +107,60 @@ def _trusted(inputs: Inputs, found: KernelState) -> list[Prefix]:
     ]
 
 
-def _tunnel_ends(inputs: Inputs, found: KernelState) -> frozenset[Element]:
+def _intervals(prefixes: Iterable[Prefix]) -> frozenset[Element]:
+    """Interval sets reject overlaps. Adjacent blocks of several owners are merged."""
+    return frozenset(coalesce(prefixes))
+
+
+def _tunnel_ends(inputs: Inputs, found: KernelState, memo: Memo) -> frozenset[Element]:
     if (paths := inputs.settled_paths) is None:
         return found.sets.get("ends6", frozenset())
-    return frozenset(map(naming.tunnel_link_local, (inputs.options.name, *paths)))
+    return memo.union(_tunnel_end, [dict.fromkeys((inputs.options.name, *paths))])
 
 
-def _port_sets(inputs: Inputs, found: KernelState) -> dict[str, list[Prefix] | None]:
-    """A node of an earlier release lets its containers send to the spare port, masqueraded. So
-    packets from there must not enter the tunnel. A peer without a document stays as found."""
+def _tunnel_end(name: PeerName, _: None) -> Iterable[Element]:
+    return [naming.tunnel_link_local(name)]
+
+
+def _address_sets(inputs: Inputs, found: KernelState) -> dict[str, Sequence[Prefix] | None]:
+    """The sets with underlay addresses, both families together. None: still unknown.
+
+    A node of an earlier release lets its containers send to the spare port, masqueraded. So
+    packets from there must not enter the tunnel. A peer without a document stays as found.
+    """
+    peers: list[Prefix] | None = None
     spare: list[Prefix] | None = None
     if (paths := inputs.settled_paths) is not None:
-        before = addresses("spare", found.sets)
+        peers = [a for path in paths.values() for a in path.underlay]
+        before = {family: found.sets.get(f"spare{family}", ()) for family in Family}
         spare = [
             a
             for path in paths.values()
             for a in path.underlay
-            if path.accepts_fallback_port or (path.accepts_fallback_port is None and a in before)
+            if path.accepts_fallback_port
+            or (path.accepts_fallback_port is None and a in before[a.family])
         ]
     reopened = [a for path in (inputs.paths or {}).values() for a in path.reopened]
-    return {"spare": spare, "reopened": reopened}
+    return {"peers": peers, "spare": spare, "reopened": reopened}
 
 
-def _prefix_sets(inputs: Inputs) -> dict[str, list[Prefix] | None]:
+def _prefix_sets(
+    inputs: Inputs, owned: Mapping[PeerName, Sequence[Prefix]]
+) -> dict[str, Sequence[Prefix] | None]:
     """The contents of the sets of prefixes, both families together. None: still unknown."""
     own = inputs.options.name
-    local: list[Prefix] | None = None
+    local: Sequence[Prefix] | None = None
     remote: list[Prefix] | None = None
     direct: list[Prefix] | None = None
     if inputs.rings is not None:
-        owned = routes.blocks_by_owner(inputs.rings)
-        local = owned.pop(own, [])
-        remote = [block for blocks in owned.values() for block in blocks]
+        local = owned.get(own, ())
+        remote = [block for name, blocks in owned.items() if name != own for block in blocks]
         near = (name for name, path in (inputs.paths or {}).items() if path.accepts_direct)
-        direct = [b for name in near for b in owned.get(name, ())]
-    peers: list[Prefix] | None = None
-    if (paths := inputs.settled_paths) is not None:
-        peers = [a for path in paths.values() for a in path.underlay]
+        direct = [b for name in near if name != own for b in owned.get(name, ())]
     return {
         "universe": routes.universes(inputs),
         "local": local,
         "remote": remote,
-        "relayed": routes.relayed(inputs),
+        "relayed": routes.relayed(inputs, owned),
         "direct": direct,
-        "peers": peers,
     }

@@ -11,7 +11,7 @@ So probes use them.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -19,6 +19,7 @@ from weave_router.core import naming
 from weave_router.core.encryption import Mode
 from weave_router.core.mtu import MIN_IPV6_MTU, TUNNEL_OVERHEAD
 from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.planner.memo import Memo
 from weave_router.core.planner.peer_path import End, PeerPath
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 from weave_router.core.state import Address, FdbEntry, KernelState, Link, LinkKind, Neighbour, Vxlan
@@ -101,29 +102,36 @@ def has_link_local(options: Options, device: Link) -> bool:
 
 
 def entries(
-    options: Options, paths: Mapping[PeerName, PeerPath], made: Iterable[Link]
-) -> tuple[list[Neighbour], list[FdbEntry]]:
+    options: Options, paths: Mapping[PeerName, PeerPath], made: Iterable[Link], memo: Memo
+) -> tuple[frozenset[Neighbour], frozenset[FdbEntry]]:
     """The entries that lead to the peers' ends, on every device that a peer may choose.
 
     Probes reach every peer. Packets of pods reach only the owner of an address.
     """
     has_ipv6 = {device.name: has_link_local(options, device) for device in made}
-    neighbours: list[Neighbour] = []
-    fdb: list[FdbEntry] = []
-    for name, path in paths.items():
-        mac, port = naming.tunnel_mac(name), SPARE_PORT if path.on_fallback_port else 0
-        for end in path.ends:
-            if end.device not in has_ipv6:
-                continue
-            if vtep := path.vtep(end):
-                fdb.append(FdbEntry(end.device, mac, vtep, port=port))
-            if has_ipv6[end.device]:
-                neighbours.append(Neighbour(end.device, naming.tunnel_link_local(name), mac))
-            if end.address.family is Family.IPV4 and end.is_owned:
-                neighbours.append(Neighbour(end.device, end.address, mac))
-        if path.probe and path.probe[1].family is Family.IPV4:
-            neighbours.append(Neighbour(*path.probe, mac))
-    return neighbours, fdb
+    return memo.union(_neighbours, [paths], has_ipv6), memo.union(_fdb, [paths], set(has_ipv6))
+
+
+def _neighbours(
+    name: PeerName, path: PeerPath, has_ipv6: Mapping[str, bool]
+) -> Iterator[Neighbour]:
+    mac = naming.tunnel_mac(name)
+    for end in path.ends:
+        if end.device not in has_ipv6:
+            continue
+        if has_ipv6[end.device]:
+            yield Neighbour(end.device, naming.tunnel_link_local(name), mac)
+        if end.address.family is Family.IPV4 and end.is_owned:
+            yield Neighbour(end.device, end.address, mac)
+    if path.probe and path.probe[1].family is Family.IPV4:
+        yield Neighbour(*path.probe, mac)
+
+
+def _fdb(name: PeerName, path: PeerPath, links: Container[str]) -> Iterator[FdbEntry]:
+    port = SPARE_PORT if path.on_fallback_port else 0
+    for end in path.ends:
+        if end.device in links and (vtep := path.vtep(end)):
+            yield FdbEntry(end.device, naming.tunnel_mac(name), vtep, port=port)
 
 
 def on_spare_port(fdb: Iterable[FdbEntry], peers: Iterable[Peer]) -> list[PeerName]:
