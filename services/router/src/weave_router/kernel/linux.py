@@ -36,6 +36,7 @@ from weave_router.kernel.host.events import (
     NftablesEvents,
     RouteEvents,
 )
+from weave_router.kernel.host.own_entries import OwnEntries
 from weave_router.kernel.host.ports import own_ports
 from weave_router.kernel.host.state_reader import StateReader, is_pod_link
 from weave_router.kernel.host.state_writer import StateWriter
@@ -64,6 +65,7 @@ class LinuxKernel:
         self._proc_sys = proc_sys
         self._reader = StateReader(self._socket, firewall.foreign, firewall.table)
         self._writer = StateWriter(self._socket, firewall.foreign, firewall.table, proc_sys)
+        self._own_entries = OwnEntries()
         self._pod_links = PodLinks(proc_sys)
         self.tracking = TrackedConnections(self._own_addresses)
         # Opened when it is needed first: many kernels have none.
@@ -88,6 +90,8 @@ class LinuxKernel:
     def apply(self, operations: Sequence[Operation]) -> list[Failed]:
         """See `api.Kernel`."""
         with self._lock:
+            if operations:
+                self._own_entries.expect(operations)
             failed = self._writer.apply(operations, self._reader.indexes)
         if operations:
             self._flow_cache.invalidate()
@@ -188,7 +192,9 @@ class LinuxKernel:
     ) -> list[EventSource]:
         """See `api.Kernel`."""
         ours = own_ports(NETLINK_ROUTE)
-        judges = RouteEvents(ours, lambda: self._reader.indexes, expected, ranges)
+        judges = RouteEvents(
+            ours, lambda: self._reader.indexes, expected, ranges, self._own_entries
+        )
         rules = NftablesEvents(own_ports(NETLINK_NETFILTER), lambda: self._firewall.foreign.watched)
         return [
             Watch(Listener(NETLINK_ROUTE, ROUTE_GROUPS), judges.judge, judges.is_in_doubt),

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from weave_model.prefix import Prefix, coalesce, cover, parse_address
+from weave_router.core.planner.memo import Memo
 from weave_router.core.rules import limits, ruleset
 from weave_router.core.state import Binding, Element
 from weave_router.kernel.firewall import features
@@ -36,6 +37,7 @@ class WeaveTable:
         # The text that was loaded last, and how nft lists it.
         self._body = ""
         self._listing = ""
+        self._memo = Memo()
 
     def found(self) -> tuple[str, dict[str, frozenset[Element]]]:
         """The loaded text and the elements of the sets. The text is empty if
@@ -47,7 +49,7 @@ class WeaveTable:
         if objects is None:
             return "", {}
         body = self._body if self._body and _rules(objects) == self._listing else ""
-        return body, _elements(objects)
+        return body, _elements(objects, self._memo)
 
     def load(self, body: str) -> None:
         """Replaces the rules by `body` in one transaction and keeps the
@@ -123,7 +125,7 @@ class WeaveTable:
             raise
 
     def _replacement(self, body: str) -> str:
-        elements = _elements(self._list() or [])
+        elements = _elements(self._list() or [], Memo())
         kept = {name: found for name, found in elements.items() if f"set {name} " in body}
         return (
             f"add table {ruleset.TABLE}\ndelete table {ruleset.TABLE}\n"
@@ -142,11 +144,11 @@ def _rules(objects: Iterable[Mapping[str, Any]]) -> str:
     return json.dumps(kept, sort_keys=True)
 
 
-def _elements(objects: Iterable[Mapping[str, Any]]) -> dict[str, frozenset[Element]]:
+def _elements(objects: Iterable[Mapping[str, Any]], memo: Memo) -> dict[str, frozenset[Element]]:
     sets = [item["set"] for item in objects if "set" in item]
     # Packets fill the sets with a timeout (`core.rules.limits`).
     kept = [found for found in sets if "timeout" not in found.get("flags", ())]
-    return {found["name"]: _set_elements(found) for found in kept}
+    return {found["name"]: memo.latest(found["name"], _set_elements, found) for found in kept}
 
 
 def _set_elements(found: Mapping[str, Any]) -> frozenset[Element]:

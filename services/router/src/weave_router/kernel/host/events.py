@@ -17,6 +17,7 @@ from weave_router.core.planner.overlap import overlaps
 from weave_router.core.rules import ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
 from weave_router.kernel.event_source import Concern
+from weave_router.kernel.host.own_entries import OwnEntries
 from weave_router.kernel.netlink import links, neighbours, netconf, queues, routes, rules
 
 # Multicast groups of NETLINK_ROUTE (linux/rtnetlink.h), as bits of a bind mask.
@@ -72,6 +73,7 @@ class RouteEvents:
     expected: Callable[[str], Link | None]
     # The address ranges of pods.
     ranges: Callable[[], Iterable[Prefix]] = tuple
+    own_entries: OwnEntries = field(default_factory=OwnEntries)
     # Pods' links that were reported with unexpected properties, as last seen. None: removed.
     _suspects: dict[str, Link | None] = field(default_factory=dict)
     # Pods' links that had another event, such as a removed address.
@@ -113,7 +115,9 @@ class RouteEvents:
             return self._judge_route(message)
         if kind in _NEIGHBOUR_EVENTS:
             name = devices.get(_index(message))
-            return Concern.NOTHING if name is None else self._judge_part(name)
+            if name is None or self.own_entries.take(message, devices):
+                return Concern.NOTHING
+            return self._judge_part(name)
         if kind == netconf.RTM_NEWNETCONF:
             index = netconf.index(message)
             is_ours = index == netconf.ALL_DEVICES or index in devices

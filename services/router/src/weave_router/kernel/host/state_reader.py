@@ -32,6 +32,7 @@ from weave_router.kernel import sysctl
 from weave_router.kernel.api import OldWeave
 from weave_router.kernel.firewall.foreign import ForeignChains
 from weave_router.kernel.firewall.table import WeaveTable
+from weave_router.kernel.host.decoded import Decoded
 from weave_router.kernel.host.host_routes import host_routes
 from weave_router.kernel.netlink import links, neighbours, netconf, routes, rules
 from weave_router.kernel.netlink.links import FoundLink
@@ -53,6 +54,9 @@ class StateReader:
         self._table = table
         # The index of each of our devices by name, as last read.
         self.indexes: dict[str, int] = {}
+        self._routes = Decoded[Route | RouteKey](_route)
+        self._neighbours = Decoded(neighbours.decode_neighbour, neighbours.without_ages)
+        self._fdb_entries = Decoded(neighbours.decode_fdb, neighbours.without_ages)
 
     def found(self, sysctls: Iterable[str]) -> KernelState:
         """See `api.Kernel`.
@@ -75,7 +79,7 @@ class StateReader:
         self.indexes = {name: index for index, name in names.items()}
         device_indexes = {f.index for f in own if naming.is_own_device(f.name)}
         # A direct path uses a device of the host.
-        known, unknown = _routes(found_routes, {f.index: f.name for f in everything})
+        ours = self._routes.read(found_routes, {f.index: f.name for f in everything})
         return KernelState(
             links=frozenset(f.link for f in own if f.link is not None),
             intruders=frozenset(Intruder(f.name, f.group) for f in everything if is_intruder(f)),
@@ -84,10 +88,10 @@ class StateReader:
                 for a in map(addresses.decode, found_addresses)
                 if a is not None and a.index in device_indexes
             ),
-            routes=known,
-            in_flux=unknown,
+            routes=frozenset(each for each in ours if isinstance(each, Route)),
+            in_flux=frozenset(each for each in ours if not isinstance(each, Route)),
             rules=found_rules,
-            neighbours=_present(neighbours.decode_neighbour(m, names) for m in found_neighbours),
+            neighbours=frozenset(self._neighbours.read(found_neighbours, names)),
             fdb=self._fdb({f.index: f.name for f in own if f.kind == LinkKind.VXLAN}),
             sysctls=_switches(sysctls, forwarding, names),
             accepts=foreigners.accepts,
@@ -194,11 +198,8 @@ class StateReader:
         return [message for family in Family for message in self._socket.dump(request(family))]
 
     def _fdb(self, names: dict[int, str]) -> frozenset[FdbEntry]:
-        return _present(
-            neighbours.decode_fdb(message, names)
-            for index in names
-            for message in self._socket.dump(neighbours.dump_fdb(index))
-        )
+        messages = (m for index in names for m in self._socket.dump(neighbours.dump_fdb(index)))
+        return frozenset(self._fdb_entries.read(messages, names))
 
 
 def is_intruder(found: FoundLink) -> bool:
@@ -232,21 +233,15 @@ def _is_pod_name(found: FoundLink) -> bool:
     return found.kind == LinkKind.VETH and found.name.startswith(naming.POD_LINK_PREFIX)
 
 
-def _routes(
-    messages: Iterable[Message], names: Mapping[int, str]
-) -> tuple[frozenset[Route], frozenset[RouteKey]]:
-    """Our routes, and the keys of those whose device is not listed because it
-    came or went just now."""
-    known, unknown = set(), set()
-    for found in map(routes.decode, messages):
-        route = routes.to_route(found, names) if found is not None else None
-        if found is None or route is None:
-            continue
-        if found.index and route.kind is RouteKind.UNICAST and not route.link:
-            unknown.add(route.key)
-        else:
-            known.add(route)
-    return frozenset(known), frozenset(unknown)
+def _route(message: Message, names: Mapping[int, str]) -> Route | RouteKey | None:
+    """One of our routes. Only its key if its device is not listed because it came or went just
+    now."""
+    found = routes.decode(message)
+    route = routes.to_route(found, names) if found is not None else None
+    if found is None or route is None:
+        return None
+    is_in_flux = found.index and route.kind is RouteKind.UNICAST and not route.link
+    return route.key if is_in_flux else route
 
 
 def _switches(

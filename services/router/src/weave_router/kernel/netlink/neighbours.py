@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
@@ -23,6 +23,8 @@ _NDA_LLADDR = 2
 _NDA_PORT = 6
 _NUD_PERMANENT = 0x80
 _NTF_SELF = 0x02
+# NDA_CACHEINFO: its header, and its length with that.
+_AGES, _AGES_BYTES = wire.attribute(3, bytes(16))[:4], 20
 
 
 def set_neighbour(entry: Neighbour, index: int) -> Request:
@@ -101,6 +103,22 @@ def decode_fdb(message: Message, names: Mapping[int, str]) -> FdbEntry | None:
     # The kernel names a port only if the device has another one.
     port = int.from_bytes(attributes.get(_NDA_PORT, b""), "big")
     return FdbEntry(name, attributes.get(_NDA_LLADDR, b""), remote, port)
+
+
+def decode_key(message: Message, names: Mapping[int, str]) -> Hashable:
+    """The key of the neighbour or forwarding entry in an event. None: it has none."""
+    family_number, index, _, _, _ = _NDMSG.unpack_from(message.payload)
+    if family_number == socket.AF_BRIDGE:
+        return decode_fdb(message, names)
+    raw = wire.parse_attributes(message.payload, _NDMSG.size).get(_NDA_DST)
+    if family_number not in FAMILY or raw is None:
+        return None
+    return names.get(index), Prefix.from_bytes(raw, len(raw) * 8)
+
+
+def without_ages(payload: bytes) -> bytes:
+    """An entry without the ages at its end, which differ in each dump."""
+    return payload[:-_AGES_BYTES] if payload.startswith(_AGES, -_AGES_BYTES) else payload
 
 
 def _fdb_payload(entry: FdbEntry, index: int) -> bytes:
