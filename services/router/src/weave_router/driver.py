@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 _QUANTUM_S = 0.02
 # The loop's timers count whole milliseconds, and would end just before a deadline.
 _ROUNDING_S = 0.002
-# A decision visits all peers. The pause after it is this many times as long, so a burst of inputs
-# shares one decision and leaves time for other work.
+# A decision may visit all peers. The pause after it is this many times as long, so a burst of
+# inputs shares one decision and leaves time for other work.
 _PAUSE_FACTOR = 5
 # gossip may try several addresses of a peer.
 _TCP_TIMEOUT_S = 15.0
@@ -245,6 +245,9 @@ class Driver:
                 found.append(await run_in(self._executor, call))
         except OSError as error:
             reason = str(error) or repr(error)
+        if reason and self._paths.own.failure is None:
+            # The device may be gone, which only a new read of the kernel shows.
+            self._node.on_change()
         self._paths.devices_arranged(request, found, reason, time.monotonic())
         self._wake.set()
 

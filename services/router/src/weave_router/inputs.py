@@ -52,7 +52,7 @@ async def follow_ring(node: Node, ipam: IpamAsyncStub) -> None:
             rings = {family: ring for family, ring in state.items.items() if ring is not None}
             if rings:
                 node.mesh.learn_rings(rings)
-                node.on_change()
+                node.on_peers()
 
 
 async def follow_cluster(node: Node, run_dir: Path) -> None:
@@ -85,7 +85,7 @@ async def follow_peers(
                 if message.self and node.own.learn_name(peer.name, peer.underlay):
                     log.info("Our name is %s", node.mesh.title(peer.name))
             node.mesh.learn_present(peer.name for peer, message in known if message.reachable)
-            node.on_change()
+            node.on_peers()
 
 
 async def follow_secrets(node: Node, gossip: SecretsAsyncStub) -> None:

@@ -94,6 +94,9 @@ class KernelEvents:
         return self._reconciler.desired_link(name)
 
     def _on_event(self, concern: Concern) -> None:
+        if concern:
+            # Routes disappear without an event when their device goes down.
+            self._reconciler.doubt()
         self._host.look_again(concern)
         if Concern.UPLINKS in concern:
             self.on_uplinks()

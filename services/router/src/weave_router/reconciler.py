@@ -2,6 +2,10 @@
 
 Changed facts only wake the loop. Its work depends on facts and kernel alone. Objects of a pod's
 port are changed under that port's lock, and not at all if an attach has worked on it since.
+
+A round that only follows news about peers does not read the kernel, if the round before has left it
+in the desired state. Every other reason for a round reads it: an event of the kernel, another
+changed fact, a refusal, and the end of the resync interval.
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import Executor
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import chain
 
 from weave_model.prefix import Prefix
@@ -26,11 +31,13 @@ from weave_router.core.changes.diff import (
     Remove,
     UpdateSets,
     diff,
+    outcome,
 )
 from weave_router.core.changes.drift import Baseline
 from weave_router.core.changes.partition import partition
 from weave_router.core.planner import plan, sets, switches
 from weave_router.core.planner.inputs import EgressShare, Inputs
+from weave_router.core.planner.memo import Memo
 from weave_router.core.state import Accept, KernelState, Link, Route
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed, Kernel
@@ -59,6 +66,19 @@ class _Round:
     overlay: tuple[Prefix, ...] | None
     removals: frozenset[str]
     accepts: frozenset[Accept]
+
+
+@dataclass(frozen=True, slots=True)
+class _Known:
+    """What the kernel holds after a round in which nothing went wrong."""
+
+    state: KernelState
+    # Those of that round, without paths and rings.
+    inputs: Inputs
+    # Of the locks. Attaches change the kernel themselves.
+    moment: int
+    # The end of the resync interval since the kernel was read.
+    until: float
 
 
 class Reconciler:
@@ -95,9 +115,22 @@ class Reconciler:
         self._doubted: set[str] = set()
         # Ports that the last round left out. Empty if the next round has another reason, too.
         self._owed: set[str] = set()
+        # Only the thread of the executor uses it.
+        self._memo = Memo()
+        self._known: _Known | None = None
+        self._must_read = True
 
     def request(self) -> None:
-        """Requests a round soon. Idempotent; never blocks."""
+        """Requests a round soon, which reads the kernel. Idempotent; never blocks."""
+        self.doubt()
+        self.follow_peers()
+
+    def doubt(self) -> None:
+        """The kernel may have changed, so the next round reads it. Requests no round."""
+        self._must_read = True
+
+    def follow_peers(self) -> None:
+        """Requests a round soon, because paths or rings have changed. Idempotent; never blocks."""
         self._owed = set()
         self._wake.set()
 
@@ -139,7 +172,9 @@ class Reconciler:
             self.refusals.note(failed)
             await asyncio.sleep(MIN_INTERVAL_S)
             limit = self.refusals.retry_s if failed else self._node.settings.resync_interval_s
-            await is_set_within(self._wake, limit)
+            limit = self._known.until - _now() if self._known else limit
+            if not await is_set_within(self._wake, limit):
+                self.doubt()
             if self._node.mesh.gather_s and not self._waiters:
                 await asyncio.sleep(self._node.mesh.gather_s)
 
@@ -147,13 +182,15 @@ class Reconciler:
         end_round = self._begin_round()
         self._wake.clear()
         waiters, self._waiters = self._waiters, []
+        known = None if self._must_read else self._known
+        self._known, self._must_read = None, False
         lacks = self._node.lacks()
         before, self._lacks = self._lacks, lacks or self._node.too_narrow()
         if self._lacks and self._lacks != before:
             log.info("not ready: %s", self._lacks)
         self.is_busy = True
         try:
-            failed = await self._reconcile() if not lacks else []
+            failed = await self._reconcile(known) if not lacks else []
         except Exception as error:
             for waiter in waiters:
                 if not waiter.done():
@@ -168,11 +205,16 @@ class Reconciler:
                 waiter.set_result(None)
         return failed
 
-    async def _reconcile(self) -> list[Failed]:
+    async def _reconcile(self, known: _Known | None) -> list[Failed]:
         (inputs, end_egress), is_whole = self._inputs(), not self._node.awaits()
         moment, owed, self._owed = self._locks.now, self._owed, set()
-        found, desired, operations = await run_in(self._executor, lambda: self._compare(inputs))
+        rest = replace(inputs, paths=None, rings=None)
+        if known and ((known.inputs, known.moment) != (rest, moment) or _now() >= known.until):
+            known = None
+        compare = partial(self._compare, inputs, known.state if known else None)
+        found, desired, operations = await run_in(self._executor, compare)
         shared, by_port = partition(operations, self._node.attachments.link_of)
+        is_shared = not by_port
         by_port = self._settled_ports(by_port, moment, owed)
         drifted = self._drifted(shared, by_port, inputs, found)
         if not self._node.settings.repairs_drift:
@@ -194,9 +236,17 @@ class Reconciler:
                 postponed = set(map(id, of_port))
                 drifted = [each for each in drifted if id(each) not in postponed]
             failed += result or ()
-        await self._arrange_gateway(inputs)
-        removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
-        self._look_again(found, removals)
+        if is_shared and not (failed or drifted) and (state := outcome(desired, found, shared)):
+            until = known.until if known else _now() + self._node.settings.resync_interval_s
+            self._known = _Known(state, rest, moment, until)
+        removals = frozenset[str]()
+        if known is None:
+            await self._arrange_gateway(inputs)
+            removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
+            self._look_again(found, removals)
+        elif self._known is None:
+            # The kernel may hold something else.
+            self.request()
         done = (o for o in shared if isinstance(o, Add) and not is_refused(o, failed))
         added = {o.what for o in done if isinstance(o.what, Accept)}
         for rule in added:
@@ -258,17 +308,19 @@ class Reconciler:
         drifted = [operation for operation in shared if baseline.is_drift(operation)]
         return host_check.differences([*by_port.get(record.link, ()), *drifted])
 
-    def _compare(self, inputs: Inputs) -> tuple[KernelState, KernelState, list[Operation]]:
-        """The found state, the desired state, and the operations that lead
-        from one to the other."""
-        found = self._kernel.found(switches.paths(inputs.options))
-        desired = plan.plan(inputs, found)
+    def _compare(
+        self, inputs: Inputs, held: KernelState | None = None
+    ) -> tuple[KernelState, KernelState, list[Operation]]:
+        """The found state, the desired state, and the operations that lead from one to the other.
+        `held`: the state of the kernel, if it is known."""
+        found = held or self._kernel.found(switches.paths(inputs.options))
+        desired = plan.plan(inputs, found, self._memo)
         return found, desired, diff(desired, found)
 
     def _end_outdated(self, inputs: Inputs, desired: KernelState) -> None:
         """Ends connections that the current rules would not allow or would masquerade. The rules
         see only the first packet of a connection, and at that time they were different."""
-        peers, masquerade = sets.peers(desired.sets), sets.masquerade(inputs)
+        peers, masquerade = sets.peers(desired.sets), sets.masquerade(inputs, self._memo)
         try:
             forbidden = self._kernel.tracking.remove_forbidden(inputs.options.universes, peers)
             bare = self._kernel.tracking.remove_unmasqueraded(masquerade)
@@ -362,6 +414,10 @@ class Reconciler:
         self._node.data_path.drift.note(
             _SCOPE, {str(o): repairs and not is_refused(o, refused) for o in drifted}
         )
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
 
 
 def _removes(operation: Operation) -> bool:

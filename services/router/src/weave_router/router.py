@@ -45,10 +45,11 @@ class Router:
             config,
             paths=PeerPaths(config.encryption, config.trusted_subnets),
             on_change=self._on_change,
+            on_peers=self._on_peers,
         )
         self._threads = threads = Threads()
         self.attacher = Attacher(node, kernel, threads.attach, records)
-        self.driver = Driver(node, kernel, threads.reconcile, self._replan)
+        self.driver = Driver(node, kernel, threads.reconcile, self._follow_peers)
         self.reconciler = Reconciler(
             node, kernel, threads.reconcile, self.attacher.locks, self.driver.begin_round
         )
@@ -152,14 +153,22 @@ class Router:
         self.fast_path.refresh()
         await self.sandboxes.watch(record)
 
-    def _replan(self) -> None:
+    def _follow_peers(self) -> None:
         self.driver.refresh()
         self.multicast.refresh()
         self.fast_path.refresh()
         self._adoption.store()
+        self.reconciler.follow_peers()
+
+    def _replan(self) -> None:
+        self._follow_peers()
         self.reconciler.request()
 
-    def _on_change(self) -> None:
+    def _on_peers(self) -> None:
         self._adoption.adopt_peers()
         self.host.follow_facts()
-        self._replan()
+        self._follow_peers()
+
+    def _on_change(self) -> None:
+        self._on_peers()
+        self.reconciler.request()

@@ -46,11 +46,13 @@ class Node:
     # True after Reset: the router does nothing any more.
     idle: bool = False
     on_change: Callable[[], None] = lambda: None
+    # Like `on_change`, if only peers or rings have changed. The kernel need not be read for that.
+    on_peers: Callable[[], None] = lambda: None
 
     @property
-    def others(self) -> list[Peer]:
+    def others(self) -> tuple[Peer, ...]:
         """All known peers except this node."""
-        return [peer for peer in self.mesh.peers or () if peer.name != self.own.name]
+        return self.mesh.without(self.own.name)
 
     @property
     def universes(self) -> tuple[Prefix, ...]:
@@ -266,7 +268,7 @@ class Node:
             has_flow_cache=self.fast_path.is_there,
             secrets=mesh.secrets,
             rings=mesh.rings,
-            peers=None if mesh.peers is None else tuple(self.others),
+            peers=None if mesh.peers is None else self.others,
             present=mesh.present,
             watched=mesh.watched,
             endpoints=mesh.endpoints,

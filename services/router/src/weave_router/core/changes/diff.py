@@ -11,21 +11,26 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
 from weave_router.core import naming
 from weave_router.core.state import (
     Element,
+    FdbEntry,
     KernelObject,
     KernelState,
     Link,
     LinkKind,
     Neighbour,
+    Route,
     RouteKind,
     Vxlan,
 )
 
 # A text names this many elements and counts the rest.
 MAX_LISTED = 8
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +152,28 @@ def diff(desired: KernelState, found: KernelState) -> list[Operation]:
     return operations
 
 
+def outcome(
+    desired: KernelState, found: KernelState, operations: Iterable[Operation]
+) -> KernelState | None:
+    """What the kernel holds after it has taken all operations of `diff`. None: only a new read
+    tells, because a change of a device, address or rule can have side effects."""
+    if found.in_flux or not all(map(_is_simple, operations)):
+        return None
+    return replace(
+        found,
+        routes=desired.routes,
+        neighbours=desired.neighbours,
+        fdb=desired.fdb,
+        sets={**found.sets, **desired.sets},
+    )
+
+
+def _is_simple(operation: Operation) -> bool:
+    if isinstance(operation, Add | Change | Remove):
+        return isinstance(operation.what, Route | Neighbour | FdbEntry)
+    return isinstance(operation, UpdateSets)
+
+
 def listed(elements: Iterable[Element]) -> str:
     """Some of the elements as text."""
     texts = sorted(map(str, elements))
@@ -158,16 +185,22 @@ def _compare(
     desired: Iterable[KernelObject], found: Iterable[KernelObject]
 ) -> tuple[list[Operation], list[Operation]]:
     wanted, have = frozenset(desired), frozenset(found)
-    if wanted == have:
-        return [], []
-    by_key = {item.key: item for item in have}
-    keys = {item.key for item in wanted}
+    missing, unexpected = _differences(wanted, have)
+    by_key = {item.key: item for item in unexpected}
     additions: list[Operation] = []
-    for item in sorted(wanted - have, key=str):
+    for item in sorted(missing, key=str):
         other = by_key.get(item.key)
         additions.append(Add(item) if other is None else Change(other, item))
-    extra = sorted((item for item in have - wanted if item.key not in keys), key=str)
+    keys = {item.key for item in wanted} if unexpected else ()
+    extra = sorted((item for item in unexpected if item.key not in keys), key=str)
     return additions, [Remove(item) for item in extra]
+
+
+def _differences(wanted: frozenset[T], have: frozenset[T]) -> tuple[frozenset[T], frozenset[T]]:
+    """The missing and the unexpected objects."""
+    missing = wanted - have
+    has_more = len(have) > len(wanted) - len(missing)
+    return missing, have - wanted if has_more else frozenset()
 
 
 def _compare_sets(
@@ -183,7 +216,7 @@ def _compare_sets(
     together: dict[str, frozenset[Element]] = {}
     for name in desired.sets:
         have = found.sets.get(name, frozenset())
-        more, less = desired.sets[name] - have, have - desired.sets[name]
+        more, less = _differences(desired.sets[name], have)
         if more:
             added[name] = more
             if less and not name.startswith("bindings"):
@@ -225,7 +258,7 @@ def _flushed_neighbours(desired: KernelState, found: KernelState) -> frozenset[N
     permanent ones."""
     wanted = {link.name: link.arp for link in desired.links}
     switched = {x.name for x in found.links if x.arp != wanted.get(x.name, x.arp)}
-    return frozenset(x for x in found.neighbours if x.link in switched)
+    return frozenset(x for x in found.neighbours if x.link in switched) if switched else frozenset()
 
 
 def _split(
