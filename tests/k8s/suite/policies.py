@@ -130,6 +130,31 @@ def test_changed_label_changes_the_verdict_soon(cluster: Cluster, isolated: list
     figures.note("changed label to changed verdict", f"{shown} (aim: 100 ms)")
 
 
+@pytest.mark.nightly
+def test_cluster_that_grows_takes_pods_from_the_mesh(cluster, isolated):
+    """Only a real server shows that the admission policy lets npc annotate its Node."""
+    client, stranger, _ = running(cluster, "other")
+    status = {"conditions": [{"type": "Ready", "status": "False"}]}
+    names = ({"name": f"joining-{number}", "labels": {"joining": "yes"}} for number in range(98))
+    items = [{"apiVersion": "v1", "kind": "Node", "metadata": m, "status": status} for m in names]
+
+    def all_say(text):
+        return all(text in weave(cluster, node, "status") for node in cluster.nodes)
+
+    cluster.kubectl("label", "pod", client["metadata"]["name"], "role-")
+    listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    cluster.kubectl("create", "-f", "-", stdin=listed)
+    try:
+        wait("all take the mesh", partial(all_say, "PodSource: mesh (the cluster has 101 nodes)"))
+        cluster.kubectl("label", "pod", client["metadata"]["name"], "role=client")
+        wait("the client reaches all", lambda: not failures(cluster, [client], isolated, "fetch"))
+        assert len(failures(cluster, [stranger], isolated, "fetch")) == 3
+    finally:
+        cluster.kubectl("delete", "nodes", "-l", "joining", "--wait=false")
+    wait("all take the API server", partial(all_say, "PodSource: api"))
+    assert not failures(cluster, [client], isolated, "fetch")
+
+
 @pytest.fixture
 def shop(cluster: Cluster) -> Iterator[None]:
     """The pods of docs/network-policy.md."""
