@@ -92,7 +92,7 @@ class PodExchange:
             await self.non_pods.load(self._ipam)
             # No document has the pods of an old network.
             if not self._config.migration_from:
-                tasks.create_task(self._annotation.run())
+                tasks.create_task(self._annotate())
             await self._publisher.run()
 
     async def synced(self) -> None:
@@ -126,6 +126,11 @@ class PodExchange:
         async with AsyncExitStack() as stack:
             for channel in self._channels:
                 stack.push_async_callback(channel.close)
+
+    async def _annotate(self) -> None:
+        # All nodes would watch a new node that is named long before its document reaches them.
+        await self.remote_pods.synced()
+        await self._annotation.run()
 
     def _follow_source(self) -> None:
         if self._cluster.has_all_pods:
