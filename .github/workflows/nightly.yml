@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, egress, kubeadm, migration, laptop, soak]
+        part: [tests, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, egress, kubeadm, migration, laptop, soak, soak-sleeve, soak-wireguard]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
@@ -32,7 +32,7 @@ jobs:
           go-version: stable
           cache: false
       # podman and the later versions of Python come from conda-forge.
-      - if: contains(fromJSON('["tests", "egress", "kubeadm", "migration", "soak"]'), matrix.part)
+      - if: contains(fromJSON('["tests", "egress", "kubeadm", "migration", "soak", "soak-sleeve", "soak-wireguard"]'), matrix.part)
         working-directory: /tmp
         run: |
           curl -fsSLo micromamba.tar.bz2 https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.3.3-0.tar.bz2
