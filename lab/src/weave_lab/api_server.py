@@ -18,7 +18,8 @@ from weave_lab.processes import ProcessRecord
 
 _ADDRESS = f"{layout.UNDERLAY_IPV4}.{layout.WIRE_HOST}:6443"
 _PROGRAM = "weave_kubernetes.testing"
-_START_TIMEOUT_S = 30.0
+# A virtual machine without hardware support needs most of it.
+_START_TIMEOUT_S = 120.0
 _POLL_S = 0.05
 
 
