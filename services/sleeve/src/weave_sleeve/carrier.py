@@ -118,6 +118,7 @@ class Carrier:
 
     def _close(self) -> None:
         self._lose_link()
+        self._loops.release()
         self._events.close()
         self._reports.close()
         for descriptor in (self._descriptors.tun, self._descriptors.udp, self._descriptors.table):

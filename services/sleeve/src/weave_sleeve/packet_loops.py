@@ -158,6 +158,11 @@ class PacketLoops:
         thread.start()
         return thread
 
+    def release(self) -> None:
+        """Gives up the memory with the keys. The loops must have ended, and no call may follow."""
+        ctypes.CDLL(None).free(c_void_p(self._device))
+        self._memory.close()
+
     def keys(self) -> Iterator[bytes]:
         """The keys of all places that were ever used. A free place has zeros."""
         key = ctypes.create_string_buffer(KEY_BYTES)

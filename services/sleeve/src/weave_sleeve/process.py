@@ -32,7 +32,7 @@ _PR_SET_DUMPABLE = 4
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A device that this process has had, and the thread for it."""
+    """A device of this process, and the thread for it."""
 
     carrier: Carrier
     thread: Thread
@@ -47,16 +47,24 @@ def run(router: str, library: str) -> None:
     signal.signal(signal.SIGTERM, lambda *_: Thread(target=leave, args=(running,)).start())
     while True:
         try:
-            name, carrier = next_device(router, library, running)
+            start(running, *next_device(router, library, running))
         except (ConnectionError, FileNotFoundError):
             # The router is down.
             time.sleep(_RETRY_S)
         except ValueError as error:
             sys.stderr.write(f"ignored a device of the router: {error}\n")
             time.sleep(_RETRY_S)
-        else:
-            running[name] = Running(carrier, Thread(target=carry, args=(carrier,)))
-            running[name].thread.start()
+
+
+def start(running: dict[str, Running], name: str, carrier: Carrier) -> None:
+    """The device is in `running` until it is gone. Each change of keys brings a new name."""
+
+    def work() -> None:
+        carry(carrier)
+        del running[name]
+
+    running[name] = Running(carrier, thread := Thread(target=work))
+    thread.start()
 
 
 def works(running: dict[str, Running]) -> bool:
@@ -108,7 +116,7 @@ def next_device(router: str, library: str, running: Mapping[str, Running]) -> tu
     try:
         while True:
             for setup in link.wait():
-                if setup.device in running and running[setup.device].thread.is_alive():
+                if setup.device in running:
                     # Its connection was lost, and the carrier has not made a new one yet.
                     raise ValueError(f"{setup.device} is here already")
                 return setup.device, Carrier(router, library, link, setup)
