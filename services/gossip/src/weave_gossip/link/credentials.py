@@ -4,6 +4,7 @@ router gets another value for WireGuard."""
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from dataclasses import dataclass, field
@@ -36,8 +37,10 @@ def _certificates(authority: int, name: str) -> list[str]:
     the certificates. Keys pass only through its pipes."""
     command = [sys.executable, "-P", "-m", "weave_gossip.link.certificate"]
     order = json.dumps([authority, name]).encode()
+    # Our own variables hold the secret.
+    variables = {key: value for key, value in os.environ.items() if not key.startswith("WEAVE")}
     try:
-        done = subprocess.run(command, input=order, capture_output=True, check=False)
+        done = subprocess.run(command, input=order, env=variables, capture_output=True, check=False)
     except OSError as error:
         raise StartError(f"cannot make the certificate of this peer: {error}") from error
     if done.returncode:
