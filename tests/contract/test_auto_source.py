@@ -11,11 +11,13 @@ import random
 import tempfile
 import zlib
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.contract.gossip_pair import publish, side
 from tests.contract.test_pods_in_the_mesh import WEB, Ring
+from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.npc.v1 import documents_pb2
 from weave_ipam.testing.gossip import FakeGossip
@@ -130,22 +132,24 @@ async def scene(server, monkeypatch):
         source_choice: {"LARGE": 3, "SMALL": 3, "SETTLE_S": 0, "RESTART_S": 0},
         cluster: {"LARGE": 3},
         publisher_annotation: {"SMALL": 3, "_RETRY_S": 0.01},
-        auto_source: {"PAUSE_S": 0.005, "LEAVE_MESH_S": (0, 0)},
+        auto_source: {"SMALL": 3, "PAUSE_S": 0.005, "LEAVE_MESH_S": (0, 0)},
     }.items():
         for name, value in values.items():
             monkeypatch.setattr(module, name, value)
     mesh, coordinated = Mesh(), Coordinated()
     async with contextlib.AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="wauto-")))
-        for name, peer in (("gossip", ONE), ("other", TWO)):
+        own_gossip = await stack.enter_async_context(contextlib.AsyncExitStack())
+        for name, peer, owner in (("gossip", ONE, own_gossip), ("other", TWO, stack)):
             (folder / name).mkdir()
             path = folder / name / "api.sock"
-            await stack.enter_async_context(FakeGossip(path, mesh.add(peer), coordinated))
+            await owner.enter_async_context(FakeGossip(path, mesh.add(peer), coordinated))
         (folder / "ipam").mkdir()
         ipam = Server(folder / "ipam/api.sock", ready=str)
         ipam.add(ipam_pb2_grpc.add_IpamServicer_to_server, Ipam(ONE, TWO))
         await stack.enter_async_context(ipam)
         made = Scene(server, await side(stack, path), folder)
+        made.mesh, made.stop_gossip = mesh, own_gossip.aclose
         await made.put_node("n1")
         await made.put_node("n2", TWO)
         await made.publish(document(PUBLISHED))
@@ -237,6 +241,24 @@ async def test_api_server_replaces_the_document_of_an_agent_that_is_down(scene):
     assert {tuple(each) for each in seen} == {("api",), ("mesh",)}
 
 
+@pytest.mark.parametrize("fault", ["partition", "own gossip down", "document lost"])
+async def test_api_server_replaces_a_mesh_that_has_stopped_delivering(scene, fault):
+    await scene.grow()
+    async with scene.npc():
+        if fault == "partition":
+            scene.mesh.cut(ONE, TWO)
+        elif fault == "own gossip down":
+            await scene.stop_gossip()
+        else:
+            await scene.other.stub.Withdraw(gossip_pb2.WithdrawRequest(topic="pods"))
+        await scene.until("mesh", "api")
+        seen = list(scene.seen)
+        await scene.api.delete(f"{NAMESPACES}/shop/pods/web")
+        await scene.until("mesh")
+
+    assert {tuple(each) for each in seen} == {("api",), ("mesh",)}
+
+
 async def test_many_nodes_without_documents_bring_back_the_api_server(scene, monkeypatch):
     monkeypatch.setattr(source_choice, "MANY", 1)
     monkeypatch.setattr(source_choice, "FEW", 0)
@@ -267,3 +289,18 @@ async def test_node_without_policies_names_no_publisher(scene, monkeypatch):
     await turned_off._remove_annotation(Config(kube_node="n1", state_dir=scene.folder))
 
     assert publisher_of_n1(scene) is None
+
+
+async def test_failed_removal_of_the_annotation_is_tried_again(scene, monkeypatch):
+    await scene.put_node("n1", ONE)
+    config = Config(kube_node="n1", state_dir=scene.folder / "state")
+    (config.state_dir / "store").mkdir(parents=True)
+    monkeypatch.setattr(turned_off, "PolicyTable", Mock())
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    await turned_off.clean(config, None)
+    monkeypatch.setattr(turned_off.ApiClient, "in_cluster", lambda _: scene.api.client())
+
+    await turned_off.clean(config, None)
+
+    assert publisher_of_n1(scene) is None
+    assert not list(config.state_dir.iterdir())

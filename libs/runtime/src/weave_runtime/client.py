@@ -99,13 +99,15 @@ async def follow(
     decode: Callable[[M], Event[K, V] | None],
     *,
     sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
+    on_link: Callable[[bool], None] = lambda _: None,
 ) -> AsyncGenerator[State[K, V], None]:
     """Follows a watch, also when the producer restarts.
 
     `call` is a method of a stub. `request` gets the resume token before each call. The generator
     yields the first complete state, then one state per change. While the producer is down it yields
     nothing, so the last state stays valid. Errors of `decode` end it. Close it with
-    `contextlib.aclosing` to end the RPC.
+    `contextlib.aclosing` to end the RPC. `on_link` is told when the state has become current, and
+    when the producer has gone.
     """
     items: Mapping[K, V] | None = None
     token = b""
@@ -113,6 +115,7 @@ async def follow(
     while True:
         draft = dict(items or {})
         touched: set[K] = set()
+        is_current = False
         request.resume_token = token
         async with aclosing(link.events(call(request), decode)) as events:
             async for event in events:
@@ -130,6 +133,10 @@ async def follow(
                         if items is None or state.changed or state.removed:
                             items = state.items
                             yield state
+                        if not is_current:
+                            on_link(is_current := True)
+        if is_current:
+            on_link(False)
         await link.pause()
 
 

@@ -10,13 +10,18 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from weave_model.peer import PeerName
 from weave_npc.cluster import Cluster
-from weave_npc.core.cluster.source_choice import Choice, SourceChoice, Survey, survey
+from weave_npc.core.cluster.source_choice import SMALL, Choice, SourceChoice, Survey, survey
 from weave_npc.core.cluster.world import World
+from weave_npc.reach import Reach
 from weave_npc.remote_pods import RemotePods
 from weave_runtime.waits import is_set_within
+
+if TYPE_CHECKING:
+    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
 
 # Each look goes through all nodes, and changes come in bursts.
 PAUSE_S = 0.5
@@ -35,6 +40,7 @@ class AutoSource:
         world: World,
         cluster: Cluster,
         mesh: RemotePods,
+        gossip: GossipAsyncStub,
         on_change: Callable[[], None],
         rng: random.Random,
     ) -> None:
@@ -51,6 +57,7 @@ class AutoSource:
         self._publishers: dict[str, tuple[PeerName, ...]] = {}
         self._replaced: frozenset[str] = frozenset()
         self._wanted = asyncio.Event()
+        self._reach = Reach(gossip, self._wanted.set)
         self.is_settled = asyncio.Event()
         mesh.believe(frozenset())
 
@@ -88,13 +95,16 @@ class AutoSource:
     async def run(self) -> None:
         """Follows until it is cancelled. Call it once all nodes are known."""
         async with asyncio.TaskGroup() as tasks:
+            reaching = None
             while True:
                 self._wanted.clear()
+                if reaching is None and len(self._world.nodes) >= SMALL:
+                    reaching = tasks.create_task(self._reach.follow())
                 self._choice = self._choices.choose(
                     len(self._world.nodes),
                     self._survey,
                     asyncio.get_running_loop().time(),
-                    has_mesh=not self._mesh.missing(),
+                    has_mesh=self._reach.has_gossip and not self._mesh.missing(),
                 )
                 if self._choice is not None:
                     await self._carry_out(self._choice, tasks)
@@ -103,7 +113,9 @@ class AutoSource:
 
     def _survey(self) -> Survey:
         others = (node for node in self._world.nodes.values() if node.name != self._own_node)
-        return survey(others, self._world.pods.values(), self._mesh.is_complete)
+        return survey(
+            others, self._world.pods.values(), self._mesh.is_complete, self._reach.reaches
+        )
 
     async def _carry_out(self, choice: Choice, tasks: asyncio.TaskGroup) -> None:
         cluster = self._cluster

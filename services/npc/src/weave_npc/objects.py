@@ -222,6 +222,7 @@ def nodes() -> ObjectCodec[Any, Node]:
             uid=raw.metadata.uid,
             publisher=_publisher(raw.metadata),
             is_kubelet_unready=_Condition("Ready", "False") in (raw.status.conditions or ()),
+            is_kubelet_silent=_Condition("Ready", "Unknown") in (raw.status.conditions or ()),
             is_agent_unready=any(map(is_not_ready, raw.spec.taints or ())),
         )
 

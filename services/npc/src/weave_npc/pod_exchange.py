@@ -59,7 +59,7 @@ class PodExchange:
         self._auto: AutoSource | None = None
         if config.usable_pod_source is PodSource.AUTO:
             self._auto = AutoSource(
-                config.kube_node, self._world, cluster, self.remote_pods, on_change, rng
+                config.kube_node, self._world, cluster, self.remote_pods, gossip, on_change, rng
             )
         cluster.on_other_source = self._follow_source
         self._follow_source()

@@ -66,6 +66,8 @@ class RemotePods:
         self._believed: frozenset[PeerName] | None = None
         # The peers whose documents are unreadable, or may lack pods.
         self._partial: set[PeerName] = set()
+        # The believed peers whose documents gossip has lost. Their pods stay until others come.
+        self._lost: set[PeerName] = set()
         self._has_ring = asyncio.Event()
         self._gossip = gossip
         self._ipam = ipam
@@ -100,6 +102,7 @@ class RemotePods:
     def give_addresses(self, early: EarlyAddresses) -> None:
         """Takes the pods back, and from now on corrects those of the API server."""
         if self._early is None:
+            self._forget(set(self._lost))
             self._early = early
             self._gives_pods.clear()
             for ring in self.rings.values():
@@ -119,12 +122,13 @@ class RemotePods:
         is_other, self._believed = peers != self._believed, peers
         if is_other and self._early is None:
             self._apply(self._claims.admit(peers))
+            self._forget(self._lost - peers)
         return is_other
 
     def is_complete(self, peer: PeerName) -> bool | None:
         """Whether the document of a peer gives all its pods. None: the document, or the part of
         the ring with its addresses, may be on its way."""
-        if peer not in self._documents:
+        if peer not in self._documents or peer in self._lost:
             return None
         owns_all = self._claims.owns_all(peer)
         return False if peer in self._partial else owns_all or None
@@ -155,7 +159,7 @@ class RemotePods:
             async for state in states:
                 for writer, key in state.changed | state.removed:
                     if not key:
-                        self._hear(PeerName.parse(writer), state.items.get((writer, key)))
+                        self._receive(PeerName.parse(writer), state.items.get((writer, key)))
                 self._has(_PODS)
                 await self._set_unread_aside()
 
@@ -164,6 +168,18 @@ class RemotePods:
         self._apply(self._claims.learn_ring(ring))
         if self._early is not None:
             self._early.learn_ring(ring)
+
+    def _receive(self, peer: PeerName, document: _Document | None) -> None:
+        if document is None and self._early is None and peer in (self._believed or ()):
+            self._lost.add(peer)
+        else:
+            self._lost.discard(peer)
+            self._hear(peer, document)
+
+    def _forget(self, peers: set[PeerName]) -> None:
+        self._lost -= peers
+        for peer in peers:
+            self._hear(peer, None)
 
     def _hear(self, peer: PeerName, document: _Document | None) -> None:
         known = self._documents.get(peer)

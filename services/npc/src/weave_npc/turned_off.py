@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 async def clean(config: Config, _supervisor: Supervisor) -> None:
     """Removes the table and the state. A failure is only logged, because the network of the node
     must start."""
-    await _remove_annotation(config)
+    is_removed = await _remove_annotation(config)
     try:
         table = PolicyTable()
         try:
@@ -42,13 +42,16 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
             )
             await store.close()
         removal.empty(config.state_dir)
+        if not is_removed:
+            # Any file makes the next start try again.
+            (config.state_dir / "annotation-left").touch()
     except (OSError, DomainError) as error:
         log.warning("old network policies may still be in force: %s", error)
     else:
         log.info("network policies are turned off")
 
 
-async def _remove_annotation(config: Config) -> None:
+async def _remove_annotation(config: Config) -> bool:
     """The last document of this node stays in the mesh. It must not count when policies are turned
     on again."""
     try:
@@ -57,3 +60,5 @@ async def _remove_annotation(config: Config) -> None:
                 await annotate(ApiClient.in_cluster(os.environ), config.kube_node, None)
     except (OSError, DomainError) as error:
         log.warning("the Node may keep the annotation of npc: %s", str(error) or "no answer")
+        return False
+    return True

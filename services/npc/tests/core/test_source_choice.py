@@ -77,7 +77,7 @@ def test_document_that_is_late_for_a_moment_starts_no_watch(chooser):
     assert chooser.choices.has_timers
 
 
-def test_agent_that_stays_down_is_watched_and_never_ends_the_mesh(chooser):
+def test_few_agents_that_stay_down_are_watched_and_do_not_end_the_mesh(chooser):
     found = [chooser.at(now, stopped=names(15))[::2] for now in (0, 59, 60, 1000)]
 
     assert found == [(True, set())] * 2 + [(True, names(15))] * 2
@@ -98,7 +98,7 @@ def test_watches_are_limited_and_the_reason_says_so(chooser):
     found = chooser.at(100, 23, stopped={"a"})
 
     assert found.watched == names(20)
-    assert found.reason.endswith("n19; pods of 3 more nodes may be unknown")
+    assert found.reason.endswith("n19; pods of 4 more nodes may be unknown or out of date")
 
 
 def test_survey_sorts_nodes_by_what_they_publish():
@@ -117,6 +117,34 @@ def test_survey_sorts_nodes_by_what_they_publish():
         Pod(PodKey("shop", "web"), addresses=(Prefix.parse("10.1.0.1"),), node="broken"),
     ]
 
-    found = survey(nodes, pods, {whole: True, partial: False}.get)
+    found = survey(nodes, pods, {whole: True, partial: False}.get, lambda _: True)
 
     assert found == Survey({"partial", "late", "old", "broken"}, 1, {"stopped"}, 2)
+
+
+def test_mesh_is_left_if_more_agents_stay_down_than_can_be_watched(chooser):
+    found = [chooser.at(now, stopped=names(23)) for now in (0, 60, 59 + DELAY_S, 60 + DELAY_S)]
+
+    assert [each.is_mesh for each in found] == [True, True, True, False]
+    assert found[2].reason.endswith("pods of 3 more nodes may be unknown or out of date")
+    assert not chooser.at(300, stopped=names(11)).is_mesh
+    assert chooser.at(301, stopped=names(10)).is_mesh
+
+
+def test_rollout_with_many_agents_down_at_a_time_keeps_the_mesh(chooser):
+    for step in range(20):
+        assert chooser.at(30 * step, stopped={f"{step}-{each}" for each in names(50)}).is_mesh
+
+
+def test_start_does_not_wait_for_ever_while_documents_trickle_in(chooser):
+    found = [chooser.at(5 * step, 300, awaited=300, complete=step) for step in range(40)]
+
+    assert found[35] is None
+    assert not found[36].is_mesh
+
+
+def test_unreachable_publisher_is_stopped_unless_its_machine_is_gone():
+    peer = PeerName(bytes([2, 0, 0, 0, 0, 1]))
+    nodes = [Node("cut", publisher=peer), Node("off", publisher=peer, is_kubelet_silent=True)]
+
+    assert survey(nodes, [], lambda _: True, lambda _: False).stopped == {"cut"}

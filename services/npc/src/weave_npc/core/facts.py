@@ -92,6 +92,8 @@ class Node:
     # The kubelet itself says so, as it does until a pod network is installed.
     is_kubelet_unready: bool = False
     is_agent_unready: bool = False
+    # The API server has not heard from its kubelet for some time.
+    is_kubelet_silent: bool = False
 
     def has(self, address: Prefix) -> bool:
         """Whether the host itself has this address."""

@@ -2,8 +2,8 @@
 
 A small cluster uses the API server, and a large one the mesh. Only the Nodes count for the size.
 Some nodes of a large cluster may not publish all their pods: they have no agent, an old one, or too
-many pods. A few of them are watched one by one at the API server. If there are many, one watch of
-all pods is cheaper.
+many pods. Others have stopped publishing, or the mesh does not reach them. A few of them are
+watched one by one at the API server. If there are many, one watch of all pods is cheaper.
 
 All nodes come to the same decision at about the same time, and each change costs the API server a
 list for each of them. So each limit has a second one for the way back, and the shell chooses the
@@ -29,8 +29,8 @@ MOST_WATCHED = 20
 SETTLE_S = 5.0
 # An agent that restarts has its taint for a shorter time.
 RESTART_S = 60.0
-# A start gives up on the mesh if no further document comes for so long.
-SILENCE_S = 30.0
+# A start gives up on the mesh if no further document comes for so long, and at the latest.
+SILENCE_S, START_S = 30.0, 180.0
 
 
 @dataclass(slots=True)
@@ -41,13 +41,16 @@ class Survey:
     lacking: set[str] = field(default_factory=set)
     # How many of these may only be late.
     awaited: int = 0
-    # Their agents are not ready, so their documents may be out of date.
+    # Their agents are not ready or not reachable, so their documents may be out of date.
     stopped: set[str] = field(default_factory=set)
     complete: int = 0
 
 
 def survey(
-    nodes: Iterable[Node], pods: Iterable[Pod], is_complete: Callable[[PeerName], bool | None]
+    nodes: Iterable[Node],
+    pods: Iterable[Pod],
+    is_complete: Callable[[PeerName], bool | None],
+    is_reached: Callable[[PeerName], bool],
 ) -> Survey:
     """`is_complete` tells whether a peer publishes all its pods. None: that is not known yet."""
     found, joining = Survey(), set[str]()
@@ -56,7 +59,10 @@ def survey(
             (joining if node.is_kubelet_unready else found.lacking).add(node.name)
         elif answer := is_complete(node.publisher):
             found.complete += 1
-            if node.is_agent_unready:
+            # The outage of a zone must not add the load of all pods to the API server.
+            if not node.is_kubelet_silent and (
+                node.is_agent_unready or not is_reached(node.publisher)
+            ):
                 found.stopped.add(node.name)
         else:
             found.lacking.add(node.name)
@@ -87,6 +93,7 @@ class SourceChoice:
         self._too_many_since: float | None = None
         # At the start: the most complete documents so far, and the time of that.
         self._progress = -1, 0.0
+        self._began: float | None = None
 
     @property
     def has_timers(self) -> bool:
@@ -102,31 +109,41 @@ class SourceChoice:
         """
         self._is_large = nodes >= SMALL if self._is_large else nodes > LARGE
         if not self._is_large:
+            self._since = {}
             self._last = Choice(False, f"the cluster has at most {LARGE} nodes")
             return self._last
         found = look()
         if self._last is None and self._should_wait(found, now, has_mesh=has_mesh):
             return None
         self._since = {name: self._since.get(name, now) for name in found.lacking | found.stopped}
-        if self._fits_mesh(len(found.lacking), now):
+        overdue = {name for name in found.stopped if now - self._since[name] >= RESTART_S}
+        missed = found.lacking | overdue
+        if self._fits_mesh(len(found.lacking), len(missed), now):
             watched = self._watched(found, now)
-            self._last = Choice(True, _mesh_reason(nodes, watched, found), watched)
+            self._last = Choice(True, _mesh_reason(nodes, watched, missed), watched)
         else:
-            lacking = f"{len(found.lacking)} nodes, such as {min(found.lacking)}"
+            lacking = f"{len(missed)} nodes, such as {min(missed)}"
             self._last = Choice(False, f"the mesh does not have all pods of {lacking}")
         return self._last
 
     def _should_wait(self, found: Survey, now: float, *, has_mesh: bool) -> bool:
+        self._began = now if self._began is None else self._began
+        if now - self._began >= START_S:
+            return False
         if found.complete > self._progress[0]:
             self._progress = found.complete, now
         if now - self._progress[1] >= SILENCE_S or len(found.lacking) - found.awaited > MANY:
             return False
         return not has_mesh or len(found.lacking) > MANY
 
-    def _fits_mesh(self, lacking: int, now: float) -> bool:
-        if lacking <= MANY or self._last is None or not self._last.is_mesh:
+    def _fits_mesh(self, lacking: int, missed: int, now: float) -> bool:
+        """`missed` counts the lacking nodes, and those that stay stopped."""
+        fits = lacking <= MANY and missed <= MOST_WATCHED
+        if self._last is not None and not self._last.is_mesh:
+            fits = lacking <= FEW and missed <= MANY
+        if fits or self._last is None or not self._last.is_mesh:
             self._too_many_since = None
-            return lacking <= (MANY if self._last is None or self._last.is_mesh else FEW)
+            return fits
         if self._too_many_since is None:
             self._too_many_since = now
         return now - self._too_many_since < self._delay_s
@@ -147,10 +164,10 @@ class SourceChoice:
         return frozenset(ranked[:MOST_WATCHED])
 
 
-def _mesh_reason(nodes: int, watched: frozenset[str], found: Survey) -> str:
+def _mesh_reason(nodes: int, watched: frozenset[str], missed: set[str]) -> str:
     reason = f"the cluster has {nodes} nodes"
     if watched:
         reason += f"; the API server for {', '.join(sorted(watched))}"
-    if len(watched) == MOST_WATCHED and (unknown := len(found.lacking - watched)):
-        reason += f"; pods of {unknown} more nodes may be unknown"
+    if len(watched) == MOST_WATCHED and (unknown := len(missed - watched)):
+        reason += f"; pods of {unknown} more nodes may be unknown or out of date"
     return reason
