@@ -192,6 +192,9 @@ async def test_start_in_a_large_cluster_never_lists_all_pods(scene):
         assert scene.exchange.source_reason == "the cluster has 4 nodes"
 
     assert not scene.lists_of_all_pods()
+    # Otherwise the API server searches all pods in etcd, which takes longer than a request may.
+    first = next(each for each in scene.api.requests if "nodeName" in each)
+    assert "resourceVersion=0" in first
 
 
 @pytest.mark.parametrize(
@@ -234,7 +237,7 @@ async def test_api_server_replaces_the_document_of_an_agent_that_is_down(scene):
     async with scene.npc():
         await scene.put_node("n2", TWO, taints=["weave-net.io/not-ready"])
         await scene.until("mesh", "api")
-        seen = list(scene.seen)
+        seen = [*scene.seen, scene.sources()]
         await scene.api.delete(f"{NAMESPACES}/shop/pods/web")
         await scene.until("mesh")
 
@@ -252,7 +255,7 @@ async def test_api_server_replaces_a_mesh_that_has_stopped_delivering(scene, fau
         else:
             await scene.other.stub.Withdraw(gossip_pb2.WithdrawRequest(topic="pods"))
         await scene.until("mesh", "api")
-        seen = list(scene.seen)
+        seen = [*scene.seen, scene.sources()]
         await scene.api.delete(f"{NAMESPACES}/shop/pods/web")
         await scene.until("mesh")
 

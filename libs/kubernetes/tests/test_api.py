@@ -40,6 +40,16 @@ async def test_list_reads_smaller_pages_when_one_is_too_long(
     assert [item["metadata"]["name"] for item in items] == [f"n{number:02}" for number in range(20)]
 
 
+async def test_indexed_list_that_is_too_long_comes_in_pages(server, monkeypatch):
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 5000)
+    for number in range(20):
+        await server.put(f"{NODES}/n{number:02}", {"metadata": {"annotations": {"a": "x" * 1000}}})
+
+    items, _ = await server.client().indexed(NODES, lambda text: api.page_of(text, bool))
+
+    assert len(items) == 20
+
+
 async def test_list_refuses_an_object_that_is_too_long(
     server: FakeApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -129,6 +129,22 @@ class ApiClient:
                 return items, page.version
             query = {"continue": page.following}
 
+    async def indexed(self, path: str, decode: Callable[[bytes], Page[T]]) -> Listed[T]:
+        """Lists from the server's cache, which may be behind, but has an index of pods by node.
+
+        In etcd the server would read all pods of the cluster. With the version 0 there are no
+        pages, so a list that is too long for one answer comes from etcd all the same.
+        """
+        try:
+            page = await self.get(with_query(path, {"resourceVersion": "0"}), decode)
+        except ApiAway as error:
+            if not isinstance(error.__cause__, TooLong):
+                raise
+        else:
+            if not page.following:
+                return list(page.items), page.version
+        return await self.pages(path, decode)
+
     async def newest_version(self, path: str) -> str:
         """The version that a list would have now. Reads at most one object."""
         # RBAC may demand the name. Any other selector would make the server search.

@@ -1,7 +1,8 @@
 """Follows all objects of a kind: reads the list, then watches for changes.
 
 A broken watch continues from its version. Lists are consistent reads, because an older state could
-bring back a deleted policy, or make a new Node look deleted.
+bring back a deleted policy, or make a new Node look deleted. The pods of one node come
+from the server's cache, as those of the kubelet do, and the watch then catches up.
 """
 
 from __future__ import annotations
@@ -117,7 +118,8 @@ class Follower(Generic[T]):
 
         Raises ApiAway and ApiRefused.
         """
-        items, self._version = await self._api.pages(self._path, self._codec.page)
+        read = self._api.indexed if "spec.nodeName" in self._path else self._api.pages
+        items, self._version = await read(self._path, self._codec.page)
         self._must_list = False
         self._listener.listed(items)
 
