@@ -14,8 +14,10 @@ from bench import pod_objects
 from bench.scale.members import GENESIS, Member
 from weave_gossip.kubernetes.configmap import encode_key
 from weave_ipam.codec.coordination import encode_genesis
+from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.survey import WORKS
 from weave_lab.spec import DEFAULT_RANGE
+from weave_npc import objects, pod_documents
 
 Object = dict[str, Any]
 HTTP = build_opener(ProxyHandler({}))
@@ -47,7 +49,11 @@ def pod(name: str, node_name: str, address: str, labels: dict[str, str]) -> Obje
     labels = _TEMPLATE["metadata"]["labels"] | labels
     return _object("Pod", name, namespace="default", labels=labels) | {
         "spec": {"nodeName": node_name, "containers": [container]},
-        "status": {"phase": "Running", "podIP": address},
+        "status": {
+            "phase": "Running",
+            "podIP": address,
+            "podIPs": [{"ip": address}] * bool(address),
+        },
     }
 
 
@@ -57,9 +63,20 @@ def remote_pod(member: Member, index: int, role: str = "other") -> Object:
     return pod(f"{app}-7c9f6d5b8-{member.number}", member.node, member.pod_address(index), labels)
 
 
+def published_pods(member: Member, clients: int = 0) -> bytes:
+    """The document of its npc. The first pods have the role `client`."""
+    items = [
+        remote_pod(member, n, "client" if n < clients else "other") for n in range(PODS_PER_NODE)
+    ]
+    text = json.dumps({"metadata": {"resourceVersion": "1"}, "items": items}).encode()
+    return pod_documents.write(member.node, objects.pods().page(text).items)[0]
+
+
 def of_members(members: Iterable[Member]) -> Iterator[Object]:
     for member in members:
-        yield node(member.node, str(member.address))
+        made = node(member.node, str(member.address))
+        made["metadata"]["annotations"] = {PUBLISHER: str(member.name)}
+        yield made
         yield from (remote_pod(member, index) for index in range(PODS_PER_NODE))
 
 
@@ -80,9 +97,9 @@ def policy(name: str, sources: dict[str, str]) -> Object:
     }
 
 
-def store(etcd: str, objects: Iterable[Object]) -> None:
+def store(etcd: str, items: Iterable[Object]) -> None:
     """Writes to etcd, which the API server watches. That spares it two requests for each pod."""
-    puts = map(_put, objects)
+    puts = map(_put, items)
     while batch := list(islice(puts, _BATCH)):
         HTTP.open(f"{etcd}/v3/kv/txn", json.dumps({"success": batch}).encode(), 120).close()
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address
 
+from bench.scale.cluster import published_pods
 from bench.scale.members import DONOR, UNDERLAY, UNIVERSE, Member
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.frames import decode_frame, encode_frame
@@ -76,12 +77,17 @@ class Mesh:
         for member, uid in uids.items():
             news += [self._write(member, *at, data) for at, data in member.documents(uid).items()]
             news.append(self._write(member, "ring", "4", member.ring([])))
+            news.append(self._write(member, "pods", "", published_pods(member)))
             for other in set(self._rng.choices(self.members, k=DEGREE // 2)) - {member}:
                 linked.add(other)
                 for here, there in ((member, other), (other, member)):
                     tag = there.signer.key[:TAG_BYTES]
                     self._links[here][there.name] = Link(there.name, here == member, tag)
         self._spread([*news, *map(self._write_links, linked), self._write_donor()])
+
+    def relabel(self, member: Member, clients: int) -> None:
+        """Publishes that so many of its pods are clients."""
+        self._spread([self._write(member, "pods", "", published_pods(member, clients))])
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answers a connection as the peer whose address the agent has dialled."""

@@ -115,6 +115,7 @@ class _Trial:
         used = self._meter(idle)
         for member, index in pods[:_CHANGED_PODS]:
             await self._store([cluster.remote_pod(member, index, "client")])
+            self.mesh.relabel(member, index + 1)
             await asyncio.sleep(0.05)
         await self._until_allowed(pods[:_CHANGED_PODS])
         return {"": used(1000 / _CHANGED_PODS)["npc"]}
