@@ -170,3 +170,17 @@ async def test_no_connection_stays_open_that_arrives_while_the_server_stops(turn
         async with asyncio.timeout(5):
             with contextlib.suppress(ConnectionResetError):
                 assert await asyncio.get_running_loop().sock_recv(client, 1) == b""
+
+
+async def test_start_that_is_cancelled_frees_the_port(unused_tcp_port):
+    starting = asyncio.create_task(
+        HttpServer(f"127.0.0.1:{unused_tcp_port}", ready=str).__aenter__()
+    )
+    await asyncio.sleep(0)
+
+    starting.cancel()
+
+    with pytest.raises(asyncio.CancelledError):
+        await starting
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_connection("127.0.0.1", unused_tcp_port)

@@ -88,7 +88,19 @@ class PageServer(ABC):
             self._server.close()
 
     async def _listen(self) -> asyncio.Server:
-        start = partial(asyncio.start_server, self._serve, limit=_MAX_HEAD_BYTES)
+        server = await self._bind()
+        try:
+            await server.start_serving()
+        except BaseException:
+            # Also after a cancellation, or the port would stay taken.
+            server.close()
+            raise
+        return server
+
+    async def _bind(self) -> asyncio.Server:
+        start = partial(
+            asyncio.start_server, self._serve, limit=_MAX_HEAD_BYTES, start_serving=False
+        )
         try:
             address = str(IPv4Address(self._host or ""))
         except ValueError:
