@@ -299,9 +299,11 @@ async def test_failed_removal_of_the_annotation_is_tried_again(scene, monkeypatc
     config = Config(kube_node="n1", state_dir=scene.folder / "state")
     (config.state_dir / "store").mkdir(parents=True)
     monkeypatch.setattr(turned_off, "PolicyTable", Mock())
-    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    await turned_off.clean(config, None)
     monkeypatch.setattr(turned_off.ApiClient, "in_cluster", lambda _: scene.api.client())
+    with monkeypatch.context() as slow:
+        slow.setattr(turned_off, "_API_S", 0)
+        await turned_off.clean(config, None)
+    assert publisher_of_n1(scene) == str(ONE)
 
     await turned_off.clean(config, None)
 

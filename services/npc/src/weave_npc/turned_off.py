@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 async def clean(config: Config, _supervisor: Supervisor) -> None:
     """Removes the table and the state. A failure is only logged, because the network of the node
     must start."""
-    is_removed = await _remove_annotation(config)
+    is_settled = await _remove_annotation(config)
     try:
         table = PolicyTable()
         try:
@@ -42,7 +42,7 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
             )
             await store.close()
         removal.empty(config.state_dir)
-        if not is_removed:
+        if not is_settled:
             # Any file makes the next start try again.
             (config.state_dir / "annotation-left").touch()
     except (OSError, DomainError) as error:
@@ -53,12 +53,14 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
 
 async def _remove_annotation(config: Config) -> bool:
     """The last document of this node stays in the mesh. It must not count when policies are turned
-    on again."""
+    on again. Returns False if a later try may succeed."""
+    api = None
     try:
         if any(config.state_dir.glob("*")):
+            api = ApiClient.in_cluster(os.environ)
             async with asyncio.timeout(_API_S):
-                await annotate(ApiClient.in_cluster(os.environ), config.kube_node, None)
+                await annotate(api, config.kube_node, None)
     except (OSError, DomainError) as error:
         log.warning("the Node may keep the annotation of npc: %s", str(error) or "no answer")
-        return False
+        return api is None
     return True
