@@ -176,7 +176,9 @@ class Cluster:
         pause.write_archive(self.images / "pause.tar")
         for image in images:
             (self.images / image.name).symlink_to(image)
-        run("ip", "link", "add", BRIDGE, "type", "bridge")
+        # Without a MAC of its own, a bridge takes the lowest of its ports. A node's power cut
+        # could then change it, and the other nodes would lose their default gateway for a while.
+        run("ip", "link", "add", BRIDGE, "address", "02:00:0a:62:00:fe", "type", "bridge")
         run("ip", "addr", "add", f"{HOST}/24", "dev", BRIDGE)
         run("ip", "link", "set", BRIDGE, "up")
 

@@ -33,7 +33,8 @@ def create(lab: LabLayout) -> None:
     check(["ip", "netns", "add", lab.wire_netns])
     commands = [
         "link set lo up",
-        f"link add {BRIDGE} type bridge forward_delay 0 mcast_snooping 0",
+        # Without a MAC of its own, the bridge would change it when a node comes or goes.
+        f"link add {BRIDGE} address 02:00:00:00:67:84 type bridge forward_delay 0 mcast_snooping 0",
         f"addr add {layout.UNDERLAY_IPV4}.{layout.WIRE_HOST}/24 dev {BRIDGE}",
         f"addr add {layout.UNDERLAY_IPV6}:{layout.WIRE_HOST}/64 dev {BRIDGE} nodad",
         f"link set {BRIDGE} up",
