@@ -10,6 +10,7 @@ import socket
 import subprocess
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -223,7 +224,7 @@ def test_nodes_and_answers_take_no_gateway_and_a_service_follows_its_endpoint(po
         assert seen_as(pod, FIRST[0]) == n1.address
         assert {seen_as(pod, n1.address), seen_as(pod, "169.254.20.10")} == {pod.address}
         for port, client in zip(of_node(n1), SERVER, strict=True):
-            from_outside = lambda p=port, c=client: socket.create_connection((p, 30080), 2, (c, 0))  # noqa: E731
+            from_outside = partial(socket.create_connection, (port, 30080), 2, (client, 0))
             with wire(lab).call(from_outside) as connection:
                 assert ask(connection) == client
 
