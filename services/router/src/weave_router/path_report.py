@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from weave_model.peer import PeerName
 from weave_router.core.changes.keys import changed, replaced
 from weave_router.core.encryption import Mode, Stage
+from weave_router.core.paths.decision import Snapshot
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import describe
-from weave_router.core.paths.peer_paths import Snapshot
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.rules.closed_ports import SPARE_PORT

@@ -13,9 +13,10 @@ To visit a peer needlessly changes nothing. So now and then all peers are visite
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from math import inf
 from operator import attrgetter
+from typing import TypeVar
 
 from weave_model.peer import PeerName
 from weave_router.core.changes.keys import changed
@@ -26,6 +27,30 @@ from weave_router.core.planner.routes import blocks_by_owner
 
 # The time between two visits of all peers: at least this, and this for each peer.
 _SHORTEST_S, _PER_PEER_S = 10.0, 0.06
+
+_T = TypeVar("_T")
+
+
+@dataclass(slots=True)
+class Visit:
+    """The peers that one decision looks at."""
+
+    peers: dict[PeerName, Peer]
+    # Their names, and those of the peers that are gone. None: there are no others.
+    names: set[PeerName] | None
+
+    def merged(self, old: Mapping[PeerName, _T], new: Mapping[PeerName, _T]) -> dict[PeerName, _T]:
+        """The new values of the visited peers, and the old ones of all others."""
+        if self.names is None:
+            return dict(new)
+        values = {**old, **new}
+        for name in self.names - new.keys():
+            values.pop(name, None)
+        return values
+
+    def others(self, names: set[PeerName]) -> set[PeerName]:
+        """Those of these peers that are not visited."""
+        return set() if self.names is None else names - self.names
 
 
 class Agenda:

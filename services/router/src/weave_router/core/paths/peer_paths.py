@@ -15,9 +15,8 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from math import inf
-from typing import TypeVar
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -26,17 +25,19 @@ from weave_router.core.changes.keys import changed
 from weave_router.core.chosen_mode import StoredMode, is_outdated
 from weave_router.core.encryption import Mode, Offer, Stage, stage
 from weave_router.core.key_change import Progress
-from weave_router.core.paths import claims, effects, own_encryption, path_choice, probes
-from weave_router.core.paths.agenda import Agenda
+from weave_router.core.paths import claims, effects, own_encryption, path_choice, port_ways, probes
+from weave_router.core.paths.agenda import Agenda, Visit
+from weave_router.core.paths.decision import Decision, Snapshot
 from weave_router.core.paths.facts import Facts
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.own_encryption import Device, Failure, OwnEncryption
 from weave_router.core.paths.path_adoption import Inheritance, adopt
 from weave_router.core.paths.path_choice import Direct, Reach
 from weave_router.core.paths.port_choice import PortChoice, PortChooser, Way
-from weave_router.core.paths.port_trials import Aim, Datagram, PortTrials
+from weave_router.core.paths.port_trials import Datagram, PortTrials
 from weave_router.core.paths.prober import Prober, Quality, Verdict
 from weave_router.core.paths.probes import ProbeKind
+from weave_router.core.paths.tcp_needs import Situation, TcpNeeds
 from weave_router.core.paths.tunnel_health import path_state
 from weave_router.core.planner import tunnels, wireguard
 from weave_router.core.planner.inputs import Options, Peer
@@ -44,7 +45,7 @@ from weave_router.core.planner.peer_path import Health, Path, PathKind, PeerPath
 from weave_router.core.planner.probe_ends import probe_ends
 from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.planner.underlay_search import Place, TcpPath
-from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT, wireguard_port
+from weave_router.core.rules.closed_ports import SPARE_PORT
 from weave_router.core.state import KernelState
 from weave_router.core.trust import NO_CONSENT, Consent, Pause, Trust
 from weave_router.core.unencrypted import Reason, why_not_with_peer
@@ -61,50 +62,7 @@ _MOVE_S = 4.0
 _OPEN_S = 15.0
 # How long a peer counts as present after the mesh lost it. A new gossip knows no peers at first.
 _ABSENCE_S = 30.0
-# A broken TCP path gets its successor before WireGuard looks for the peer over UDP again.
-_TCP_PERIOD_S = 3.5
-# How long WireGuard needs to try all UDP ports of a peer that was offline.
-_SEARCH_S = 20.0
-# How long the node with the higher name waits for a TCP path of the other one.
-_TURN_S = 3.0
 _UNKNOWN, _TUNNEL = Verdict(), Path()
-
-_T = TypeVar("_T")
-
-
-@dataclass(frozen=True, slots=True)
-class Decision:
-    """All that kernel and store must follow. `paths` is empty until the peers are known."""
-
-    stored: StoredMode
-    devices: tuple[str, ...] = ()
-    is_sleeve: bool = False
-    is_pending: bool = False
-    moved: frozenset[PeerName] = frozenset()
-    paths: Mapping[PeerName, PeerPath] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class Snapshot:
-    """What other parts may know of the machine. Later inputs do not change it."""
-
-    facts: Facts
-    wanted: Decision
-    applied: Decision
-    verdicts: Mapping[PeerName, Verdict]
-    # The owners of the underlay addresses that several peers claim.
-    owners: Mapping[Prefix, PeerName]
-    # The mode of this node, and the one that it changes to. An input may be ahead of `wanted`.
-    stored: StoredMode
-    chosen: Mode
-    progress: Progress
-    # The WireGuard devices wait for their peers.
-    is_pending: bool
-
-    @property
-    def mode(self) -> Mode:
-        """The mode of this node."""
-        return self.stored.mode
 
 
 @dataclass(slots=True)
@@ -122,39 +80,6 @@ class _Memory:
     # address only if the peer answered before the device was read.
     is_witness: bool = False
     sources: Sequence[Prefix] = ()
-
-
-@dataclass(slots=True)
-class _TcpNeed:
-    """A device reaches a peer over TCP, or not at all."""
-
-    path: TcpPath | None = None
-    # Infinite while a question is open.
-    ask_at: float = -inf
-    udp_until: float = -inf
-    lost_at: float = inf
-
-
-@dataclass(slots=True)
-class _Visit:
-    """The peers that one decision looks at."""
-
-    peers: dict[PeerName, Peer]
-    # Their names, and those of the peers that are gone. None: there are no others.
-    names: set[PeerName] | None
-
-    def merged(self, old: Mapping[PeerName, _T], new: Mapping[PeerName, _T]) -> dict[PeerName, _T]:
-        """The new values of the visited peers, and the old ones of all others."""
-        if self.names is None:
-            return dict(new)
-        values = {**old, **new}
-        for name in self.names - new.keys():
-            values.pop(name, None)
-        return values
-
-    def others(self, names: set[PeerName]) -> set[PeerName]:
-        """Those of these peers that are not visited."""
-        return set() if self.names is None else names - self.names
 
 
 class PeerPaths:
@@ -196,7 +121,7 @@ class PeerPaths:
         self._probers: dict[ProbeKind, Prober] = {}
         self._trials: PortTrials | None = None
         self._chooser, self._ports = PortChooser(), PortChoice()
-        self._tcp: dict[tuple[PeerName, int], _TcpNeed] = {}
+        self._tcp = TcpNeeds()
         # The last request to the devices. None: it is due again, even if nothing has changed.
         self._request: effects.ArrangeDevices | None = None
         self._is_arranging = False
@@ -311,9 +236,7 @@ class PeerPaths:
 
     def tcp_path_found(self, asked: effects.FindTcpPath, path: TcpPath | None, now: float) -> None:
         """Takes gossip's answer. Each one counts at once, because a path may have ended with it."""
-        if need := self._tcp.get((asked.peer, asked.round)):
-            self.is_stale |= path != need.path
-            need.path, need.ask_at = path, now + _TCP_PERIOD_S
+        self.is_stale |= self._tcp.found(asked, path, now)
 
     def probe_sent(self, kind: ProbeKind, token: int, now: float) -> None:
         """Takes the time at which a probe leaves."""
@@ -391,7 +314,10 @@ class PeerPaths:
             paths = self._decide_paths(facts.options, visit, now, is_strict=is_strict)
             self._choose_ports(visit, paths, now)
             self._note_sessions(visit)
-            is_busy |= self._ask_for_tcp(facts.options.name, now) | self._await_sessions(now)
+            name = facts.options.name
+            found = Situation(name, facts.present, self.verdicts, self._routes, self._ports)
+            self._effects += self._tcp.ask(own, found, now)
+            is_busy |= self._tcp.is_busy | self._await_sessions(now)
         # Without options there is no plan that could make a device.
         before, devices = self.wanted, own.names if facts.options else self.applied.devices
         self.wanted = Decision(own.stored, devices, own.is_sleeve, own.is_pending, own.moved, paths)
@@ -488,7 +414,7 @@ class PeerPaths:
 
     # The steps of a decision
 
-    def _begin_visit(self, options: Options, now: float, *, is_strict: bool) -> _Visit:
+    def _begin_visit(self, options: Options, now: float, *, is_strict: bool) -> Visit:
         facts, agenda = self.facts, self.agenda
         for prober in self._probers.values():
             agenda.note(prober.take_changed())
@@ -506,15 +432,15 @@ class PeerPaths:
                 names.update(changed(before, self._probed), *self._claimed.values())
         return self._visit(names)
 
-    def _visit(self, names: set[PeerName] | None) -> _Visit:
-        return _Visit(dict(self.agenda.peers) if names is None else self._in_order(names), names)
+    def _visit(self, names: set[PeerName] | None) -> Visit:
+        return Visit(dict(self.agenda.peers) if names is None else self._in_order(names), names)
 
     def _in_order(self, names: Collection[PeerName]) -> dict[PeerName, Peer]:
         peers = self.agenda.peers
         return {name: peers[name] for name in sorted(names) if name in peers}
 
     def _decide_paths(
-        self, options: Options, visit: _Visit, now: float, *, is_strict: bool
+        self, options: Options, visit: Visit, now: float, *, is_strict: bool
     ) -> dict[PeerName, PeerPath]:
         facts, own, before = self.facts, self.own, self.wanted.paths
         verdicts, routes = self.verdicts, self._routes
@@ -564,7 +490,7 @@ class PeerPaths:
         has_order = visit.names is None or not self.agenda.has_news
         return merged if has_order else {name: merged[name] for name in self.agenda.peers}
 
-    def _remember(self, options: Options, visit: _Visit, now: float) -> None:
+    def _remember(self, options: Options, visit: Visit, now: float) -> None:
         """A new peer begins where the kernel of the last process left it."""
         found, visited = self._inherited, {}
         for name, peer in visit.peers.items():
@@ -585,7 +511,7 @@ class PeerPaths:
             self._ports = replace(self._ports, spare=spare)
 
     def _choose_routes(
-        self, options: Options, visit: _Visit, targets: probes.Targets, now: float
+        self, options: Options, visit: Visit, targets: probes.Targets, now: float
     ) -> None:
         facts, before = self.facts, self.verdicts
         present = {name for name in visit.peers if now <= self._peers[name].present_until}
@@ -628,7 +554,7 @@ class PeerPaths:
         for names in self._claimed.values():
             self.agenda.note(names)
 
-    def _note_relays(self, visit: _Visit) -> None:
+    def _note_relays(self, visit: Visit) -> None:
         """A relay is not trusted. So the rest of the decision also visits the peers that have
         become one, or are none any more."""
         routes = (self._routes.get(name, _TUNNEL) for name in visit.peers)
@@ -733,7 +659,7 @@ class PeerPaths:
         has_secret = offer is not None and own.secret_with(offer) is not None
         return why_not_with_peer(offer, has_secret=has_secret, has_session=own.has_session(name))
 
-    def _choose_ports(self, visit: _Visit, paths: Mapping[PeerName, PeerPath], now: float) -> None:
+    def _choose_ports(self, visit: Visit, paths: Mapping[PeerName, PeerPath], now: float) -> None:
         if self._trials is None:
             return
 
@@ -741,7 +667,11 @@ class PeerPaths:
             """A peer without a document may have the port: gossip may have lost its state."""
             return (p for p in names if p in paths and paths[p].accepts_fallback_port is not False)
 
-        found = {p: way for p in able(visit.peers) if (way := self._way(p, paths[p]))}
+        found = {}
+        for name in able(visit.peers):
+            verdict, is_present = self.verdicts.get(name, _UNKNOWN), name in self.facts.present
+            if way := port_ways.way(name, paths[name], verdict, self.own, is_present=is_present):
+                found[name] = way
         ways = self._ways = visit.merged(self._ways, found)
         self._trials.follow({name: way.aim for name, way in ways.items()}, now)
         spare = frozenset(able(self._ports.spare))
@@ -749,58 +679,7 @@ class PeerPaths:
         self.is_stale |= ports != self._ports
         self._ports = ports
 
-    def _way(self, name: PeerName, path: PeerPath) -> Way | None:
-        """What the port probes of a peer test. None: it needs none, or cannot have any."""
-        verdict, endpoint = self.verdicts.get(name, _UNKNOWN), path.endpoint
-        is_down, is_present = verdict.state is State.DOWN, name in self.facts.present
-        is_suspect = is_present and (is_down or verdict.is_in_doubt)
-        is_tcp = is_present and self.own.takes_tcp(name)
-        is_moved = endpoint is not None and endpoint.port == SPARE_PORT
-        if not (is_moved or is_suspect or is_tcp) or not path.ends:
-            return None
-        if not path.stage.is_encrypted:
-            # A trusted pair is encrypted again if its port is blocked.
-            way = Way(Aim(path.ends[0].address, TUNNEL_PORT), is_moved, is_down)
-            return way if path.stage in (Stage.LISTEN, Stage.TRY) else None
-        # During a key rotation both devices would return, and only the port of one is tested.
-        port, may_return = wireguard_port(self.own.round_of(name)), len(self.own.names) == 1
-        if is_tcp:
-            way = Way(Aim(path.ends[0].address, port), False, is_down, is_by_tcp=True)
-            return way if may_return else None
-        # Behind NAT, the endpoint has another address than the peer.
-        if endpoint is None or endpoint.host not in path.underlay or (is_down and not is_present):
-            return None
-        return Way(Aim(endpoint.host, port), is_moved and may_return, is_down)
-
-    def _ask_for_tcp(self, own: PeerName, now: float) -> bool:
-        """Returns whether a TCP path is in use or wanted."""
-        known, self._tcp, is_busy = self._tcp, {}, False
-        for round_ in self.own.progress.rounds:
-            found, keys = self.own.device(round_)
-            for name, key in keys.items():
-                if key not in found.by_tcp and key not in found.unreached:
-                    continue
-                need = self._tcp[name, round_] = known.get((name, round_)) or _TcpNeed()
-                is_present, relay = name in self.facts.present, self._routes.get(name, _TUNNEL).via
-                is_lost = key in found.unreached or self.verdicts.get(name, _UNKNOWN).is_silent
-                need.lost_at = min(need.lost_at, now) if is_lost else inf
-                need.udp_until = min(need.udp_until, now + _SEARCH_S) if is_present else inf
-                # A relay carries more than a TCP path, unless a TCP path leads to it.
-                has_better = now < need.udp_until or (relay and not self.own.takes_tcp(relay))
-                if not is_present or (has_better and key not in found.by_tcp):
-                    need.path = None
-                    continue
-                is_busy = True
-                if now >= need.ask_at:
-                    need.ask_at = inf
-                    # WireGuard follows each packet to its path. With two paths it would never
-                    # settle, so the nodes take turns.
-                    waits = now < need.lost_at + (0 if own < name else _TURN_S)
-                    udp = name in self._ports.udp_open, name in self._ports.udp_blocked
-                    self._effects.append(effects.FindTcpPath(name, round_, waits, *udp))
-        return is_busy
-
-    def _note_sessions(self, visit: _Visit) -> None:
+    def _note_sessions(self, visit: Visit) -> None:
         facts, own = self.facts, self.own
         stages = [(name, self._peers[name].stage) for name in visit.peers]
         self._awaited = visit.others(self._awaited) | {
@@ -844,7 +723,7 @@ class PeerPaths:
         blocks, outside = blocks_by_owner(facts.rings), facts.outside()
         for peer in facts.peers or ():
             name, offer = peer.name, facts.offer(peer.name)
-            need, aim = self._tcp.get((name, round_)), self._ports.blocked.get(name)
+            aim = self._ports.blocked.get(name)
             if (key := offer.key_of(round_)) and (owned := self._owned(options, peer)):
                 made[name] = wireguard.Tunnel(
                     key,
@@ -852,7 +731,7 @@ class PeerPaths:
                     tuple(blocks.get(name, ())),
                     waits=options.name > name,
                     is_silent=self._is_silent(name),
-                    tcp=need.path if need else None,
+                    tcp=self._tcp.path(name, round_),
                     secret=self.own.secret_with(offer),
                     blocked=Place(aim.address.to_bytes(), aim.port) if aim else None,
                     outside=outside.get(name, ()),
