@@ -148,6 +148,17 @@ def test_status_says_why_a_change_of_keys_does_not_end() -> None:
     assert "This node has a problem: the keys cannot change: no port" in encryption(asked)
 
 
+def test_status_says_that_the_line_of_an_unreachable_peer_may_be_outdated() -> None:
+    asked = answers(peer_sends_clear=False)
+    assert asked.gossip is not None
+    peer = asked.gossip.peers.add(name="x", nickname="n2", reachable=True)
+    assert "outdated" not in encryption(asked)
+
+    peer.reachable = False
+
+    assert "x(n2) is unreachable, so its line may be outdated." in encryption(asked)
+
+
 def test_status_names_the_unreachable_peer_that_keeps_the_cluster_from_off() -> None:
     asked = answers(peer_sends_clear=False)
     assert asked.router is not None

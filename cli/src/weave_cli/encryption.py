@@ -58,6 +58,10 @@ def encryption(answers: Answers) -> str:
         f"No encrypted packets pass to {_name(path, nicknames)}: {path.not_encrypted_reason}"
         for path in stuck
     ]
+    lines += [
+        f"{_name(path, nicknames)} is unreachable, so its line may be outdated."
+        for path in _unreachable(router, answers)
+    ]
     lines += _trust(router, nicknames)
     obstacles = [problem.text for problem in router.problems if problem.kind == "not-encrypted"]
     if obstacles and router.encryption == documents_pb2.ENCRYPTION_OFF:
@@ -85,17 +89,24 @@ def encryption(answers: Answers) -> str:
     return "\n".join(lines)
 
 
+def _unreachable(
+    router: router_pb2.GetStatusResponse, answers: Answers
+) -> list[router_pb2.GetStatusResponse.Path]:
+    peers = answers.gossip.peers if answers.gossip is not None else ()
+    names = {peer.name for peer in peers if not peer.reachable}
+    return [path for path in router.paths if path.peer in names]
+
+
 def _awaited(router: router_pb2.GetStatusResponse, answers: Answers) -> Iterator[str]:
     """The unreachable peers whose last document keeps this node from the chosen mode."""
-    peers = answers.gossip.peers if answers.gossip is not None else ()
-    unreachable = {peer.name: peer.nickname for peer in peers if not peer.reachable}
-    for path in router.paths:
+    nicknames = nicknames_of(answers)
+    for path in _unreachable(router, answers):
         if router.chosen_encryption == documents_pb2.ENCRYPTION_OFF:
             is_awaited = path.peer_encryption not in _ACCEPTS_CLEAR
         else:
             is_awaited = path.peer_sends_clear
-        if is_awaited and path.peer in unreachable:
-            name = _name(path, unreachable)
+        if is_awaited:
+            name = _name(path, nicknames)
             yield f"It waits for {name}, which is unreachable. Start it, or use `weave rmpeer`."
 
 
