@@ -23,9 +23,10 @@ from tests.lab.faults import (
 )
 from tests.lab.faults.fault import Fault, Variation
 from tests.lab.faults.paths import ENCRYPTED, PATHS, Path
-from tests.lab.faults.scene import SLOWNESS, Stage
+from tests.lab.faults.scene import Stage
 from tests.waiting import wait_until
 from weave.router.v1.inspection_pb2 import InspectionQuestion
+from weave_lab.command import SLOWNESS
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240 * SLOWNESS)]
 

@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from tests.waiting import wait_until
+from weave_lab.command import SLOWNESS
 
 _FOLDER = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "weave-net/coredns"
 _TEMPLATE = """
@@ -64,7 +65,9 @@ def running(space, plugins, records=()):
             ) as process,
         ):
             try:
-                wait_until(lambda: "CoreDNS-" in log.read_text(), 30, state=log.read_text)
+                wait_until(
+                    lambda: "CoreDNS-" in log.read_text(), 30 * SLOWNESS, state=log.read_text
+                )
                 yield
             finally:
                 process.kill()

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 
 from tests.lab import encrypted_lab
-from tests.lab.faults.scene import SLOWNESS, launch_npc
+from tests.lab.faults.scene import launch_npc
 from tests.lab.kubernetes import FROM_WEB, PODS, POLICIES, Cluster, pod_object
 from tests.lab.test_fast_path import ON
 from tests.lab.test_reinstalled import power_off
@@ -18,9 +18,11 @@ from tests.soak.traffic import Traffic
 from tests.waiting import wait_until
 from weave_kubernetes.testing import api_server
 from weave_lab import Lab, LabError, LabSpec
+from weave_lab.command import SLOWNESS
 
 SERVICES = "gossip", "ipam", "router", "cni-shim", "npc"
-PODS_OF_NODE = 5
+# The traffic grows with the square of the pods, and an emulated machine has one slow processor.
+PODS_OF_NODE = 5 if SLOWNESS == 1 else 2
 TEAMS = 2
 PATIENCE_S = 240 * SLOWNESS
 VARIABLES = ON | {

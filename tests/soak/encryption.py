@@ -8,6 +8,7 @@ from tests.lab import encrypted_lab
 from tests.lab.spaces import host
 from tests.soak.capture import capturing
 from weave.router.v1 import router_pb2
+from weave_lab.command import SLOWNESS
 from weave_router.core import naming
 from weave_router.kernel.host.wireguard import WireguardDevices
 
@@ -80,4 +81,6 @@ class Encryption:
 
 def _status(node):
     with encrypted_lab.router_of(node) as router:
-        return router.GetStatus(router_pb2.GetStatusRequest(), wait_for_ready=True, timeout=60)
+        return router.GetStatus(
+            router_pb2.GetStatusRequest(), wait_for_ready=True, timeout=60 * SLOWNESS
+        )

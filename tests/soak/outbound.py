@@ -10,11 +10,12 @@ from collections import Counter
 
 import dns.message
 
-from tests.lab.faults.scene import OUTSIDE, SLOWNESS
+from tests.lab.faults.scene import OUTSIDE
 from tests.lab.spaces import host, inside, underlay
 from tests.lab.test_deny_rules import CLUSTER_POLICIES
 from tests.outside import coredns, sites
 from tests.soak.traffic import bound, waiting
+from weave_lab.command import SLOWNESS
 
 PAUSE_S = SLOWNESS
 # With two gateways, each node reaches one while any link is cut.

@@ -7,8 +7,8 @@ import threading
 from collections import Counter
 from contextlib import suppress
 
-from tests.lab.faults.scene import SLOWNESS
 from tests.lab.spaces import inside
+from weave_lab.command import SLOWNESS
 
 PORT = 7000
 PAUSE_S = 0.3 * SLOWNESS

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections.abc import Mapping, Sequence
 
@@ -9,6 +10,8 @@ from weave_lab.errors import CommandFailed, LabError
 
 # All programs of the lab end within milliseconds, but a loaded machine is slower.
 DEFAULT_TIMEOUT_S = 30.0
+# An emulated machine needs a multiple of all times.
+SLOWNESS = int(os.environ.get("LAB_SLOWNESS", "1"))
 
 
 def run(
@@ -29,7 +32,7 @@ def run(
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=timeout_s,
+            timeout=timeout_s * SLOWNESS,
             env=None if environment is None else dict(environment),
             check=False,
         )

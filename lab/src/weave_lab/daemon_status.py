@@ -8,12 +8,13 @@ from pathlib import Path
 
 from weave_cni_shim.core.frame import HEADER_BYTES, Request, encode_request
 from weave_lab.cni import BIN_DIR, CniError
+from weave_lab.command import SLOWNESS
 from weave_lab.errors import LabError
 
 _REQUEST = Request(
     {"CNI_COMMAND": "STATUS", "CNI_PATH": BIN_DIR}, b'{"cniVersion":"1.1.0","name":"weave"}'
 )
-_TIMEOUT_S = 10.0
+_TIMEOUT_S = 10.0 * SLOWNESS
 
 
 def check_daemon(run_dir: Path) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from weave_cni_shim import kubelet
 from weave_lab import pods, processes, service_view, services
-from weave_lab.command import run
+from weave_lab.command import SLOWNESS, run
 from weave_lab.daemon_status import check_daemon
 from weave_lab.errors import LabError
 from weave_lab.host import Trait
@@ -28,7 +28,7 @@ from weave_model import footprint
 START_TIMEOUT_S = 30.0
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 20.0
-_POLL_S = 0.05
+_POLL_S = 0.05 * SLOWNESS
 _LOG_LINES_IN_ERROR = 3
 
 

@@ -16,13 +16,13 @@ from pathlib import Path
 
 from weave_lab import processes
 from weave_lab.cni import PodRecord, Sandbox
-from weave_lab.command import check, run
+from weave_lab.command import SLOWNESS, check, run
 from weave_lab.errors import LabError
 from weave_lab.host import Trait
 from weave_lab.layout import checked_pod_name
 from weave_lab.machine import Machine
 
-_START_S = 10.0
+_START_S = 10.0 * SLOWNESS
 _POLL_S = 0.01
 
 

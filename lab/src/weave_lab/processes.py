@@ -15,12 +15,13 @@ from dataclasses import asdict, dataclass
 from multiprocessing.connection import wait
 from pathlib import Path
 
+from weave_lab.command import SLOWNESS
 from weave_lab.errors import LabError
 from weave_runtime.files import replace_file
 
 _PROC = Path("/proc")
 # SIGKILL takes effect at once unless the process is inside a long system call.
-_END_TIMEOUT_S = 10.0
+_END_TIMEOUT_S = 10.0 * SLOWNESS
 
 
 @dataclass(frozen=True, slots=True)

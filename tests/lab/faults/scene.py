@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import subprocess
 import sys
 import time
@@ -15,6 +14,7 @@ from typing import Any
 
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
+from weave_lab.command import SLOWNESS
 from weave_lab.node import READY_TIMEOUT_S
 from weave_lab.services import ALL, selected
 
@@ -51,8 +51,6 @@ _SCRIPTS = {
 # In the image, root is in the groups of the sockets.
 _GROUPS = ",".join(str(each.gid) for name in (ALL, "npc") for each in selected(name))
 _WITHOUT_RIGHTS = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", f"--groups={_GROUPS}"]
-# A virtual machine without hardware support needs a multiple of all times.
-SLOWNESS = int(os.environ.get("WHY_SLOWNESS", "1"))
 _ANSWER_S = str(0.3 * SLOWNESS)
 _SOON_S = 40.0 * SLOWNESS
 
@@ -167,7 +165,7 @@ class Scene:
         asked = known if port is None else port
         rights = [] if self.has_rights else _WITHOUT_RIGHTS
         command = [*rights, "weave", "why", *options, *self.words, asked]
-        done = node.exec(command, timeout_s=60 * SLOWNESS)
+        done = node.exec(command)
         assert "Traceback" not in done.stderr, done.stderr
         return done.returncode, done.stdout + done.stderr
 
