@@ -140,7 +140,8 @@ soak: setup build ## Churn of pods, policies and nodes with random kills, as roo
 soak-wireguard: build ## A short encrypted soak run with the WireGuard of Debian's kernel, in a virtual machine; needs what soak needs
 	scripts/install-debian-packages machine
 	$(BIN)/python -m tests.outside.coredns
-	scripts/run-on-debian-kernel -t 5400 env LAB_SLOWNESS=10 XDG_CACHE_HOME=$(or $(XDG_CACHE_HOME),$(HOME)/.cache) \
+	@# In real time, the idle services of three nodes alone would use up the emulated processor.
+	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 XDG_CACHE_HOME=$(or $(XDG_CACHE_HOME),$(HOME)/.cache) \
 		$(BIN)/python -m tests.soak --encryption --short $(ARGS)
 
 bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
