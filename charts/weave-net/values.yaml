@@ -62,7 +62,7 @@ mesh:
     required: true
 
 # Encrypts packets of pods between nodes with WireGuard: `off`, `permissive` (to each node that can) or `on` (no unencrypted packet passes).
-# Nodes need no kernel module for it. Experimental. See docs/encryption.md.
+# Nodes without the kernel module use sleeve, which is experimental. See docs/encryption.md.
 # The long form has `encryption.mode` and `encryption.reserveMtu`, which overrides `reserveMtu`. Helm warns `Not a table`, and uses it.
 encryption: "off"
 # Subnets of the underlay, such as `10.0.1.0/24`. Packets of pods are NOT encrypted between two nodes that have all their addresses in them.

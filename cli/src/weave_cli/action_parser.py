@@ -149,7 +149,7 @@ def _add_encryption(verbs: Any) -> None:
         actions,
         "set",
         lambda n, a: (encryption.choose(n, a.mode), 0),
-        "choose the mode of all nodes (experimental)",
+        "choose the mode of all nodes",
     )
     changed.add_argument("mode", choices=encryption.CHOICES)
     add_verb(

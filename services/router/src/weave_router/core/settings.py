@@ -131,7 +131,7 @@ class Settings:
         env="WEAVE_ENCRYPTION",
         chart="encryption",
         harmless=True,
-        help="experimental encryption between nodes: off, permissive (if the peer can) or on; "
+        help="encryption between nodes: off, permissive (if the peer can) or on; "
         "with WEAVE_PASSWORD the default is on",
     )
     trusted_subnets: tuple[Prefix, ...] = option(
