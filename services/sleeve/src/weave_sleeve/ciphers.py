@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import struct
 from ctypes import c_char_p, c_int
+from functools import cache
 
 from weave_sleeve.core.ciphers import Forged, KeyPair
 
@@ -16,15 +17,21 @@ _CONSTANT = struct.unpack("<4I", b"expand 32-byte k")
 _TEXT = (c_char_p, c_char_p, c_char_p, c_int, c_char_p, c_int, c_char_p)
 
 
+@cache
+def _load(path: str) -> ctypes.CDLL:
+    library = ctypes.CDLL(path)
+    library.secrets_seal.argtypes = _TEXT
+    library.secrets_open.argtypes = _TEXT
+    for name, count in (("public_key", 2), ("agree", 4), ("stream", 3)):
+        getattr(library, f"secrets_{name}").argtypes = (c_char_p,) * count
+    return library
+
+
 class LibraryCiphers:
     """See Ciphers."""
 
     def __init__(self, library: str) -> None:
-        self._library = ctypes.CDLL(library)
-        self._library.secrets_seal.argtypes = _TEXT
-        self._library.secrets_open.argtypes = _TEXT
-        for name, count in (("public_key", 2), ("agree", 4), ("stream", 3)):
-            getattr(self._library, f"secrets_{name}").argtypes = (c_char_p,) * count
+        self._library = _load(library)
 
     def key_pair(self, private: bytes) -> KeyPair:
         """See Ciphers."""

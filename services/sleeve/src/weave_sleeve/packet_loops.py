@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from ctypes import c_char_p, c_double, c_int, c_int64, c_size_t, c_uint32, c_void_p
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import cache
 
 from weave_model.footprint import FOOTPRINT
 from weave_sleeve.core.effects import Session
@@ -30,6 +31,7 @@ _TIMESTAMP_BYTES = 12
 MOST_PEERS = 2048
 _PLACES = 8192
 _MOST_HOSTS = 4
+_LIBC = ctypes.CDLL(None)
 
 _D, _N = c_void_p, c_uint32
 _ARGUMENTS = {
@@ -94,27 +96,34 @@ class Left:
     is_current: bool
 
 
+@cache
+def _load(path: str) -> ctypes.CDLL:
+    """Once for all devices, because only the garbage collector frees what ctypes makes for it."""
+    library = ctypes.CDLL(path)
+    if not FOOTPRINT.is_default:
+        # Libraries of former releases lack the symbol.
+        ctypes.c_uint16.in_dll(library, "envelope_port").value = FOOTPRINT.vxlan_port
+    for name, arguments in _ARGUMENTS.items():
+        function = getattr(library, name)
+        function.argtypes, function.restype = arguments, None
+    library.device_sessions.restype = c_uint32
+    library.device_send_waiting.restype = c_uint32
+    library.device_peers_end.restype = c_uint32
+    library.device_epoch.argtypes = (_D,)
+    library.device_epoch.restype = c_double
+    library.device_new.restype = c_void_p
+    library.device_new.argtypes = (c_void_p, c_int, c_int, c_int, c_double)
+    library.device_memory.restype = c_size_t
+    return library
+
+
 class PacketLoops:
     """One device. A peer is named by its place in the table."""
 
     def __init__(self, library: str, table: int, tun: int, udp: int, events: int) -> None:
         """The numbers are file descriptors. `table`: memory that outlives this process. `events`:
         where the loops report to."""
-        self._library = ctypes.CDLL(library)
-        if not FOOTPRINT.is_default:
-            # Libraries of former releases lack the symbol.
-            ctypes.c_uint16.in_dll(self._library, "envelope_port").value = FOOTPRINT.vxlan_port
-        for name, arguments in _ARGUMENTS.items():
-            function = getattr(self._library, name)
-            function.argtypes, function.restype = arguments, None
-        self._library.device_sessions.restype = c_uint32
-        self._library.device_send_waiting.restype = c_uint32
-        self._library.device_peers_end.restype = c_uint32
-        self._library.device_epoch.argtypes = (_D,)
-        self._library.device_epoch.restype = c_double
-        self._library.device_new.restype = c_void_p
-        self._library.device_new.argtypes = (c_void_p, c_int, c_int, c_int, c_double)
-        self._library.device_memory.restype = c_size_t
+        self._library = _load(library)
         size = self._library.device_memory()
         if os.fstat(table).st_size < size:
             os.ftruncate(table, size)
@@ -160,7 +169,7 @@ class PacketLoops:
 
     def release(self) -> None:
         """Gives up the memory with the keys. The loops must have ended, and no call may follow."""
-        ctypes.CDLL(None).free(c_void_p(self._device))
+        _LIBC.free(c_void_p(self._device))
         self._memory.close()
 
     def keys(self) -> Iterator[bytes]:
