@@ -116,7 +116,7 @@ test-system: build front-end ## Tests of the kernel, labs, simulations, the CNI 
 	scripts/install-debian-packages browser
 	$(TIER) system $(ARGS)
 
-test-upgrade: build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP
+test-upgrade: build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP, `direct` and a large cluster
 	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) -n $(WORKERS) --dist loadgroup -rfEP $(if $(NIGHTLY),,-m 'not nightly') tests/upgrade $(ARGS)
 
 test-nightly: build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'

@@ -18,4 +18,4 @@ with contextlib.suppress(ReleaseError):
     if not releases.chosen().startswith("7e9261b2"):
         collect_ignore += OF_7E9261B2
     if releases.is_early(releases.chosen()):
-        collect_ignore.append("test_names_and_groups.py")
+        collect_ignore += ["test_names_and_groups.py", "test_large_cluster.py"]

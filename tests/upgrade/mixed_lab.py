@@ -54,8 +54,9 @@ class MixedLab:
         self.services = (*SERVICES, NPC) if scenario.policies else SERVICES
         self._sleeves = {}
 
-    def run(self, release, nodes):
+    def run(self, release, nodes, **variables):
         """Replaces the agent of these nodes, and then sleeve, which has pods of its own."""
+        environment = release.variables | variables
         is_restart = nodes[0].service_process("router") is not None
         for node in nodes:
             node.stop()
@@ -66,7 +67,7 @@ class MixedLab:
                     # If this npc starts before ipam has its ring, it takes the pods of other
                     # nodes for strangers (docs/upgrade.md). Later ones get no such help.
                     self._wait_for_ring(node)
-                node.launch(service.name, environment=release.variables, python=release.python)
+                node.launch(service.name, environment=environment, python=release.python)
             if is_restart:
                 # Agents never start at the same moment, so the first one finds no other.
                 self._wait_ready([node])
