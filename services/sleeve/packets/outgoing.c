@@ -246,8 +246,9 @@ void outgoing_close(struct outgoing *outgoing)
 static uint32_t send_waiting(struct device *device, uint32_t peer)
 {
 	uint32_t count = 0, at = 0;
-	struct outgoing *outgoing = calloc(1, sizeof *outgoing);
-	if (!outgoing)
+	/* malloc would keep these 200 KiB in the arena of each thread, and each key rotation brings new threads. */
+	struct outgoing *outgoing = mmap(NULL, sizeof *outgoing, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	if (outgoing == MAP_FAILED)
 		abort();
 	set_up(outgoing);
 	for (const struct waiting_frame *frame; (frame = waiting_next(&device->table->waiting, peer, &at, device_now())); count++) {
@@ -256,7 +257,7 @@ static uint32_t send_waiting(struct device *device, uint32_t peer)
 	}
 	flush(device, outgoing);
 	outgoing_close(outgoing);
-	free(outgoing);
+	munmap(outgoing, sizeof *outgoing);
 	return count;
 }
 

@@ -8,6 +8,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import ExitStack
 from multiprocessing.connection import wait
 from pathlib import Path
 
@@ -33,11 +34,7 @@ class Sleeve:
         self._server.bind(str(self._path))
         self._server.listen()
         self._server.settimeout(PATIENCE_S)
-        self.tun, self._inner_tun = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        self._udp.bind(("127.0.0.1", 0))
-        self.port = self._udp.getsockname()[1]
-        self._table = os.memfd_create(name)
+        self._open_device("weave-wg")
         self.link = socket.socket()
         self.process: subprocess.Popen[bytes] | None = None
         # The process always has a connection that waits for another device.
@@ -49,6 +46,18 @@ class Sleeve:
     def start(self, peers: Sequence[WireGuardPeer]) -> None:
         """Starts a process, which gets the descriptors."""
         self.start_idle()
+        self.hand_over(peers)
+
+    def replace_device(self, name: str) -> ExitStack:
+        """Begins a key rotation. The former device stays until the result is closed."""
+        former = self._device
+        former.enter_context(self.link.dup())
+        self._open_device(name)
+        self.accept(b"new")
+        return former
+
+    def hand_over(self, peers: Sequence[WireGuardPeer]) -> None:
+        """Gives the device to the process."""
         descriptors = [self._inner_tun.fileno(), self._udp.fileno(), self._table]
         socket.send_fds(self.link, [self._setup(peers)], descriptors)
 
@@ -93,8 +102,7 @@ class Sleeve:
 
     def close(self) -> None:
         self.kill()
-        os.close(self._table)
-        for each in (self._server, self.link, self.tun, self._inner_tun, self._udp, *self._idle):
+        for each in (self._server, self.link, self._device, *self._idle):
             each.close()
 
     def send(self, packet: bytes, offload: bytes = NO_OFFLOAD) -> None:
@@ -112,6 +120,18 @@ class Sleeve:
         frame = self.tun.recv(1 << 17)
         return frame[:10], frame[10:]
 
+    def _open_device(self, name: str) -> None:
+        self._name = name
+        self.tun, self._inner_tun = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._udp.bind(("127.0.0.1", 0))
+        self.port = self._udp.getsockname()[1]
+        self._table = os.memfd_create(name)
+        self._device = ExitStack()
+        self._device.callback(os.close, self._table)
+        for each in (self.tun, self._inner_tun, self._udp):
+            self._device.enter_context(each)
+
     def _setup(self, peers: Sequence[WireGuardPeer]) -> bytes:
         hosts = (format_address(self.block.family, self.block.address + 1),)
-        return encode_setup(WireGuardSetup("weave-wg", 1420, tuple(peers), self.private, hosts))
+        return encode_setup(WireGuardSetup(self._name, 1420, tuple(peers), self.private, hosts))

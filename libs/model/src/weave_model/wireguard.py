@@ -119,7 +119,8 @@ def _peer(said: dict[str, Any], parse: Callable[[str], Prefix] = Prefix.parse) -
         raise TypeError
     return WireGuardPeer(
         _key(said["key"]),
-        tuple(map(parse, said["blocks"])),
+        # Tuples made from an iterator pile up in CPython's free lists, 2,000 of each length.
+        tuple([parse(block) for block in said["blocks"]]),
         said["underlay"],
         int(said["port"]),
         int(said["keepAlive"]),
