@@ -19,12 +19,13 @@ from services.npc.tests.core.test_names_in_the_table import (
     random_event,
 )
 from tests.kernel.namespaces import netns
+from tests.waiting import wait_until
 from weave_model.prefix import Prefix
 from weave_netlink.nftables import expression
 from weave_npc.answer_listener import AnswerListener
 from weave_npc.core.enforcement.table import diff
 from weave_npc.core.facts import Pod
-from weave_npc.core.names.lookups import Allowed, Lookup
+from weave_npc.core.names.lookups import Allowed, Limits, Lookup
 from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.reader import Reader
 from weave_npc.kernel import answer_queue, answer_rules
@@ -95,6 +96,28 @@ def test_one_repair_undoes_a_foreign_change(node, table, enforcement, damage):
     table.carry_out(difference(table, enforcement))
 
     assert not difference(table, enforcement)
+
+
+@pytest.mark.parametrize("first", ["198.18.0.0", "2001:db8::"])
+@pytest.mark.parametrize("label", ["storage", f"{'a' * 60}.{'b' * 60}"], ids=["usual", "long"])
+@pytest.mark.parametrize("is_repair", [False, True])
+def test_transaction_takes_all_lookups_that_a_pod_may_have(
+    table, enforcement, first, label, is_repair
+):
+    enforcement.put_policy(policy("a", ["*.example.org"]))
+    table.carry_out(enforcement.take_change())
+    lookups, start = enforcement.world.lookups, Prefix.parse(first)
+    lookups.limits = Limits()
+    count = lookups.limits.addresses
+    until_s = {Prefix.host(start.family, start.address + n): 30 for n in range(count)}
+    lookups.learn(PODS[KEY][0], f"{label}.eu-west.example.org", until_s)
+    enforcement.put_lookups()
+    change = enforcement.take_change()
+
+    table.carry_out(difference(table, enforcement) if is_repair else change)
+
+    # While the kernel enlarges the hash table of a set, its list can lack elements.
+    wait_until(lambda: len(table.lookups()) == count)
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])

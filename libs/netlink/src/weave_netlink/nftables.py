@@ -20,8 +20,8 @@ SUBSYSTEM = 10
 _INET = b"\x01\0\0\0"
 BATCH_BEGIN = Request(0x10, 0, struct.pack(">BBH", 0, 0, SUBSYSTEM), "transaction")
 BATCH_END = Request(0x11, 0, struct.pack(">BBH", 0, 0, SUBSYSTEM), "transaction")
-# An attribute has at most 64 KiB, and an element with a verdict some 60 bytes.
-_ELEMENTS_PER_MESSAGE = 900
+# The elements of a message are in one attribute, whose length has 16 bits.
+_ELEMENTS_BYTES = 0xFFFF - wire.ATTRIBUTE.size
 
 
 class Kind(enum.IntEnum):
@@ -225,15 +225,16 @@ class Messages:
         self, kind: Kind, flags: int, name: str, elements: Iterable[bytes]
     ) -> list[Request]:
         listed = list(elements)
+        count = _ELEMENTS_BYTES // max(map(len, listed), default=1)
         return [
             self._request(
                 kind,
                 flags,
                 f"elements of set {name}",
                 wire.text(2, name),
-                nest(3, *listed[start : start + _ELEMENTS_PER_MESSAGE]),
+                nest(3, *listed[start : start + count]),
             )
-            for start in range(0, len(listed), _ELEMENTS_PER_MESSAGE)
+            for start in range(0, len(listed), count)
         ]
 
     def _request(self, kind: Kind, flags: int, subject: str, *parts: bytes) -> Request:
