@@ -304,9 +304,13 @@ def test_no_packet_leaves_when_the_address_goes_while_the_router_is_down(pod, n2
             hold(n2, FIRST)
 
 
-@pytest.mark.parametrize("removal", ["rule del pref 2", "route flush table 67840"])
+@pytest.mark.parametrize(
+    ("removal", "sources"),
+    # Only the routes name the former gateway. Without them, the first one that answers is kept.
+    [("rule del pref 2", {*FIRST}), ("route flush table 67840", {*FIRST, *SECOND})],
+)
 def test_no_packet_leaves_without_the_routes_and_the_router_restores_them(
-    pod, n1, capture, removal
+    pod, n1, capture, removal, sources
 ):
     n1.kill("router")
     with streams(pod):
@@ -314,9 +318,9 @@ def test_no_packet_leaves_without_the_routes_and_the_router_restores_them(
             run(n1, "ip", family, *removal.split())
         assert both(pod) == NOTHING
         n1.start("router")
-        wait_for(pod, FIRST)
+        wait_until(lambda: set(both(pod)) <= sources, 30, state=lambda: both(pod))
 
-    assert capture.take() == set(FIRST)
+    assert capture.take() == set(both(pod))
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
