@@ -11,9 +11,7 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import json
-import os
 import shutil
-import signal
 import socket
 import ssl
 import subprocess
@@ -27,9 +25,10 @@ from typing import Any
 
 from tests.k8s import boot, certificates, enclosure, ordinary_hosts
 from tests.k8s.binaries import PACKAGES, find, find_all
-from tests.k8s.control_plane import ControlPlane, spawn
+from tests.k8s.control_plane import ControlPlane, end, spawn
 from tests.k8s.processor_time import share_with_containers
 from weave_lab import containerd, pause
+from weave_lab.processes import ProcessRecord
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = Path("/var/tmp/weave-kube")
@@ -93,11 +92,15 @@ class KubeNode:
     def folder(self) -> Path:
         return FOLDER / self.name
 
+    @property
+    def record(self) -> Path:
+        return self.folder / "boot.process"
+
     def enter(self) -> list[str]:
         """The command that enters the node's namespaces, without the program."""
         # `nsenter` starts `unshare --fork`, so the node's first process is the
         # child of the recorded one.
-        parent = (self.folder / "pid").read_text().strip()
+        parent = ProcessRecord.load(self.record).pid
         (first,) = Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
         return ["nsenter", f"--target={first}", "--mount", "--net", "--pid", "--"]
 
@@ -184,12 +187,8 @@ class Cluster:
 
     def down(self) -> None:
         """Removes everything. Can be repeated."""
-        for path in FOLDER.glob("**/pid*"):
-            with contextlib.suppress(ValueError, ProcessLookupError):
-                os.kill(int(path.read_text()), signal.SIGKILL)
-                # It is a child of this process if this process started it.
-                with contextlib.suppress(ChildProcessError):
-                    os.waitpid(int(path.read_text()), 0)
+        for record in (*FOLDER.glob("*.process"), *FOLDER.glob("*/boot.process")):
+            end(record)
         for path in Path("/run/netns").glob("wk-*"):
             run("ip", "netns", "del", path.name, check=False)
         # Closing TCP sockets keep a deleted namespace, and so its veth, for a minute or more.
@@ -250,7 +249,7 @@ class Cluster:
             "--propagation",
             "private",
         ]
-        spawn(node.folder / "boot.log", node.folder / "pid", *enter, *private, "bash", str(script))
+        spawn(node.folder / "boot.log", node.record, *enter, *private, "bash", str(script))
 
     def lead_to_api_server(self, enter: Sequence[str]) -> None:
         """Makes the Service of the API server work on a machine."""
@@ -268,10 +267,7 @@ class Cluster:
 
     def power_off(self, node: KubeNode) -> None:
         """Ends a machine at once. Its disk and its Node object stay."""
-        pid = int((node.folder / "pid").read_text())
-        os.kill(pid, signal.SIGKILL)
-        with contextlib.suppress(ChildProcessError):
-            os.waitpid(pid, 0)
+        end(node.record)
         # The end of the first process in a PID namespace ends all others, after some time.
         wait(f"processes of {node.name} end", lambda: not _uses(node.folder))
         # The namespace may outlive its name, and would keep the link.
@@ -290,9 +286,7 @@ class Cluster:
 
     def start_program(self, node: KubeNode, name: str, *argv: str) -> None:
         """Starts a program in the node's namespaces. It ends with the node."""
-        # `down` must not find this id: it may belong to another process by then.
-        log, pid = node.folder / f"{name}.log", node.folder / f"{name}.started"
-        spawn(log, pid, *node.enter(), *argv)
+        spawn(node.folder / f"{name}.log", node.folder / f"{name}.process", *node.enter(), *argv)
 
     def start_api_server(self) -> None:
         """Starts the API server and, once it answers, the controllers and the scheduler."""
@@ -311,7 +305,7 @@ class Cluster:
         as not ready at some moment after it.
         """
         for name in ("controllers", "scheduler", "api"):
-            os.kill(int((FOLDER / f"pid.{name}").read_text()), signal.SIGKILL)
+            end(FOLDER / f"{name}.process")
 
 
 def download_programs() -> None:

@@ -11,12 +11,20 @@ from weave_lab import processes
 _ETCD = "http://127.0.0.1:23791"
 
 
-def spawn(log: Path, pid: Path, *argv: str) -> None:
-    """Starts a program in the background, and writes its process id to `pid`."""
+def spawn(log: Path, record: Path, *argv: str) -> None:
+    """Starts a program in the background, and saves its ProcessRecord."""
     with log.open("ab") as output:
         number = output.fileno()
         started = processes.spawn(list(argv), dict(os.environ), stdout=number, stderr=number)
-    pid.write_text(str(started))
+    processes.ProcessRecord.of(started).save(record)
+
+
+def end(record: Path) -> None:
+    """Kills a program of `spawn`, but not a later process that has got its id."""
+    process = processes.ProcessRecord.load(record)
+    if process is not None:
+        process.kill()
+        process.reap()
 
 
 class ControlPlane:
@@ -33,7 +41,7 @@ class ControlPlane:
         peer = "http://127.0.0.1:23801"
         spawn(
             self._folder / "etcd.log",
-            self._folder / "pid.etcd",
+            self._folder / "etcd.process",
             *("etcd", "--data-dir", str(self._folder / "etcd"), "--listen-client-urls", _ETCD),
             *("--advertise-client-urls", _ETCD, "--listen-peer-urls", peer, "--unsafe-no-fsync"),
         )
@@ -43,7 +51,7 @@ class ControlPlane:
         common = [f"--kubeconfig={self._folder}/kubeconfig", "--leader-elect=false"]
         spawn(
             self._folder / "controllers.log",
-            self._folder / "pid.controllers",
+            self._folder / "controllers.process",
             str(find("kube-controller-manager")),
             *common,
             f"--service-account-private-key-file={self._folder}/sa.key",
@@ -54,7 +62,7 @@ class ControlPlane:
         )
         spawn(
             self._folder / "scheduler.log",
-            self._folder / "pid.scheduler",
+            self._folder / "scheduler.process",
             str(find("kube-scheduler")),
             *common,
         )
@@ -63,7 +71,7 @@ class ControlPlane:
         """Starts the API server, or starts it again."""
         spawn(
             self._folder / "api.log",
-            self._folder / "pid.api",
+            self._folder / "api.process",
             str(find("kube-apiserver")),
             f"--etcd-servers={_ETCD}",
             f"--service-cluster-ip-range={self._services}",
