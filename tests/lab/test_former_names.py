@@ -16,7 +16,7 @@ GET = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().deco
 
 @pytest.fixture(scope="module")
 def lab():
-    with Lab.up(LabSpec(name="t-former", nodes=1)) as running:
+    with Lab.up(LabSpec(name="t-former-names", nodes=1)) as running:
         yield running
 
 

@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 @pytest.fixture(scope="module")
 def hosts():
-    with plain_hosts("t-names") as lab:
+    with plain_hosts("t-podman-names") as lab:
         yield lab.nodes()
 
 
