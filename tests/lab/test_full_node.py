@@ -102,6 +102,9 @@ def test_full_node_works_also_after_a_restart_of_each_service(setting: str) -> N
             encrypted_lab.wait(lab, encrypted_lab.is_encrypted)
         else:
             encrypted_lab.wait(lab, lambda s: not (s.fast_path.reason or s.fast_path.left_alone))
+        # While the kernel removes so many namespaces at once, other tests cannot create one.
+        for pod in pods:
+            node.delete_pod(pod.name)
         assert_no_failure(node)
 
 
