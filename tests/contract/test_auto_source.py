@@ -244,6 +244,31 @@ async def test_api_server_replaces_the_document_of_an_agent_that_is_down(scene):
     assert {tuple(each) for each in seen} == {("api",), ("mesh",)}
 
 
+@pytest.mark.parametrize("ready", ["True", "Unknown"])
+async def test_start_does_not_take_the_document_of_an_agent_that_is_down(scene, monkeypatch, ready):
+    monkeypatch.setattr(source_choice, "RESTART_S", 60)
+    await scene.grow()
+    await scene.put_node("n2", TWO, ready, taints=["weave-net.io/not-ready"])
+
+    async with scene.npc():
+        assert scene.sources() == ["api"]
+
+    assert not scene.lists_of_all_pods()
+
+
+async def test_outdated_document_does_not_return_when_the_kubelet_goes_silent(scene):
+    await scene.grow()
+    await scene.put_node("n2", TWO, taints=["weave-net.io/not-ready"])
+
+    async with scene.npc():
+        await scene.put_node("n2", TWO, "Unknown", taints=["weave-net.io/not-ready"])
+        await scene.put_node("n5", ready="False")
+        await eventually(lambda: "5 nodes" in scene.exchange.source_reason)
+
+        assert scene.exchange.source_reason.endswith("the API server for n2")
+        assert scene.sources() == ["api"]
+
+
 @pytest.mark.parametrize("fault", ["partition", "own gossip down", "document lost"])
 async def test_api_server_replaces_a_mesh_that_has_stopped_delivering(scene, fault):
     await scene.grow()

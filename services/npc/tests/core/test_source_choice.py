@@ -78,6 +78,8 @@ def test_document_that_is_late_for_a_moment_starts_no_watch(chooser):
 
 
 def test_few_agents_that_stay_down_are_watched_and_do_not_end_the_mesh(chooser):
+    chooser.at(0)
+
     found = [chooser.at(now, stopped=names(15))[::2] for now in (0, 59, 60, 1000)]
 
     assert found == [(True, set())] * 2 + [(True, names(15))] * 2
@@ -148,3 +150,30 @@ def test_unreachable_publisher_is_stopped_unless_its_machine_is_gone():
     nodes = [Node("cut", publisher=peer), Node("off", publisher=peer, is_kubelet_silent=True)]
 
     assert survey(nodes, [], lambda _: True, lambda _: False).stopped == {"cut"}
+
+
+@pytest.mark.parametrize("state", ["stopped", "silent"])
+def test_change_to_the_mesh_takes_no_document_that_may_be_outdated(chooser, state):
+    chooser.at(0, nodes=100)
+
+    assert chooser.at(1, **{state: {"a"}})[::2] == (True, {"a"})
+
+
+def test_outage_of_a_zone_starts_no_watch_and_ends_none(chooser):
+    chooser.at(0, stopped={"n07"})
+
+    found = [chooser.at(now, silent=names(300))[::2] for now in (1, 100, 1000)]
+
+    assert found == [(True, {"n07"})] * 3
+    assert not chooser.choices.has_timers
+    assert chooser.at(1001, stopped={"n07"}).watched == {"n07"}
+    assert not chooser.at(1002).watched
+
+
+def test_silent_node_gives_its_watch_to_one_that_runs(chooser):
+    found = [
+        chooser.at(now, stopped=stopped, silent=names(300)).watched
+        for now, stopped in ((0, set()), (1, {"z"}), (61, {"z"}))
+    ]
+
+    assert [(len(each), "z" in each) for each in found] == [(20, False), (20, False), (20, True)]

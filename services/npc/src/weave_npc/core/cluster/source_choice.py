@@ -44,6 +44,9 @@ class Survey:
     # Their agents are not ready or not reachable, so their documents may be out of date.
     stopped: set[str] = field(default_factory=set)
     complete: int = 0
+    # Their documents may be out of date, too. But they do not count as stopped, because the outage
+    # of a zone must not add load to the API server.
+    silent: set[str] = field(default_factory=set)
 
 
 def survey(
@@ -59,10 +62,9 @@ def survey(
             (joining if node.is_kubelet_unready else found.lacking).add(node.name)
         elif answer := is_complete(node.publisher):
             found.complete += 1
-            # The outage of a zone must not add the load of all pods to the API server.
-            if not node.is_kubelet_silent and (
-                node.is_agent_unready or not is_reached(node.publisher)
-            ):
+            if node.is_kubelet_silent:
+                found.silent.add(node.name)
+            elif node.is_agent_unready or not is_reached(node.publisher):
                 found.stopped.add(node.name)
         else:
             found.lacking.add(node.name)
@@ -153,15 +155,18 @@ class SourceChoice:
         before = self._last.watched if self._last else frozenset()
 
         def is_due(name: str) -> bool:
-            if name in before:
+            # The kernel may have newer labels than the document, also from before a restart.
+            if name in before or not is_running:
                 return True
-            if name in found.stopped:
-                return now - self._since[name] >= RESTART_S
-            return not is_running or now - self._since[name] >= SETTLE_S
+            if name in found.silent:
+                return False
+            return now - self._since[name] >= (RESTART_S if name in found.stopped else SETTLE_S)
 
-        due = filter(is_due, self._since)
-        ranked = sorted(due, key=lambda name: (name in found.stopped, name not in before, name))
-        return frozenset(ranked[:MOST_WATCHED])
+        def rank(name: str) -> tuple[bool, bool, bool, str]:
+            return name in found.silent, name in found.stopped, name not in before, name
+
+        due = filter(is_due, self._since.keys() | found.silent)
+        return frozenset(sorted(due, key=rank)[:MOST_WATCHED])
 
 
 def _mesh_reason(nodes: int, watched: frozenset[str], missed: set[str]) -> str:
