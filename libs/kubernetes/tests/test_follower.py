@@ -8,11 +8,12 @@ import random
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Page
-from weave_kubernetes.follower import LONGEST_RETRY_S
+from weave_kubernetes.follower import LONGEST_RETRY_S, Follower
 from weave_kubernetes.mirror import Mirror
 from weave_runtime.testing.waiting import in_virtual_time
 
@@ -122,3 +123,35 @@ async def test_list_follows_at_once_if_the_version_has_expired_during_an_outage(
     await follow_for_an_hour(Misbehaving(restarted, lasts_s=0.001))
 
     assert times[10] - times[9] < 1 < times[11] - times[10]
+
+
+class Cached:
+    """A server with a version in its cache, and one in etcd. A list names its origin."""
+
+    cache = etcd = "100"
+
+    async def indexed(self, _path, _decode):
+        return ["cache"], self.cache
+
+    async def pages(self, _path, _decode):
+        return ["etcd"], self.etcd
+
+    async def newest_version(self, _path):
+        return self.etcd
+
+
+@pytest.mark.parametrize(
+    ("cache", "etcd", "origin"),
+    [("100", "120", "cache"), ("99", "120", "etcd"), ("50", "50", "cache")],
+    ids=["current", "behind", "restored"],
+)
+async def test_second_list_of_a_node_goes_back_only_if_etcd_has(cache, etcd, origin):
+    api, listener = Cached(), Mock()
+    path = "/api/v1/pods?fieldSelector=spec.nodeName=a"
+    follower = Follower(api, path, Mock(), listener, random.Random(1))
+    await follower.read_list()
+    api.cache, api.etcd = cache, etcd
+
+    await follower.read_list()
+
+    assert [each.args[0] for each in listener.listed.call_args_list] == [["cache"], [origin]]

@@ -118,10 +118,17 @@ class Follower(Generic[T]):
 
         Raises ApiAway and ApiRefused.
         """
-        read = self._api.indexed if "spec.nodeName" in self._path else self._api.pages
-        items, self._version = await read(self._path, self._codec.page)
+        items, self._version = await self._list()
         self._must_list = False
         self._listener.listed(items)
+
+    async def _list(self) -> tuple[list[T], str]:
+        if "spec.nodeName" in self._path:
+            items, version = await self._api.indexed(self._path, self._codec.page)
+            # A cache that lags would bring back labels that the listener has seen removed.
+            if not self._is_past(version) or await self._has_gone_back():
+                return items, version
+        return await self._api.pages(self._path, self._codec.page)
 
     async def _follow(self) -> None:
         """Watches until a request fails."""
@@ -162,8 +169,10 @@ class Follower(Generic[T]):
 
     async def _has_gone_back(self) -> bool:
         """After a restore of etcd, a watch from a future version gets no events and no error."""
-        newest = await self._api.newest_version(self._path)
-        return (len(newest), newest) < (len(self._version), self._version)
+        return self._is_past(await self._api.newest_version(self._path))
+
+    def _is_past(self, version: str) -> bool:
+        return (len(version), version) < (len(self._version), self._version)
 
     async def _pause(self) -> None:
         await asyncio.sleep(self._backoff.next_s())
