@@ -95,7 +95,7 @@ class Sleeves:
         self._server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         # A waiting process ends if it finds the socket before its permissions. The first name is
         # no longer than the final one, because the paths of sockets have a limit.
-        early = path.with_name(f".{path.name[1:]}")
+        early = path.with_name(f".{path.name[1:]}" if path.name[1:] else "~")
         early.unlink(missing_ok=True)
         self._server.bind(str(early))
         # A device comes with its private key. So only the group of the folder may ask.
