@@ -143,7 +143,8 @@ def _add_why(verbs: Any) -> None:
         lambda n, a: why(
             n, a.source, a.destination, a.port, is_live=a.live, run_dir=a.run_dir, is_final=a.here
         ),
-        "find out why a connection fails. Exit status 0: no fault, 1: a fault, 2: no answer",
+        "find out why a connection fails; this opens a test connection to a TCP port. "
+        "Exit status 0: no fault, 1: a fault, 2: no answer",
         is_long=True,
     )
     ends = "namespace/pod, a container, an address, a node, or outside"
