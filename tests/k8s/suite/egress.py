@@ -30,7 +30,7 @@ from tests.outside import coredns, sites
 EGRESS = "192.0.2.10"
 EXAMPLE_ORG = "198.18.0.255"
 FIRST_CONNECTIONS = 1000
-PAGE = (ROOT / "docs" / "egress.md").read_text().partition("\n## Write the allow list")[0]
+PAGE = (ROOT / "docs" / "egress.md").read_text().partition("\n## Set it up")[2].split("\n## ")[0]
 # Each begins with a comment that names it.
 FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
 CALLER = (ROOT / "tests/outside/caller.py").read_text()
