@@ -9,8 +9,7 @@ NOISE = {
     "descriptors": (0, 3),
     "threads": (0, 2),
     "rules": (0.1, 0),
-    # Expired lookups go in batches, and a restarted npc keeps its addresses for five minutes.
-    # A leak would add 60 in each round.
+    # Expired lookups go in batches. A leak would add 60 in each round.
     "names": (0, 400),
     "routes": (0.1, 4),
     "links": (0, 1),
@@ -68,8 +67,14 @@ def thirds(values):
     return [median(values[count * part // 3 : count * (part + 1) // 3]) for part in range(3)]
 
 
-def levels_off(name, values):
-    """Compares the last two thirds. In the first one, caches and the quarantine fill."""
+def levels_off(name, values, calm=()):
+    """Compares the last two thirds. In the first one, caches and the quarantine fill.
+
+    Each restart of npc renews the addresses of domain names, so they add up while it is killed
+    again and again. They must be gone in `calm`, the values of the rounds after the last fault.
+    """
     _, middle, last = thirds(values)
+    if name.endswith("names"):
+        last = min(calm)
     share, amount = NOISE[name.split()[-1]]
     return last <= middle * (1 + share) + amount

@@ -23,6 +23,11 @@ def test_only_lasting_growth_is_a_leak(name, values, is_level):
     assert levels_off(name, values) == is_level
 
 
+@pytest.mark.parametrize(("calm", "is_level"), [([1200, 140, 240], True), ([1200, 1150], False)])
+def test_addresses_of_names_must_go_once_npc_is_left_alone(calm, is_level):
+    assert levels_off("domain names", range(200, 1200), calm) == is_level
+
+
 def test_former_policy_is_excused_only_until_the_cluster_has_settled():
     permissions = Permissions()
     permissions.label("a", Labels("other", 0))
