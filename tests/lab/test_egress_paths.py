@@ -82,6 +82,7 @@ def test_pod_leaves_through_a_gateway_behind_a_relay():
         ] * 2
 
 
+@pytest.mark.timeout(2 * encrypted_lab.PATIENCE_S)
 def test_pod_leaves_through_an_encrypted_tunnel():
     """With the kernel's WireGuard if it has one, otherwise with sleeve."""
     secret = "the secret of a test with egress"
