@@ -26,3 +26,12 @@ def test_covers_skip_paths_inside_needed_directories() -> None:
     folders = interpreter.needed_folders()
 
     assert not [a for a in folders for b in folders if b in a.parents]
+
+
+def test_namespace_package_counts_as_installed(tmp_path, monkeypatch):
+    """The wheel has `weave` in this form."""
+    (tmp_path / "without_init").mkdir()
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(interpreter, "PACKAGES", ["without_init"])
+
+    assert tmp_path.resolve() / "without_init" in interpreter.needed_folders()

@@ -37,9 +37,9 @@ def needed_folders() -> list[Path]:
         folders |= opened(top)
     for name in PACKAGES:
         spec = importlib.util.find_spec(name)
-        if spec is None or spec.origin is None:
+        if spec is None or not spec.submodule_search_locations:
             raise LabError(f"the package {name} is not installed here; run `make setup`")
-        folders.add(Path(spec.origin).resolve().parent)
+        folders.update(Path(each).resolve() for each in spec.submodule_search_locations)
     return sorted(
         folder for folder in folders if not any(other in folder.parents for other in folders)
     )
