@@ -79,7 +79,10 @@ async def ring_with_a_history():
         await back.start()
         await back.address("after")
         await back.status_when(lambda status: not status.families[0].conflicting)
-        ring = await back.ring()
+        # The peer may still be claiming the address of its old pod.
+        ring = None
+        while ring != (ring := await back.ring()):  # noqa: ASYNC110 - no release has an event for it
+            await asyncio.sleep(1)
         await first.ring_when(lambda found: found == ring)
         allocations = [await node.allocations() for node in (first, back)]
         for node in made.nodes:
