@@ -193,6 +193,22 @@ def test_address_does_not_keep_the_labels_of_a_pod_that_has_ended(cluster, db, s
             wait_until(lambda: weave(node, *question).startswith("DENIED"), 5)  # noqa: B023
 
 
+def test_node_that_has_missed_a_del_learns_of_it(cluster, db, source):
+    ended, running = start(cluster, "web"), start(cluster, "web")
+    for pod in (ended, running):
+        report_addresses(cluster, pod)
+    wait_until(lambda: all(answers(ended, db)))
+    addresses = ended.addresses
+
+    ended.node.delete_pod(ended.name)
+    restart_npc(db.node, source)
+
+    for each in addresses:
+        question = "policy", "explain", each, "default/db"
+        wait_until(lambda: weave(db.node, *question).startswith("DENIED"), 5)  # noqa: B023
+    assert all(answers(running, db))
+
+
 def test_rule_holds_after_a_restart_of_npc_without_ipam_and_gossip(cluster, db):
     with without(db.node, "gossip", "ipam"):
         restart_npc(db.node, "api")

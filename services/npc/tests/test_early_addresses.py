@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import zlib
 
 import pytest
@@ -39,8 +40,8 @@ class Reader:
     def api(self, item):
         self.world.put_pod(self.early.corrected(item))
 
-    def mesh(self, peer, *pods):
-        self.document(peer, pod_documents.write("a", pods)[0])
+    def mesh(self, peer, *pods, retired=()):
+        self.document(peer, pod_documents.write("a", pods, retired=retired)[0])
 
     def document(self, peer, document):
         self.early.hear(str(peer), pod_documents.read_news(self._documents.get(peer), document))
@@ -175,3 +176,61 @@ def test_status_stays_when_a_document_says_nothing(reader, document):
     reader.document(A, document)
 
     assert reader.addresses() == {"web": (ONE,)}
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_pod_that_no_document_has_listed_loses_its_address(reader, order):
+    web = pod("web", ONE, uid="1")
+    for step in [lambda: reader.api(web), lambda: reader.mesh(A, retired=[web])][::order]:
+        step()
+    assert reader.addresses() == {"web": ()}
+
+    reader.mesh(A)
+    reader.api(web)
+    assert reader.addresses() == {"web": ()}
+
+    reader.mesh(A, web)
+    assert reader.addresses() == {"web": (ONE,)}
+
+
+@pytest.mark.parametrize(
+    ("peer", "running", "retired"),
+    [
+        (A, pod("web", ONE, uid="2"), pod("web", ONE, uid="1")),
+        (A, pod("web", ONE), pod("old", ONE)),
+        (A, pod("web", TWO), pod("web", ONE)),
+        (B, pod("web", ONE), pod("web", ONE)),
+        (A, pod("web", AT_B), pod("web", AT_B)),
+    ],
+    ids=["reused-name", "reused-address", "new-sandbox", "other-node", "foreign-address"],
+)
+def test_retired_pod_takes_no_address_from_a_running_one(reader, peer, running, retired):
+    reader.api(running)
+
+    reader.mesh(peer, retired=[retired])
+
+    assert reader.addresses() == {"web": running.addresses}
+
+
+def test_del_counts_once_the_ring_and_the_peer_of_the_node_are_known(reader):
+    reader.world.put_node(Node("a"))
+    reader.api(pod("web", ONE, AT_B))
+    reader.mesh(A, retired=[pod("web", ONE, AT_B)])
+
+    reader.world.put_node(Node("a", peer=str(A)))
+    reader.early.look_again(str(A))
+    first = reader.addresses()
+    reader.early.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, A),)))
+
+    assert (first, reader.addresses()) == ({"web": (AT_B,)}, {"web": ()})
+
+
+def test_huge_retired_pod_displaces_no_running_one(reader):
+    """Tenants can write the uid of a static pod."""
+    huge = pod("huge", TWO, uid=random.Random(1).randbytes(100_000).hex())
+    reader.api(pod("web"))
+    reader.api(pod("old", TWO))
+
+    reader.mesh(A, pod("web", ONE), retired=[huge, pod("old", TWO)])
+
+    assert reader.addresses() == {"web": (ONE,), "old": ()}

@@ -47,3 +47,20 @@ async def test_new_pods_are_published_together_after_their_adds() -> None:
 
     assert gossip.payloads[1:] == [pod_documents.write("n1", (WEB, DB))[0]]
     await cancel_until_done(publishing)
+
+
+@in_virtual_time
+async def test_del_right_after_the_add_costs_one_document():
+    gossip, retired = Gossip(), []
+    publisher = Publisher(gossip, "n1", tuple, retired=lambda: tuple(retired))
+    publishing = asyncio.create_task(publisher.run())
+    await asyncio.sleep(2 * PAUSE_S)
+
+    for change in (retired.append, retired.remove):
+        change(WEB)
+        publisher.request()
+        await asyncio.sleep(2 * PAUSE_S)
+
+    [payload] = gossip.payloads[1:]
+    assert pod_documents.read_news(None, payload).retired == {(WEB.key, ""): WEB.addresses}
+    await cancel_until_done(publishing)

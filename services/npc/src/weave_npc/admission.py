@@ -114,6 +114,15 @@ class Admission:
             self._retired[admitted.pod] = admitted.addresses
         return True
 
+    def retired(self) -> tuple[Pod, ...]:
+        """The pods whose objects outlast a DEL, each with the addresses that it has lost."""
+        return tuple(
+            Pod(key, addresses=lost, uid=pod.uid)
+            for key, had in self._retired.items()
+            if (pod := self._enforcement.world.pods.get(key))
+            and (lost := tuple(each for each in had if each not in pod.addresses))
+        )
+
     def stand_in(self, key: PodKey, *, isolated: bool) -> Pod:
         """Replaces a pod until its object comes. No policy of the cluster selects it."""
         namespace = ISOLATED if isolated else OPEN

@@ -220,6 +220,10 @@ class Cluster:
         known = self._enforcement.world.pods
         return tuple(known[key] for key in sorted(self._own_pods) if known[key].addresses)
 
+    def retired_pods(self) -> tuple[Pod, ...]:
+        """The pods of this node that have had a DEL, with the addresses that they have lost."""
+        return self._admission.retired()
+
     async def _follow_pods(self, tasks: asyncio.TaskGroup) -> None:
         if self._source is PodSource.AUTO:
             # A start in a large cluster must not list all pods.

@@ -29,6 +29,7 @@ _MAX_ADDRESSES = 2
 # The same for a pod with several interfaces, of which only the addresses are read.
 _MAX_EARLY_ADDRESSES = 16
 _MAX_NON_PODS = 512
+_MAX_RETIRED = 256
 _MAX_PORT = 0xFFFF
 _SHARED = 16384
 
@@ -37,27 +38,38 @@ Encoded = dict[PodKey, tuple[Pod, bytes]]
 
 
 def write(
-    node: str, pods: Sequence[Pod], encoded: Encoded | None = None, non_pods: Sequence[Prefix] = ()
+    node: str,
+    pods: Sequence[Pod],
+    encoded: Encoded | None = None,
+    non_pods: Sequence[Prefix] = (),
+    retired: Sequence[Pod] = (),
 ) -> tuple[bytes, list[Pod]]:
     """The document, and the pods that are left out because it would be too large with them.
 
     The largest pods are left out first, so a pod with very many labels harms no other pod.
     `encoded` saves the next call the work for pods that have not changed.
+    `retired` are pods with the addresses that they have lost. They displace no running pod.
     """
     parts = _parts(pods, {} if encoded is None else encoded)
     count = len(pods)
     by_size = sorted(range(count), key=lambda index: len(parts[index]))
     others = [address.to_bytes() for address in non_pods[:_MAX_NON_PODS]]
+    ended = sorted(map(_retired_message, retired[-_MAX_RETIRED:]), key=lambda each: each.ByteSize())
     while True:
         kept = sorted(by_size[: min(count, MAX_PODS)])
-        head = pb.NodePods(node=node, non_pods=others, is_partial=len(kept) < len(pods))
+        head = pb.NodePods(
+            node=node, non_pods=others, is_partial=len(kept) < len(pods), retired=ended
+        )
         text = head.SerializeToString() + b"".join(parts[i] for i in kept)
         if len(text) <= MAX_TEXT_BYTES:
             document = zlib.compress(text)
             if len(document) <= MAX_DOCUMENT_BYTES:
                 return document, [pods[index] for index in sorted(by_size[len(kept) :])]
-        # A tenth less each time: this is rare, and each try costs milliseconds.
-        count = len(kept) * 9 // 10
+        if ended:
+            del ended[len(ended) // 2 :]
+        else:
+            # A tenth less each time: this is rare, and each try costs milliseconds.
+            count = len(kept) * 9 // 10
 
 
 class Reader:
@@ -108,7 +120,15 @@ def read_news(before: bytes | None, after: bytes | None) -> News:
             addresses[PodKey(*name)] = tuple(_addresses(has))
             if has or not message.is_partial:
                 lost[PodKey(*name)] = tuple(_addresses(each for each in had if each not in has))
-    return News(addresses, lost, lambda key, address: address.to_bytes() in new.get(key[:2], ()))
+    retired = {
+        (PodKey(each.namespace, each.name), each.uid): tuple(
+            _addresses(each.addresses[:_MAX_EARLY_ADDRESSES])
+        )
+        for each in message.retired[:_MAX_RETIRED]
+    }
+    return News(
+        addresses, lost, lambda key, address: address.to_bytes() in new.get(key[:2], ()), retired
+    )
 
 
 def _unpack(document: bytes) -> pb.NodePods:
@@ -160,6 +180,15 @@ def _message(pod: Pod) -> pb.NodePods.Pod:
             pb.NodePods.Port(name=port.name, protocol=port.protocol, number=port.number)
             for port in pod.ports
         ],
+    )
+
+
+def _retired_message(pod: Pod) -> pb.NodePods.Retired:
+    return pb.NodePods.Retired(
+        namespace=pod.key.namespace,
+        name=pod.key.name,
+        uid=pod.uid,
+        addresses=[address.to_bytes() for address in pod.addresses],
     )
 
 

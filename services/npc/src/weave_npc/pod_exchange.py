@@ -50,7 +50,11 @@ class PodExchange:
         self._cluster = cluster
         self.non_pods = NonPods()
         self._publisher = Publisher(
-            gossip, config.kube_node, cluster.own_pods, self.non_pods.addresses
+            gossip,
+            config.kube_node,
+            cluster.own_pods,
+            self.non_pods.addresses,
+            cluster.retired_pods,
         )
         self._annotation = PublisherAnnotation(api, gossip, self._world, config.kube_node)
         self.remote_pods = RemotePods(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
 from weave_npc import pod_documents
-from weave_npc.core.facts import Pod
+from weave_npc.core.facts import Pod, PodKey
 from weave_runtime.replication import REPEAT_S, OwnDocument
 from weave_runtime.waits import is_set_within
 
@@ -36,11 +36,13 @@ class Publisher:
         node: str,
         pods: Callable[[], tuple[Pod, ...]],
         non_pods: Callable[[], tuple[Prefix, ...]] = tuple,
+        retired: Callable[[], tuple[Pod, ...]] = tuple,
     ) -> None:
         self._document = OwnDocument(gossip, pod_documents.TOPIC)
         self._node = node
         self._pods = pods
         self._non_pods = non_pods
+        self._retired = retired
         self._wanted = asyncio.Event()
         self._encoded: pod_documents.Encoded = {}
         self._left_out: list[Pod] = []
@@ -52,19 +54,25 @@ class Publisher:
     async def run(self) -> None:
         """Publishes until it is cancelled. Call it once all pods of this node are known."""
         written, payload = None, b""
+        told: dict[PodKey, Pod] = {}
         while True:
             self._wanted.clear()
             pods, _ = present = self._pods(), self._non_pods()
-            if present != written:
-                written, payload = present, self._write(*present)
+            retired = self._retired()
+            # The entry of a deleted object does no harm, so its removal waits for another change.
+            if present != written or any(told.get(pod.key) != pod for pod in retired):
+                written, payload = present, self._write(*present, retired)
+                told = {pod.key: pod for pod in retired}
             is_published = await self._document.publish(payload)
             pause_s = max(PAUSE_S, _PAUSE_PER_POD_S * len(pods))
             await asyncio.sleep(pause_s if is_published else _RETRY_S)
             if await is_set_within(self._wanted, REPEAT_S if is_published else 0):
                 await asyncio.sleep(GATHER_S)
 
-    def _write(self, pods: tuple[Pod, ...], non_pods: tuple[Prefix, ...]) -> bytes:
-        payload, left_out = pod_documents.write(self._node, pods, self._encoded, non_pods)
+    def _write(
+        self, pods: tuple[Pod, ...], non_pods: tuple[Prefix, ...], retired: tuple[Pod, ...]
+    ) -> bytes:
+        payload, left_out = pod_documents.write(self._node, pods, self._encoded, non_pods, retired)
         if left_out and left_out != self._left_out:
             names = ", ".join(str(pod.key) for pod in left_out[:5])
             log.warning(

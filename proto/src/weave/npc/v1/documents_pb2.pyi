@@ -88,10 +88,41 @@ class NodePods(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Retired(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAMESPACE_FIELD_NUMBER: _builtins.int
+        NAME_FIELD_NUMBER: _builtins.int
+        UID_FIELD_NUMBER: _builtins.int
+        ADDRESSES_FIELD_NUMBER: _builtins.int
+        namespace: _builtins.str
+        name: _builtins.str
+        uid: _builtins.str
+        """The kubelet's id of the pod. The entry says nothing about another pod with this name."""
+        @_builtins.property
+        def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+            """As in Pod."""
+
+        def __init__(
+            self,
+            *,
+            namespace: _builtins.str = ...,
+            name: _builtins.str = ...,
+            uid: _builtins.str = ...,
+            addresses: _abc.Iterable[_builtins.bytes] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "name", b"name", "namespace", b"namespace", "uid", b"uid"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NODE_FIELD_NUMBER: _builtins.int
     PODS_FIELD_NUMBER: _builtins.int
     NON_PODS_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    RETIRED_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """Name of the Node in the Kubernetes cluster."""
     is_partial: _builtins.bool
@@ -106,6 +137,12 @@ class NodePods(_message.Message):
         them for unknown pods. Readers use the first 512, and only those in the writer's blocks.
         """
 
+    @_builtins.property
+    def retired(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodePods.Retired]:
+        """Addresses that pods have lost at a DEL, and that their status may still show. The list may be
+        incomplete, and may name pods whose objects are gone. Readers use the first 256 entries.
+        """
+
     def __init__(
         self,
         *,
@@ -113,10 +150,11 @@ class NodePods(_message.Message):
         pods: _abc.Iterable[Global___NodePods.Pod] | None = ...,
         non_pods: _abc.Iterable[_builtins.bytes] | None = ...,
         is_partial: _builtins.bool | None = ...,
+        retired: _abc.Iterable[Global___NodePods.Retired] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods", "retired", b"retired"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
     _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015

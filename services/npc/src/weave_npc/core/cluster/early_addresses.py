@@ -19,6 +19,8 @@ from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod, PodKey
 
 Addresses = tuple[Prefix, ...]
+# By key and uid: the addresses that pods have lost at a DEL.
+Retired = Mapping[tuple[PodKey, str], Addresses]
 
 
 class News(NamedTuple):
@@ -30,6 +32,8 @@ class News(NamedTuple):
     lost: Mapping[PodKey, Addresses]
     # Whether the new document has a pod at an address.
     lists: Callable[[PodKey, Prefix], bool]
+    # All of the new document, because the reader may have seen no document with these pods.
+    retired: Retired
 
 
 class EarlyAddresses:
@@ -42,6 +46,8 @@ class EarlyAddresses:
         self._rings: dict[Family, RingView] = {}
         # By peer: the published addresses that differ from the status.
         self._published: dict[str, dict[PodKey, Addresses]] = {}
+        # By peer. The object of a pod may come later than the document.
+        self._retired: dict[str, Retired] = {}
         self._lost: dict[PodKey, frozenset[Prefix]] = {}
         # The addresses in the status, for pods that have others in the world.
         self._reported: dict[PodKey, Addresses] = {}
@@ -53,6 +59,7 @@ class EarlyAddresses:
             self.forget(pod.key)
         if pod.node == self._own_node:
             return pod
+        self._lose_retired(pod)
         lost = self._lost.get(pod.key, ())
         addresses = tuple(each for each in pod.addresses if each not in lost)
         early = self._early(pod)
@@ -72,16 +79,17 @@ class EarlyAddresses:
 
     def clear(self) -> None:
         """Forgets all that the mesh has said. The caller removes the pods of other nodes."""
-        self._published, self._lost, self._reported = {}, {}, {}
+        self._published, self._retired, self._lost, self._reported = {}, {}, {}, {}
 
     def learn_ring(self, ring: RingView) -> None:
         """Takes the changed ring of one family."""
         self._rings[ring.family] = ring
-        self.look_again(*self._published)
+        self.look_again(*self._published, *self._retired)
 
     def look_again(self, *peers: str) -> None:
         """These peers may belong to other nodes now, or own other addresses."""
         self._correct([key for peer in peers for key in self._published.get(peer, ())])
+        self._correct(key for peer in peers for key, _ in self._retired.get(peer, ()))
 
     def hear(self, peer: str, news: News) -> None:
         """Takes what a peer has published."""
@@ -100,7 +108,10 @@ class EarlyAddresses:
                 changed += self._displace(pod, own, news)
         if not published:
             del self._published[peer]
-        self._correct(changed)
+        self._retired.pop(peer, None)
+        if news.retired:
+            self._retired[peer] = news.retired
+        self._correct([*changed, *(key for key, _ in news.retired)])
 
     def _displace(self, pod: Pod, addresses: Addresses, news: News) -> Iterator[PodKey]:
         """Takes the published addresses of a pod from other pods, and yields these.
@@ -129,6 +140,13 @@ class EarlyAddresses:
             # Earlier losses matter only while the status has them.
             earlier = self._lost.get(key, frozenset()).intersection(self._status(pod))
             self._lost[key] = earlier.union(addresses)
+
+    def _lose_retired(self, pod: Pod) -> None:
+        """The loss outlasts the entry: the pod's node may see the end of the object first."""
+        node = self._world.nodes.get(pod.node)
+        if node and (lost := self._retired.get(node.peer, {}).get((pod.key, pod.uid))):
+            earlier = self._lost.get(pod.key, frozenset()).intersection(pod.addresses)
+            self._lost[pod.key] = earlier.union(self._owned(node.peer, lost))
 
     def _correct(self, keys: Iterable[PodKey]) -> None:
         for key in keys:
