@@ -205,7 +205,7 @@ def test_node_that_has_missed_a_del_learns_of_it(cluster, db, source):
 
     for each in addresses:
         question = "policy", "explain", each, "default/db"
-        wait_until(lambda: weave(db.node, *question).startswith("DENIED"), 5)  # noqa: B023
+        wait_until(lambda words=question: weave(db.node, *words).startswith("DENIED"), 5)
     assert all(answers(running, db))
 
 
