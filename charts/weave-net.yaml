@@ -15,7 +15,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 automountServiceAccountToken: false
 ---
@@ -27,7 +27,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 # Only gossip and npc get a token, through the volume api-access.
 automountServiceAccountToken: false
@@ -40,7 +40,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # The addresses of the Nodes are the peers of the mesh.
@@ -97,7 +97,7 @@ metadata:
   name: weave-net-taints
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -115,7 +115,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net}
 subjects:
@@ -128,7 +128,7 @@ metadata:
   name: weave-net-taints
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net-taints}
 subjects:
@@ -143,7 +143,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
@@ -174,7 +174,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -189,7 +189,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
@@ -203,7 +203,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net}
 subjects:
@@ -217,7 +217,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-events}
 subjects:
@@ -231,7 +231,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-secret}
 subjects:
@@ -245,7 +245,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   # A faulty update stops at the first nodes.
@@ -260,7 +260,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/managed-by: kubectl
-        app.kubernetes.io/version: 0.2.0
+        app.kubernetes.io/version: 0.3.0-dev
         name: weave-net
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
@@ -287,7 +287,7 @@ spec:
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           command: [/usr/libexec/weave/make-folders]
           resources: {requests: {cpu: 10m, memory: 16Mi}}
@@ -307,7 +307,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
       containers:
         - name: gossip
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip]
           args:
@@ -360,7 +360,7 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: mesh-secret, mountPath: /etc/weave/mesh, readOnly: true}
         - name: ipam
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_ipam]
           env:
@@ -400,7 +400,7 @@ spec:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
         - name: router
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts the router with ambient capabilities, which a pod specification cannot request. It cannot gain more.
           command: [/usr/libexec/weave/start-router]
@@ -458,7 +458,7 @@ spec:
             # Network namespaces of pods, including those created later.
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
         - name: npc
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts npc with one ambient capability. It cannot gain more.
           command: [/usr/libexec/weave/start-npc]
@@ -507,7 +507,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         - name: cni-shim
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cni_shim]
           env:
@@ -556,7 +556,7 @@ spec:
             - {name: cni-bin, mountPath: /opt/cni/bin}
         # Logs the story of the node, and keeps new pods away while none can be added.
         - name: weave
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cli.sidecar]
           env:
@@ -620,11 +620,11 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-b8b744e9
+  name: weave-secret-614148f7
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   ttlSecondsAfterFinished: 60
@@ -655,7 +655,7 @@ spec:
       securityContext: {fsGroup: 56780, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: secret
-          image: "weave-net:0.2.0"
+          image: "weave-net:0.3.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip.kubernetes.first_secret]
           args: ["kube-system", weave-net-mesh]
@@ -687,7 +687,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   failurePolicy: Fail
@@ -794,7 +794,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   policyName: weave-net

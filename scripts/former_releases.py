@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-LAST_RELEASE = "f2279f30"
+LAST_RELEASE = "0694ada8"
 
 
 class ReleaseError(Exception):
