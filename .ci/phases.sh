@@ -4,6 +4,8 @@ set -uo pipefail
 exec </dev/null
 # Where Go's own archives are unpacked.
 PATH=$PATH:/usr/local/go/bin
+# A warning of the C compiler is an error only here, because a user's compiler may know new ones.
+export WERROR=1
 logs=build/ci/${0##*/}
 rm -rf "$logs"
 mkdir -p "$logs"

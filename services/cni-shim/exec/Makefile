@@ -1,7 +1,7 @@
 # The one recipe of the host executable: static, so that it runs on any host of its architecture.
 CC ?= cc
 CFLAGS ?= -O2
-STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror
+STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror)
 
 build/weave-net: weave-net.c Makefile
 	@mkdir -p build

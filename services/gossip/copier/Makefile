@@ -1,7 +1,7 @@
 # The loop that copies datagrams between WireGuard and TCP: a library that the process for TCP paths loads.
 CC ?= cc
 CFLAGS ?= -O2
-STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Werror -fPIC
+STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror) -fPIC
 SOURCES := copier.c connection.c tls.c queue.c framing.c
 
 build/copier.so: $(SOURCES) connection.h tls.h queue.h framing.h Makefile

@@ -54,10 +54,10 @@ bool ip_mark(uint8_t *packet, const struct ip *ip)
 }
 
 #ifdef __x86_64__
-/* The loader chooses the widest vectors that the processor has. */
+/* The loader chooses the widest vectors that the processor has. clang allows that only for a function without an earlier use. */
 __attribute__((target_clones("avx512f", "avx2", "default")))
 #endif
-uint16_t ip_sum(const uint8_t *bytes, int length, uint64_t sum)
+static uint16_t wide_sum(const uint8_t *bytes, int length, uint64_t sum)
 {
 	uint32_t word;
 	for (; length >= 4; length -= 4, bytes += 4) {
@@ -70,6 +70,11 @@ uint16_t ip_sum(const uint8_t *bytes, int length, uint64_t sum)
 	while (sum >> 16)
 		sum = (sum & 0xffff) + (sum >> 16);
 	return (uint16_t)sum;
+}
+
+uint16_t ip_sum(const uint8_t *bytes, int length, uint64_t sum)
+{
+	return wide_sum(bytes, length, sum);
 }
 
 uint16_t ip_pseudo_sum(const uint8_t *packet, bool is_v6, int tcp_length)

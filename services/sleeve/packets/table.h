@@ -19,8 +19,9 @@ enum {
 	KEY = 32,
 	TIMESTAMP = 12,
 	WINDOW = 2048, /* packets that may overtake each other (RFC 6479) */
-	NONE = 0xffffffff,
 };
+/* Not in the enum: from GCC 13 on, it would make all its constants unsigned. */
+#define NONE 0xffffffffu
 
 union address {
 	struct sockaddr any;
