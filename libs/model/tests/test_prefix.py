@@ -136,7 +136,10 @@ def test_addresses_survive_the_wire_and_text(
     family, number = address_from_bytes(address.packed)
 
     assert (family, number) == parse_address(str(address))
-    assert format_address(family, number) == str(address)
+    text = format_address(family, number)
+    assert ipaddress.ip_address(text) == address
+    # From 3.13 on, Python writes a mapped IPv4 address with dots.
+    assert text == str(address) or getattr(address, "ipv4_mapped", None) is not None
     assert Prefix.host(family, number).to_bytes() == address.packed
     assert Prefix.from_bytes(address.packed, family.bits).is_host
 
