@@ -1,4 +1,4 @@
-"""Writes an OCI archive that containerd imports under the full names of the image.
+"""Writes an archive that containerd, Docker and podman load under the full names of the image.
 
     python -m weave_lab.oci SOURCE NAME... ARCHIVE
 
@@ -55,11 +55,24 @@ def _write(path: Path, names: Sequence[str], top: Object, blobs: Blobs) -> None:
         {**top, "annotations": {**top.get("annotations", {}), "io.containerd.image.name": name}}
         for name in dict.fromkeys(names)
     ]
+    files = {f"blobs/sha256/{digest}": blob for digest, blob in blobs}
+    image = json.loads(files[_file_of(top)])
+    # Docker's classic store reads only this list. podman needs it for more than one name.
+    for_docker = {
+        "Config": _file_of(image["config"]),
+        "RepoTags": list(dict.fromkeys(names)),
+        "Layers": [_file_of(layer) for layer in image["layers"]],
+    }
     with tarfile.open(path, "w") as output:
         _add(output, "oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
         _add(output, "index.json", _json({"schemaVersion": 2, "manifests": manifests}))
-        for digest, blob in blobs:
-            _add(output, f"blobs/sha256/{digest}", blob)
+        _add(output, "manifest.json", _json([for_docker]))
+        for file, blob in files.items():
+            _add(output, file, blob)
+
+
+def _file_of(descriptor: Object) -> str:
+    return f"blobs/{descriptor['digest'].replace(':', '/')}"
 
 
 def _of_layout(layout: Path) -> tuple[Object, Iterator[tuple[str, bytes]]]:
