@@ -1,6 +1,38 @@
-# The one image of all services: a container chooses its service by its command. Built by `make images`, which puts
-# the locked, hash-checked wheels and our own into build/wheels first. BASE may be a debootstrap'ed base of that name.
-ARG BASE=debian:bookworm-slim
+# The one image of all services: a container chooses its service by its command. `docker build .` needs only a clone.
+# BASE is a Debian 12. The nft 1.0.6 of a host may not be able to read the tables of a later libnftables.
+ARG BASE=docker.io/library/debian:bookworm-slim
+# A Debian 12 or later with Go. Its settings, such as mirrors and CA certificates, do not reach the image.
+ARG GO_BASE=docker.io/library/golang:1.26-bookworm
+ARG VERSION=0.3.0-dev
+
+# All downloads except Debian's packages, each checked by its hash. Docker's classic builder sets no TARGETARCH.
+FROM ${GO_BASE} AS sources
+RUN apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv ca-certificates
+ARG TARGETARCH
+ARG GOPROXY
+ARG PIP_INDEX_URL
+ARG NPM_CONFIG_REGISTRY
+ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+WORKDIR /src
+COPY images/plugins images/plugins
+RUN cd images/plugins \
+ && CGO_ENABLED=0 GOARCH=${TARGETARCH} go build -trimpath -buildvcs=false -ldflags '-s -w' -o /plugins/ tool \
+ && install -m 644 "$(go list -m -f '{{.Dir}}' github.com/containernetworking/plugins)/LICENSE" /plugins \
+ && go clean -cache -modcache
+COPY requirements/build.txt requirements/runtime.txt requirements/
+# The wheels are for the Python and the glibc of BASE.
+RUN python3 -m venv /tools \
+ && /tools/bin/pip install -q --require-hashes --no-deps -r requirements/build.txt \
+ && machine=$(echo "${TARGETARCH:-$(uname -m)}" | sed 's/amd64/x86_64/; s/arm64/aarch64/') \
+ && /tools/bin/pip download -q --require-hashes --no-deps --only-binary :all: --python-version 3.11 \
+      $(seq -f "--platform=manylinux_2_%g_$machine" 36 -1 17) "--platform=manylinux2014_$machine" \
+      -r requirements/runtime.txt -d /wheels/locked
+COPY cli/front-end cli/front-end
+COPY scripts/release scripts/release
+RUN python3 -m scripts.release.front_end cli/src/weave_cli/web/static
+COPY . .
+ARG VERSION
+RUN echo "${VERSION}" >VERSION && WHEEL_PARTS=python /tools/bin/python -m hatchling build -t wheel -d /wheels/own
 
 FROM ${BASE} AS build
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends python3 python3-venv gcc libc6-dev make clang libbpf-dev \
@@ -10,11 +42,11 @@ COPY services/router/bpf /bpf
 COPY services/sleeve/packets /packets
 COPY services/gossip/copier /copier
 RUN make -C /exec && make -C /bpf && make -C /packets && make -C /copier
-COPY build/wheels/locked /wheels/locked
+COPY --from=sources /wheels/locked /wheels/locked
 RUN python3 -m venv --without-pip /usr/lib/weave \
  && python3 -m venv /pip \
  && /pip/bin/pip --python /usr/lib/weave/bin/python install -q --no-index --no-compile --no-deps /wheels/locked/*.whl
-COPY build/wheels/own /wheels/own
+COPY --from=sources /wheels/own /wheels/own
 RUN python3 -m venv --without-pip /own \
  && /pip/bin/pip --python /own/bin/python install -q --no-index --no-compile --no-deps /wheels/own/*.whl \
  && sed -i '1s|^#!/own/|#!/usr/lib/weave/|' /own/bin/weave
@@ -27,13 +59,13 @@ RUN apt-get update -q \
  && apt-get install -q -y --no-install-recommends python3 ca-certificates libnftables1 libbpf1 iptables \
  && apt-get clean \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
-      /usr/lib/python3.11/lib2to3 /usr/lib/python3.11/pydoc_data /usr/lib/python3.11/distutils /usr/share/perl* \
-      /var/lib/dpkg/*-old
+      /usr/lib/python3.11/lib2to3 /usr/lib/python3.11/pydoc_data /usr/lib/python3.11/distutils /var/lib/dpkg/*-old
 COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve images/finish-migration \
      /usr/libexec/weave/
 # Router and npc start as users of their own, and Kubernetes grants no ambient capabilities. A setpriv that only the
 # service's group may run hands them on, and forbids any further gain.
-RUN /usr/libexec/weave/make-users \
+RUN chmod 0755 /usr/libexec/weave /usr/libexec/weave/* \
+ && /usr/libexec/weave/make-users \
  && cp /usr/bin/setpriv /usr/libexec/weave/setpriv \
  && chown 0:56784 /usr/libexec/weave/setpriv && chmod 0750 /usr/libexec/weave/setpriv \
  && python3 -c 'import os, struct; os.setxattr("/usr/libexec/weave/setpriv", "security.capability", \
@@ -42,7 +74,7 @@ RUN /usr/libexec/weave/make-users \
  && chown 0:56781 /usr/libexec/weave/setpriv-npc && chmod 0750 /usr/libexec/weave/setpriv-npc \
  && python3 -c 'import os, struct; os.setxattr("/usr/libexec/weave/setpriv-npc", "security.capability", \
       struct.pack("<5I", 0x02000001, 1 << 12, 0, 0, 0))'
-COPY build/plugins /usr/libexec/weave/plugins
+COPY --from=sources /plugins /usr/libexec/weave/plugins
 COPY --from=build /exec/build/weave-net /usr/libexec/weave/weave-net
 COPY --from=build /bpf/build/flow_cache.o /usr/libexec/weave/flow_cache.o
 COPY --from=build /packets/build/sleeve.so /usr/libexec/weave/sleeve.so

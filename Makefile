@@ -1,38 +1,34 @@
 # `make help` lists the targets. Everything runs from .venv; only Debian packages are installed outside it.
+# macOS has GNU make 3.81.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
-PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
+# Debian keeps nft and others out of a user's PATH.
+export PATH := $(PATH):/usr/sbin:/sbin
 WORKERS ?= 2
 BIN := .venv/bin
-LOCK := requirements/dev.txt
 SOURCES := $(wildcard libs/*/src services/*/src) proto/src cli/src lab/src
-PIP_INSTALL = $(BIN)/python -m pip $(PIP_TARGET) install --quiet --disable-pip-version-check --root-user-action ignore
 PIP_COMPILE := ../$(BIN)/pip-compile --quiet --upgrade --generate-hashes --no-emit-index-url --no-emit-trusted-host \
 	--no-emit-find-links --strip-extras --allow-unsafe --no-header
 PYTEST := $(BIN)/python -m pytest
 # Stored byte code halves the time that each worker needs to collect the tests.
 TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --tier
 # COMPILED=1: the simulations with compiled cores, the same results in less time. The first run compiles for a few minutes.
-compiled = $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && ../../../$(BIN)/python
+compiled = scripts/install-debian-packages cores && $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && ../../../$(BIN)/python
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
 E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py policies.py services.py multicast.py laptop.py account.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
 
-# Stamps bear the hash of what they stand for: a checkout or a rebase that only touches files costs nothing.
-LOCKED := .venv/.locked-$(shell sha256sum < $(LOCK) | cut -c1-16)
-INSTALLED := .venv/.installed-$(shell echo $(sort $(SOURCES)) | cat - $(LOCK) pyproject.toml lab/pyproject.toml | sha256sum | cut -c1-16)
-
 # The tools of `make docs` have a folder of their own, so that no other target installs them.
-DOCS_TOOLS := .cache/docs-$(shell sha256sum < requirements/docs.txt | cut -c1-16)
+DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup build front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
 
-DAILY := setup check test lint format demo test-system e2e chart docs
+DAILY := setup check test lint format demo kind test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
 
 help: ## List the targets
@@ -41,28 +37,28 @@ help: ## List the targets
 	@printf '\nOthers:\n'
 	@$(DESCRIBED) | grep -v $(foreach target,$(DAILY),-e '^  $(target) ') | sort
 
-setup: $(INSTALLED) ## Install what is missing: Debian packages (as root), the locked tools, our packages
-	@$(BIN)/python -m scripts.release.build_version >/dev/null
+setup: ## Install what is missing: Python (as root), the locked tools, our packages
+	@scripts/install-debian-packages python git
+	@scripts/make-venv dev own
 
-$(LOCKED):
-	scripts/install-debian-packages || [ "$$(id -u)" -ne 0 ]
-	$(PYTHON) -m venv --clear .venv
-	$(PIP_INSTALL) --require-hashes --no-deps -r $(LOCK)
-	@touch $@
+root:
+	@[ "$$(id -u)" -eq 0 ] || { echo '`make $(MAKECMDGOALS)` creates network namespaces; run it with sudo.' >&2; exit 1; }
 
-$(INSTALLED): $(LOCKED)
-	@# Former releases had one distribution for each folder.
-	@rm -rf $(addsuffix /*.egg-info,$(SOURCES)) .venv/.installed-*
-	$(PIP_INSTALL) --no-deps --no-build-isolation -e . -e ./lab
-	@touch $@
+# What labs and benchmarks run beside our services.
+system: root
+	@scripts/install-debian-packages system
 
 # Services run as separate users, which cannot write byte code next to the sources.
-build: setup ## Compile the CNI executable, the fast path, the loops of sleeve and gossip, and our packages to byte code
-	@$(MAKE) --no-print-directory -C services/cni-shim/exec
-	@$(MAKE) --no-print-directory -C services/router/bpf
-	@$(MAKE) --no-print-directory -C services/sleeve/packets
-	@$(MAKE) --no-print-directory -C services/gossip/copier
+loops: setup
+	@scripts/install-debian-packages loops
+	@$(MAKE) --silent -C services/cni-shim/exec
+	@$(MAKE) --silent -C services/sleeve/packets
+	@$(MAKE) --silent -C services/gossip/copier
 	@$(BIN)/python -m compileall -q $(SOURCES)
+
+build: loops ## Compile the CNI executable, the fast path, the loops of sleeve and gossip, and our packages to byte code
+	@scripts/install-debian-packages fast-path
+	@$(MAKE) --silent -C services/router/bpf
 
 front-end: $(FRONT_END) ## Install the library of the page of `weave web`, with npm
 
@@ -76,13 +72,15 @@ $(FRONT_END): cli/front-end/npm-shrinkwrap.json
 	cp build/front-end/node_modules/lit-html/lit-html.js $@
 	@touch $@
 
-recording: setup build front-end ## Record the page of `weave web` for docs/observe.md, while a node is cut off and comes back; needs root
+recording: system build front-end ## Record the page of `weave web` for docs/observe.md, while a node is cut off and comes back; needs root
+	scripts/install-debian-packages browser
 	$(PYTEST) -n0 tests/lab/test_web.py
 	cp build/screenshots/page-*.png docs/pictures
 
 lock: setup ## Pin the newest versions that requirements/*.in allow, with hashes
 	cd requirements && $(PIP_COMPILE) --output-file dev.txt dev.in
 	cd requirements && $(PIP_COMPILE) --constraint dev.txt --output-file runtime.txt runtime.in
+	cd requirements && $(PIP_COMPILE) --constraint dev.txt --output-file build.txt build.in
 	cd requirements && $(PIP_COMPILE) --constraint dev.txt --output-file docs.txt docs.in
 
 proto: setup ## Regenerate the code below proto/src
@@ -106,38 +104,57 @@ format: setup ## Format the code and fix what can be fixed
 	$(BIN)/ruff format .
 
 # Many tests wait for a process or a cluster, so further workers use the idle time of two cores.
-test: WORKERS = 3
+test test-here: WORKERS = 3
 test-system: WORKERS = 4
 
-test: setup build ## The quick tests of all packages and, as root, one lab; ARGS=services/ipam
+test: ## The quick tests of all packages and, as root, one lab; in a container if this machine lacks something; ARGS=services/ipam
+	@scripts/here-or-in-container test
+
+test-here: loops
 	$(TIER) quick $(ARGS)
 
-test-system: build front-end ## Tests of the kernel, labs, simulations, the CNI kit and the slow tests of packages; needs root and Go
+test-system: system build front-end ## Tests of the kernel, labs, simulations, the CNI kit and the slow tests of packages; needs root and Go
 	scripts/install-debian-packages browser
 	$(TIER) system $(ARGS)
 
-test-upgrade: build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP, `direct` and a large cluster
+test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP, `direct` and a large cluster
+	$(if $(FROM),scripts/install-debian-packages upgrade)
 	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) -n $(WORKERS) --dist loadgroup -rfEP $(if $(NIGHTLY),,-m 'not nightly') tests/upgrade $(ARGS)
 
-test-nightly: build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
+test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
 
-test-arm64: setup ## Two nodes with policies, from the arm64 image in QEMU; needs root and Go
+test-arm64: root setup ## Two nodes with policies, from the arm64 image in QEMU; needs root and Go
 	tests/arm64/run
 
 check: lint test ## All checks that must pass before a review
 
-demo: setup build ## Bring up a cluster on this machine and send packets through it
+demo: ## Bring up a cluster in network namespaces and send packets through it; without root, in a container
+	@scripts/here-or-in-container demo
+
+demo-here:
+	@scripts/make-venv runtime build own
+	@$(BIN)/python -m compileall -q $(SOURCES)
 	$(BIN)/python -m weave_lab demo
 
-bench: setup build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors
+kind: ## A Kubernetes of three nodes with weave-net and an example; needs Docker, kind, kubectl and Helm
+	@scripts/kind
+
+kind-down: ## Remove the cluster of `make kind`
+	@scripts/kind down
+
+test-visitor: root setup ## Run the README's commands on bare Debian 12 and 13, and as a user of Docker or podman; needs root and Go
+	scripts/install-debian-packages visitor
+	$(PYTEST) -p no:xdist -s -v tests/visitor/first_commands.py $(ARGS)
+
+bench: system build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors
 	scripts/install-debian-packages loads
 	$(BIN)/python -m bench $(ARGS)
 
-soak: setup build ## Churn of pods, policies and nodes with random kills, as root, with micromamba; MINUTES=60 ARGS='--seed 1 --pod-source mesh --encryption'
+soak: system build ## Churn of pods, policies and nodes with random kills, as root, with micromamba; MINUTES=60 ARGS='--seed 1 --pod-source mesh --encryption'
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),60) $(ARGS)
 
-soak-wireguard: build ## A short encrypted soak run with the WireGuard of Debian's kernel, in a virtual machine; needs what soak needs
+soak-wireguard: system build ## A short encrypted soak run with the WireGuard of Debian's kernel, in a virtual machine; needs what soak needs
 	scripts/install-debian-packages machine
 	$(BIN)/python -m tests.outside.coredns
 	@# In real time, the idle services of three nodes alone would use up the emulated processor.
@@ -145,6 +162,7 @@ soak-wireguard: build ## A short encrypted soak run with the WireGuard of Debian
 		$(BIN)/python -m tests.soak --encryption --short $(ARGS)
 
 bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
+	scripts/install-debian-packages browser
 	$(BIN)/python -m bench.web
 
 bench-mesh: setup ## 25 real gossip processes find each other and idle, with and without a secret; ARGS='--peers 25 --idle 30'
@@ -160,17 +178,17 @@ sim-paths: setup ## Simulate the paths of small clusters with firewalls, NAT, re
 sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/performance.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)
 
-bench-scale: setup build ## One real agent among 50, 500 and 5,000 simulated nodes; needs root, and Go or KUBE_BIN_DIR; ARGS='50 500'
+bench-scale: system build ## One real agent among 50, 500 and 5,000 simulated nodes; needs root, and Go or KUBE_BIN_DIR; ARGS='50 500'
 	scripts/install-debian-packages cluster
 	$(BIN)/python -m bench.scale $(ARGS)
 
-bench-pods: setup build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
+bench-pods: root build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
 	$(BIN)/python -m bench.pod_sources $(ARGS)
 
-bench-policy: setup build ## Measure the cost of network policies: 10 minutes, as root; ARGS='events packets' measures only these
+bench-policy: system build ## Measure the cost of network policies: 10 minutes, as root; ARGS='events packets' measures only these
 	$(BIN)/python -m bench.policy $(ARGS)
 
-bench-encryption: build ## Measure encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
+bench-encryption: system build ## Measure encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
 	scripts/install-debian-packages machine
 	@# A failed measurement does not stop the other rows.
 	status=0; for rows in $(or $(ROWS),switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers); do \
@@ -185,7 +203,7 @@ bench-encryption: build ## Measure encryption, partly on Debian's kernel in a vi
 		esac || status=1; \
 	done; exit $$status
 
-bench-sleeve: build ## Compare encryption in user space with VXLAN and wireguard-go; needs root, Go and the command wg; ARGS=...
+bench-sleeve: system build ## Compare encryption in user space with VXLAN and wireguard-go; needs root, Go and the command wg; ARGS=...
 	$(BIN)/python -m bench.sleeve $(ARGS)
 
 chart: setup ## Write what follows from options and chart: lists of variables, the table of values, the plain manifest
@@ -202,7 +220,7 @@ sim-ipam: setup ## Random operations on the address rings of small clusters: SEE
 
 KERNEL_TESTS = .venv/bin/python -m pytest -q -p no:cacheprovider --color=no $(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py)
 
-test-debian-kernel: build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
+test-debian-kernel: system build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
 	scripts/install-debian-packages machine
 	@# This compiles the modules, which is much slower in the virtual machine. That one reports any error.
 	-PYTHONDONTWRITEBYTECODE= $(KERNEL_TESTS) --collect-only >/dev/null
@@ -212,15 +230,15 @@ test-wireguard: ## The test of each push for kernel WireGuard, in a virtual mach
 	@$(MAKE) --no-print-directory test-debian-kernel \
 		TESTS='tests/debian_kernel/test_encrypting_router.py::test_packets_stay_encrypted_when_the_router_is_killed[IPv4-on]'
 
-test-cgroup-v2: setup ## Start a pod as a job of the workflows does, in a virtual machine with only cgroup v2; needs what e2e needs
+test-cgroup-v2: root setup ## Start a pod as a job of the workflows does, in a virtual machine with only cgroup v2; needs what e2e needs
 	$(BIN)/python -m tests.k8s.binaries kubelet
 	@$(MAKE) --no-print-directory test-debian-kernel TESTS=tests/k8s/cgroup_v2.py
 
-test-debian-cluster: build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
+test-debian-cluster: system build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
 	scripts/install-debian-packages machine
 	scripts/run-on-debian-kernel -t 3000 $(if $(BACKPORTS),-b) .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/test_encrypted_cluster.py tests/lab/test_mixed_encryption.py tests/lab/test_nat.py tests/lab/test_egress_paths.py::test_pod_leaves_through_an_encrypted_tunnel 'tests/lab/test_multicast_paths.py::test_copies_are_encrypted[False]' $(ARGS)
 
-compare-fast-path: build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
+compare-fast-path: system build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)
 
 model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=20 adds the large scopes, with this many states at most
@@ -228,10 +246,10 @@ model: ## Visit the states of the takeover protocol in small clusters; needs rus
 	rustc --edition 2021 -O -C codegen-units=1 -o build/model tests/model_ipam/main.rs
 	build/model $(MILLIONS)
 
-$(DOCS_TOOLS)/.installed: private PIP_TARGET := --python $(DOCS_TOOLS)/bin/python
-$(DOCS_TOOLS)/.installed: $(LOCKED)
+$(DOCS_TOOLS)/.installed: | setup
 	$(BIN)/python -m venv --clear --without-pip $(@D)
-	$(PIP_INSTALL) --require-hashes --no-deps --no-compile -r requirements/docs.txt
+	$(BIN)/python -m pip --python $(@D)/bin/python install --quiet --disable-pip-version-check --root-user-action ignore \
+		--require-hashes --no-deps --no-compile -r requirements/docs.txt
 	@touch $@
 
 docs: setup $(DOCS_TOOLS)/.installed ## Build the site of the documentation in build/docs/html, and check its links
@@ -241,46 +259,47 @@ docs: setup $(DOCS_TOOLS)/.installed ## Build the site of the documentation in b
 	@# A page loads nothing from other sites.
 	! grep -rE '<(script|img|link|iframe)[^>]* (src|href)="?(https?:)?//' --include='*.html' build/docs/html
 
-images: setup ## Build the image (Go, and Docker or buildah) and write its archive, chart and manifests to build/images
+images: ## Build the image with Docker, podman or buildah, and write its archive, chart and manifests to build/images
 	scripts/build-images
 
 version: setup ## Write the version of the file VERSION to all files that repeat it
 	$(BIN)/python -m scripts.release.versions
 	$(BIN)/python scripts/render-chart
 
-release: setup ## Build all files of a release in build/release; needs root and syft
+release: build ## Build all files of a release in build/release; needs root and syft
 	$(BIN)/python -m scripts.release $(ARGS)
 
-publish: setup ## Push the image for amd64 and arm64, and the chart, to REGISTRY=example.com/network; needs root and Go
-	$(BIN)/python -m scripts.release.publish '$(REGISTRY)' $(ARGS)
+publish: ## Push the image for amd64 and arm64, and the chart, to REGISTRY=example.com/network; needs Docker, podman or buildah
+	scripts/publish '$(REGISTRY)' $(ARGS)
 
 # In a network namespace without a way out.
 ENCLOSED_PYTEST = $(BIN)/python -m tests.k8s.enclosure $(PYTEST) -p no:xdist -s -v
-IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$($(BIN)/python -m scripts.release.build_version).tgz" ] || scripts/build-images
+IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$(scripts/build-version).tgz" ] || scripts/build-images
 
-e2e: setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; NIGHTLY=1 adds the repetitions
+e2e: root setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; NIGHTLY=1 adds the repetitions
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.downloads
 	$(ENCLOSED_PYTEST) --timeout 600 $(if $(NIGHTLY),,-m 'not nightly') $(E2E) $(ARGS)
 
-e2e-migration: setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'
+e2e-migration: root setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.cluster download
 	$(ENCLOSED_PYTEST) --timeout 1500 tests/k8s/migration/move.py $(ARGS)
 
-e2e-egress: setup ## The steps of docs/egress.md with CoreDNS and keepalived, under churn and faults; needs what e2e needs, and micromamba
+e2e-egress: root setup ## The steps of docs/egress.md with CoreDNS and keepalived, under churn and faults; needs what e2e needs, and micromamba
 	$(BIN)/python -m tests.outside.coredns
 	$(MAKE) e2e E2E=tests/k8s/suite/egress.py
 
-e2e-kubeadm: setup ## Clusters of real kubeadm, with a reset and a second join of their machines; needs root and KUBE_BIN_DIR
+e2e-kubeadm: root setup ## Clusters of real kubeadm, with a reset and a second join of their machines; needs root and KUBE_BIN_DIR
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.cluster download
 	$(ENCLOSED_PYTEST) --timeout 900 -x tests/k8s/kubeadm/reuse.py $(ARGS)
 
-conformance-policy: images ## Conformance suites for network policies on the cluster of `make e2e`; ARGS='netpol --proxy iptables'
+conformance-policy: root setup images ## Conformance suites for network policies on the cluster of `make e2e`; ARGS='netpol --proxy iptables'
+	scripts/install-debian-packages cluster
 	$(BIN)/python -m tests.k8s.conformance $(ARGS)
 
 clean: ## Remove everything that `setup` and the tools made

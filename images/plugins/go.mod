@@ -1,4 +1,4 @@
-// The reference CNI plugins that the image brings for hosts without them. scripts/build-images links them statically,
+// The reference CNI plugins that the image brings for hosts without them. The Dockerfile links them statically,
 // because they run on the host: Debian's own build needs glibc 2.34 there.
 module weave-net/plugins
 

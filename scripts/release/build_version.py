@@ -5,6 +5,7 @@
     0.2.0-dev.20260131120000.g1a2b3c4d.d5e6f7a8  with uncommitted changes: their hash
 
 Each form is valid as a semantic version, an image tag and a label value.
+scripts/build-version prints the same without Python.
 """
 
 from __future__ import annotations
@@ -50,7 +51,8 @@ def _uncommitted(root: Path) -> bytes:
     """The differences from the commit, new files included."""
     names = _git(root, "ls-files", "-z", "--others", "--exclude-standard")
     paths = (root / os.fsdecode(name) for name in names.split(b"\0"))
-    hashes = [hashlib.sha256(path.read_bytes()).digest() for path in paths if path.is_file()]
+    contents = (path.read_bytes() for path in paths if path.is_file())
+    hashes = [f"{hashlib.sha256(content).hexdigest()}\n".encode() for content in contents]
     return b"".join([_git(root, "diff", "--binary", "--no-ext-diff", "HEAD"), names, *hashes])
 
 

@@ -1,4 +1,4 @@
-"""Packs the chart of a build: `python -m scripts.release.chart VERSION FOLDER`."""
+"""Packs a build's chart: `python -m scripts.release.chart VERSION FOLDER [REPOSITORY DIGEST]`."""
 
 from __future__ import annotations
 
@@ -58,4 +58,5 @@ def _name_image(chart: Path, image: PublishedImage) -> None:
 
 
 if __name__ == "__main__":
-    write_charts(sys.argv[1], Path(sys.argv[2]), int(time.time()))
+    pushed = PublishedImage(*sys.argv[3:]) if sys.argv[3:] else None
+    write_charts(sys.argv[1], Path(sys.argv[2]), int(time.time()), pushed)

@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 import tempfile
 import urllib.request
@@ -39,6 +40,17 @@ def download() -> bytes:
         with tempfile.TemporaryDirectory() as folder:
             subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, check=True, timeout=120)
             return Path(folder, ARCHIVE).read_bytes()
-    registry = os.environ.get("NPM_CONFIG_REGISTRY", "https://registry.npmjs.org").rstrip("/")
+    registry = (os.environ.get("NPM_CONFIG_REGISTRY") or "https://registry.npmjs.org").rstrip("/")
     with urllib.request.urlopen(f"{registry}/lit-html/-/{ARCHIVE}", timeout=30) as answer:  # noqa: S310
         return bytes(answer.read())
+
+
+def write(folder: Path) -> None:
+    """Writes the library and its licence into a folder."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, content in fetch().items():
+        (folder / name).write_bytes(content)
+
+
+if __name__ == "__main__":
+    write(Path(sys.argv[1]))

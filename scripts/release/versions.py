@@ -15,6 +15,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 # What stands before the version in a line, and what stands behind it.
 _PLACES = {
+    "Dockerfile": r"^(ARG VERSION=).+()$",
     "lab/pyproject.toml": r'^(version = ").+(")$',
     "libs/model/src/weave_model/version.py": r'^( +VERSION = ").+(")$',
     "charts/weave-net/Chart.yaml": r"^((?:version|appVersion): ).+()$",

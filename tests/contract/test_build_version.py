@@ -7,8 +7,17 @@ import tarfile
 import pytest
 import yaml
 
-from scripts.release.build_version import build_version
+from scripts.release import build_version as in_python
 from scripts.release.chart import write_charts
+from scripts.release.versions import ROOT
+
+
+def build_version(root):
+    """Each case also compares the script for machines without Python."""
+    version = in_python.build_version(root)
+    printed = subprocess.check_output([ROOT / "scripts/build-version", root], text=True)
+    assert printed == f"{version}\n"
+    return version
 
 
 def git(root, *arguments):

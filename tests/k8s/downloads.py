@@ -6,8 +6,7 @@ python -m tests.k8s.downloads
 import os
 import subprocess
 
-from scripts.release import publish
-from scripts.release.build_version import build_version
+from scripts.release.versions import ROOT
 from tests.k8s import cluster, former_release
 from tests.k8s.conformance import suites
 
@@ -23,7 +22,8 @@ def main():
     suites.cluster_policy_definition()
     former_release.built()
     for architecture in ARCHITECTURES:
-        publish.built(build_version(), architecture)
+        build = [ROOT / "scripts/build-images", "--if-missing"]
+        subprocess.run(build, env=os.environ | {"ARCH": architecture}, check=True)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,23 @@
+# The container of `make demo` and `make test`: a Debian with what TASK installs. scripts/here-or-in-container adds the sources.
+ARG BASE=docker.io/library/debian:bookworm-slim
+
+FROM ${BASE} AS packages
+WORKDIR /src
+COPY scripts/install-debian-packages scripts/find-python scripts/make-venv scripts/
+COPY scripts/no-services scripts/no-services
+RUN scripts/install-debian-packages demo && apt-get clean
+
+# A stage of its own keeps the address of a mirror out of the image's history.
+FROM packages AS venv
+ARG PIP_INDEX_URL
+ENV PIP_NO_CACHE_DIR=1
+COPY requirements requirements
+RUN scripts/make-venv runtime build
+ARG TASK
+RUN if [ "$TASK" = test ]; then scripts/make-venv dev; fi
+
+FROM packages
+ARG TASK
+RUN scripts/install-debian-packages "$TASK" && apt-get clean
+COPY --from=venv /src/.venv .venv
+ENV LANG=C.UTF-8
