@@ -39,7 +39,7 @@ def run(
     except subprocess.TimeoutExpired as error:
         raise CommandFailed(argv, None, _text(error.stderr)) from error
     except FileNotFoundError as error:
-        raise LabError(f"the program `{argv[0]}` is missing; `make setup` installs it") from error
+        raise LabError(f"the program `{argv[0]}` is missing; `make system` installs it") from error
 
 
 def check(

@@ -65,7 +65,7 @@ class Containerd:
     def install(self, plugins: Sequence[str] = ("loopback",)) -> None:
         """Writes the configuration and copies reference plugins next to ours. Raises LabError."""
         if shutil.which(_NAME) is None:
-            raise LabError("the program `containerd` is missing; `make setup` installs it")
+            raise LabError("the program `containerd` is missing; `make system` installs it")
         self._folder.mkdir(parents=True, exist_ok=True)
         self._configuration.write_text(configuration(self._folder / "root"))
         for plugin in plugins:

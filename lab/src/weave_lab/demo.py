@@ -26,6 +26,7 @@ from weave_lab.leftovers import Snapshot
 from weave_lab.namespaces import HeldNamespaces
 from weave_lab.node import Node
 from weave_lab.pods import Pod
+from weave_lab.rights import is_in_user_namespace, require_rights
 from weave_lab.services import SERVICES
 from weave_lab.spec import LabSpec
 
@@ -79,6 +80,7 @@ class Screen:
 
 def main(name: str = DEFAULT_NAME) -> int:
     """Runs the demo. Returns 0 only if every claim is true."""
+    require_rights()
     # A shell starts background jobs with SIGINT ignored, and a CI job ends with SIGTERM.
     for number in _INTERRUPTS:
         signal.signal(number, signal.default_int_handler)
@@ -176,6 +178,9 @@ def _transfer(lab: Lab, screen: Screen) -> None:
 
 
 def _multicast(lab: Lab, screen: Screen) -> None:
+    if is_in_user_namespace():
+        screen.show("left out: multicast changes packets, which needs the machine's own root")
+        return
     with ExitStack() as stack:
         pods = [lab.node("n1").pod("a"), *(node.pod("b") for node in lab.nodes())]
         sender, *members = (stack.enter_context(GroupSocket(pod, GROUP)) for pod in pods)

@@ -10,12 +10,15 @@ from __future__ import annotations
 
 import ipaddress
 import itertools
+import os
 import socket
 import struct
 import sys
 import threading
 import time
 from pathlib import Path
+
+from weave_netlink.buffers import set_buffer
 
 STARTED = "started"
 # How long it waits for the last answers, unless told otherwise.
@@ -25,8 +28,6 @@ _ICMP = {socket.AF_INET: socket.IPPROTO_ICMP, socket.AF_INET6: socket.IPPROTO_IC
 # Type, code, checksum, identifier, sequence number (RFC 792). The complete number is the data.
 _HEADER = struct.Struct("!BBHHH")
 _NUMBER = struct.Struct("!Q")
-# SO_RCVBUFFORCE of Linux: exceeds the limit of the machine, if the process may.
-_FORCE_BUFFER = 33
 _WHO_MAY = Path("/proc/sys/net/ipv4/ping_group_range")
 _BUFFER_BYTES = 4 << 20
 
@@ -36,11 +37,11 @@ def main(argv: list[str]) -> int:
     late_s = float(argv[2]) if len(argv) > 2 else _LATE_S
     is_v6 = ipaddress.ip_address(address).version == 6
     family = socket.AF_INET6 if is_v6 else socket.AF_INET
-    # Allows all groups in this network namespace to use the kernel's echo sockets. These write
+    # Allows our group in this network namespace to use the kernel's echo sockets. These write
     # identifier and checksum, and only receive answers to their own requests.
-    _WHO_MAY.write_text("0 2147483647")
+    _WHO_MAY.write_text(f"0 {os.getegid()}")
     with socket.socket(family, socket.SOCK_DGRAM, _ICMP[family]) as client:
-        client.setsockopt(socket.SOL_SOCKET, _FORCE_BUFFER, _BUFFER_BYTES)
+        set_buffer(client, socket.SO_RCVBUF, _BUFFER_BYTES)
         client.connect((address, 0))
         answered: list[int] = []
         threading.Thread(target=_read, args=(client, answered), daemon=True).start()

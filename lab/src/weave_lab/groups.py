@@ -12,11 +12,10 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from weave_lab.errors import LabError
+from weave_netlink.buffers import set_buffer
 
 PORT = 5000
 BROADCAST = "255.255.255.255"
-# asm-generic/socket.h
-_SO_RCVBUFFORCE = 33
 _HAND_OVER = """
 import socket, sys
 made, index = socket.socket(int(sys.argv[1]), socket.SOCK_DGRAM), socket.if_nametoindex("eth0")
@@ -45,7 +44,7 @@ class GroupSocket(socket.socket):
         super().__init__(fileno=descriptors[0])
         self._index = struct.pack("i", int(index))
         self.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
-        self.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 16 << 20)
+        set_buffer(self, socket.SO_RCVBUF, 16 << 20)
 
     def subscribe(self) -> None:
         """Begins to receive."""

@@ -37,6 +37,7 @@ from weave_lab.layout import (
 )
 from weave_lab.namespaces import HeldNamespaces
 from weave_lab.node import Node
+from weave_lab.rights import require_rights, require_root
 from weave_lab.spec import DEFAULT_RANGE as DEFAULT_RANGE  # noqa: PLC0414 - its former place
 from weave_lab.spec import LabSpec
 
@@ -66,7 +67,7 @@ class Lab:
     ) -> Lab:
         """Creates underlay, nodes and directories, but starts no service. After a
         failure nothing is left."""
-        _require_root()
+        require_rights()
         layout = LabLayout(spec.name)
         ensure_executable()
         cls._remove_abandoned(progress)
@@ -114,7 +115,7 @@ class Lab:
     @classmethod
     def open(cls, name: str = DEFAULT_NAME) -> Lab:
         """Finds a running lab. Raises LabError."""
-        _require_root()
+        require_root()
         try:
             raw = json.loads((LabLayout(name).control_dir / "lab.json").read_text())
         except FileNotFoundError:
@@ -282,11 +283,6 @@ def _already_there(name: str) -> LabError:
         f"a lab {name!r} exists; remove it with"
         f" `weave-lab down --name {name}` or choose another --name"
     )
-
-
-def _require_root() -> None:
-    if os.geteuid() != 0:
-        raise LabError("a lab creates network namespaces; run it as root")
 
 
 def _make_root(path: Path) -> None:

@@ -7,7 +7,9 @@ chart.
 
 from __future__ import annotations
 
+import functools
 import os
+import shutil
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -24,6 +26,11 @@ CNI_ID = 56788
 NPC_ID = 56781
 REMOTE_ID = 56791
 SLEEVE_ID = 56793
+# Programs that run inside nodes, and that scripts/install-debian-packages accepts anywhere in PATH.
+_PROGRAMS = (
+    *("nft", "ip", "ping", "sysctl", "mount", "nsenter", "setpriv", "unshare", "conntrack"),
+    *("tcpdump", "iptables", "iperf3", "containerd", "runc", "keepalived", "redis-server", "etcd"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,11 +136,19 @@ def base_environment(lab: str, extra: Mapping[str, str]) -> dict[str, str]:
     WEAVE_LAB marks every process of a lab, so that leftovers can be found.
     """
     return {
-        "PATH": f"{sys.prefix}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+        "PATH": _path(),
         "LANG": "C.UTF-8",
         "WEAVE_LAB": lab,
         **extra,
     }
+
+
+@functools.cache
+def _path() -> str:
+    """The usual folders, and those of the caller's PATH with a program that they lack."""
+    usual = f"{sys.prefix}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    found = (shutil.which(name) for name in _PROGRAMS if not shutil.which(name, path=usual))
+    return ":".join([usual, *dict.fromkeys(str(Path(each).parent) for each in found if each)])
 
 
 def byte_code() -> dict[str, str]:
