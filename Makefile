@@ -44,8 +44,7 @@ setup: ## Install what is missing: Python (as root), the locked tools, our packa
 root:
 	@[ "$$(id -u)" -eq 0 ] || { echo '`make $(MAKECMDGOALS)` creates network namespaces; run it with sudo.' >&2; exit 1; }
 
-# What labs and benchmarks run beside our services.
-system: root
+system: root ## Install the programs that labs and benchmarks run beside our services
 	@scripts/install-debian-packages system
 
 # Services run as separate users, which cannot write byte code next to the sources.
@@ -114,7 +113,7 @@ test-here: loops
 	$(TIER) quick $(ARGS)
 
 test-system: system build front-end ## Tests of the kernel, labs, simulations, the CNI kit and the slow tests of packages; needs root and Go
-	scripts/install-debian-packages browser
+	scripts/install-debian-packages browser visitor
 	$(TIER) system $(ARGS)
 
 test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP, `direct` and a large cluster
@@ -135,6 +134,7 @@ demo: ## Bring up a cluster in network namespaces and send packets through it; w
 demo-here:
 	@scripts/make-venv runtime build own
 	@$(BIN)/python -m compileall -q $(SOURCES)
+	@$(BIN)/python -m weave_router.kernel_check
 	$(BIN)/python -m weave_lab demo
 
 kind: ## A Kubernetes of three nodes with weave-net and an example; needs Docker, kind, kubectl and Helm

@@ -5,7 +5,7 @@ FROM ${BASE} AS packages
 WORKDIR /src
 COPY scripts/install-debian-packages scripts/find-python scripts/make-venv scripts/
 COPY scripts/no-services scripts/no-services
-RUN scripts/install-debian-packages demo && apt-get clean
+RUN scripts/install-debian-packages demo
 
 # A stage of its own keeps the address of a mirror out of the image's history.
 FROM packages AS venv
@@ -18,6 +18,6 @@ RUN if [ "$TASK" = test ]; then scripts/make-venv dev; fi
 
 FROM packages
 ARG TASK
-RUN scripts/install-debian-packages "$TASK" && apt-get clean
+RUN scripts/install-debian-packages "$TASK"
 COPY --from=venv /src/.venv .venv
 ENV LANG=C.UTF-8

@@ -12,13 +12,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, egress, kubeadm, migration, laptop, soak, soak-sleeve, soak-wireguard]
+        part: [tests, visitor, kind, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, egress, kubeadm, migration, laptop, soak, soak-sleeve, soak-wireguard]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
       image: debian:bookworm
       # Tests make network namespaces. Images need a file system that is not an overlay.
-      options: --privileged --volume /var/lib/containers --volume /var/lib/containerd
+      options: --privileged --volume /var/lib/containers --volume /var/lib/containerd --volume /var/tmp
     steps:
       # Without git, the next step gets files but no repository.
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl git make
@@ -32,7 +32,7 @@ jobs:
           go-version: stable
           cache: false
       # podman and the later versions of Python come from conda-forge.
-      - if: contains(fromJSON('["tests", "egress", "kubeadm", "migration", "soak", "soak-sleeve", "soak-wireguard"]'), matrix.part)
+      - if: contains(fromJSON('["tests", "visitor", "kind", "egress", "kubeadm", "migration", "soak", "soak-sleeve", "soak-wireguard"]'), matrix.part)
         working-directory: /tmp
         run: |
           curl -fsSLo micromamba.tar.bz2 https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.3.3-0.tar.bz2

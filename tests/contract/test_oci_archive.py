@@ -26,6 +26,10 @@ def test_write_image_describes_each_blob_by_its_digest(tmp_path: Path) -> None:
     assert top["annotations"] == {"io.containerd.image.name": "localhost/tool:1"}
     manifest = json.loads(blobs[top["digest"][7:]])
     config = json.loads(blobs[manifest["config"]["digest"][7:]])
+    (for_docker,) = json.loads(files["manifest.json"])
+    assert for_docker["RepoTags"] == ["localhost/tool:1"]
+    assert json.loads(files[for_docker["Config"]]) == config
+    assert for_docker["Layers"] == [f"blobs/sha256/{manifest['layers'][0]['digest'][7:]}"]
     layer = gzip.decompress(blobs[manifest["layers"][0]["digest"][7:]])
     assert config["config"]["Entrypoint"] == ["/bin/tool"]
     assert config["rootfs"]["diff_ids"] == [f"sha256:{hashlib.sha256(layer).hexdigest()}"]

@@ -16,7 +16,7 @@ def with_libraries(*programs: str) -> dict[str, bytes]:
     for program in programs:
         found = shutil.which(program)
         if found is None:
-            raise ClusterError(f"{program} is missing; `make setup` installs it")
+            raise ClusterError(f"{program} is missing; `make system` installs it")
         needed = subprocess.run(["ldd", found], capture_output=True, text=True, check=True).stdout
         for each in (found, *re.findall(r"(/\S+) \(0x", needed)):
             files[each.removeprefix("/")] = Path(each).read_bytes()
