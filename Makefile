@@ -266,7 +266,7 @@ version: setup ## Write the version of the file VERSION to all files that repeat
 	$(BIN)/python -m scripts.release.versions
 	$(BIN)/python scripts/render-chart
 
-release: build ## Build all files of a release in build/release; needs root and syft
+release: setup ## Build all files of a release in build/release; needs root and syft
 	$(BIN)/python -m scripts.release $(ARGS)
 
 publish: ## Push the image for amd64 and arm64, and the chart, to REGISTRY=example.com/network; needs Docker, podman or buildah

@@ -36,10 +36,11 @@ jobs:
           TOKEN: ${{ github.token }}
         run: |
           buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
-          "$(.venv/bin/python -m tests.k8s.binaries helm)" registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
+          install "$(.venv/bin/python -m tests.k8s.binaries helm)" /usr/local/bin/helm
+          helm registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
           make publish REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
-          cp build/publish/*.yaml build/release
-          (cd build/publish && sha256sum -- *.yaml) >>build/release/SHA256SUMS
+          cp build/publish/*.{tgz,yaml} build/release
+          (cd build/publish && sha256sum -- *.{tgz,yaml}) >>build/release/SHA256SUMS
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release

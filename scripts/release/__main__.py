@@ -59,6 +59,7 @@ def _build(version: str, time: int) -> None:
         "BUILDER": "buildah",
         "ONE_TAG": "1",
     }
+    subprocess.run([ROOT / "scripts/install-debian-packages", "loops", "fast-path"], check=True)
     subprocess.run([ROOT / "scripts" / "build-images"], env=environment, check=True)
     subprocess.run(["make", "--silent", "-C", EXECUTABLE], check=True)
 
@@ -73,7 +74,8 @@ def _build(version: str, time: int) -> None:
         shutil.copy(source, FOLDER / name)
     wheel = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(FOLDER)]
     _output(*wheel, WHEEL_PARTS="all", SOURCE_DATE_EPOCH=str(time))
-    write_charts(version, FOLDER, time)
+    # They name the image of the archive. Those of `make publish` name one that nodes can pull.
+    write_charts(version, FOLDER, time, label="-offline")
     bill = settle_bill(_bill_of(IMAGE, version), time)
     (FOLDER / f"weave-net-image-{version}-{machine}.cdx.json").write_text(bill)
 

@@ -25,9 +25,17 @@ class PublishedImage(NamedTuple):
 
 
 def write_charts(
-    version: str, folder: Path, unix_s: int, published: PublishedImage | None = None
+    version: str,
+    folder: Path,
+    unix_s: int,
+    published: PublishedImage | None = None,
+    *,
+    label: str = "",
 ) -> None:
-    """Writes the chart's package and the plain manifests. All name the image of this version."""
+    """Writes the chart's package and the plain manifests. All name the image of this version.
+
+    `label` ends the name of each file.
+    """
     with tempfile.TemporaryDirectory() as temporary:
         root = Path(temporary)
         charts = shutil.copytree(ROOT / "charts", root / "charts")
@@ -38,13 +46,14 @@ def write_charts(
         if published:
             image = f"{published.repository}:{version}@{published.digest}"
             _name_image(charts / "weave-net", published)
-        (folder / f"weave-net-{version}.tgz").write_bytes(pack_chart(charts / "weave-net", unix_s))
+        package = pack_chart(charts / "weave-net", unix_s)
+        (folder / f"weave-net-{version}{label}.tgz").write_bytes(package)
         for manifest in charts.glob("*.yaml"):
             text = manifest.read_text().replace(f'"{local}"', f'"{image}"')
             # A Job with another image needs another name (templates/secret.yaml).
             job = f"weave-secret-{hashlib.sha256(text.encode()).hexdigest()[:8]}"
             text = re.sub(r"weave-secret-[0-9a-f]{8}", job, text)
-            (folder / f"{manifest.stem}-{version}.yaml").write_text(text)
+            (folder / f"{manifest.stem}-{version}{label}.yaml").write_text(text)
 
 
 def _name_image(chart: Path, image: PublishedImage) -> None:

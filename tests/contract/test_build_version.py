@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from scripts.release import build_version as in_python
-from scripts.release.chart import write_charts
+from scripts.release.chart import PublishedImage, write_charts
 from scripts.release.versions import ROOT
 
 
@@ -62,6 +62,15 @@ def test_sources_inside_another_clone_do_not_take_its_commit(clone):
     (clone / "unpacked" / "VERSION").write_text("4.5.6\n")
 
     assert build_version(clone / "unpacked") == "4.5.6"
+
+
+def test_files_of_a_release_say_whether_nodes_can_pull_their_image(tmp_path):
+    write_charts("1.2.3", tmp_path, 0, label="-offline")
+    write_charts("1.2.3", tmp_path, 0, PublishedImage("example.com/weave-net", "sha256:0"))
+
+    assert len(list(tmp_path.glob("*.tgz"))) == 2
+    for manifest in tmp_path.glob("*.yaml"):
+        assert ("example.com/weave-net" in manifest.read_text()) != ("offline" in manifest.name)
 
 
 def test_chart_and_manifests_of_a_build_name_its_image(tmp_path):

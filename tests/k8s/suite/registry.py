@@ -1,12 +1,14 @@
 """`make publish` to a real registry, and an installation from there."""
 
 import json
+import os
 import re
 import socket
 import urllib.request
 
 import pytest
 
+from tests.k8s import binaries
 from tests.k8s.agents import agents, wait_ready
 from tests.k8s.cluster import REGISTRY, ROOT, KubeNode, run, wait
 from tests.k8s.downloads import ARCHITECTURES
@@ -49,6 +51,7 @@ def late(cluster):
 def test_node_that_joins_later_pulls_the_published_image(cluster, registry, late):
     options = " ".join(["--plain-http", *(f"--arch={each}" for each in ARCHITECTURES)])
     run(
+        *("env", f"PATH={binaries.find('helm').parent}:{os.environ['PATH']}"),
         "make",
         "-C",
         str(ROOT),
