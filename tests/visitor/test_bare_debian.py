@@ -69,7 +69,7 @@ def test_service_that_was_there_is_not_upgraded(debian):
         add_package(debian, "rustc", "Depends: shop (>= 2)", version="9:1"),
     ]
     for path in offered:
-        entry = f"dpkg-deb -f {path}; stat --printf 'Filename: .%n\\nSize: %s\\n\\n' {path}"
+        entry = f"dpkg -f {path} | grep .; stat --printf 'Filename: .%n\\nSize: %s\\n\\n' {path}"
         debian.sh(f"({entry}) >>/srv/Packages")
     debian.sh("echo 'deb [trusted=yes] file:/ srv/' >/etc/apt/sources.list.d/own.list")
 
