@@ -53,7 +53,6 @@ def podman():
     """Without root, and without a session of systemd."""
     with machine("trixie") as host:
         host.install("podman uidmap")
-        host.sh("printf '[containers]\\ncgroups = \"disabled\"' >/etc/containers/containers.conf")
         host.import_bases("podman")
         yield host
 
