@@ -59,10 +59,15 @@ class Cluster:
         self.pods = [*pods, *(pod("agent", name, hostNetwork=True) for name in "ab")]
         self.held, self.silent, self.broken, self.crashing = set(), set(), set(), set()
         self.events = []
+        self.controllers = []
         for name in "ab":
             self.patch(name, {}, "")
 
-    def objects(self, kind, namespace=""):
+    def objects(self, kind, namespace="", name=""):
+        if name:
+            if self.controllers is None:
+                raise Unusable("Error from server (Forbidden)")
+            return self.controllers
         found = {"nodes": list(self.nodes.values()), "pods": self.pods}.get(kind, self.daemonsets)
         return copy.deepcopy(
             [o for o in found if namespace in ("", o["metadata"].get("namespace"))]
@@ -96,7 +101,9 @@ class Cluster:
         (gone,) = (each for each in self.pods if each["metadata"]["uid"] == uid)
         name, node = gone["metadata"]["name"], gone["spec"]["nodeName"]
         if name in self.held:
-            raise Unusable("Error from server (TooManyRequests): Cannot evict pod")
+            raise Unusable(
+                "Error from server (TooManyRequests): Cannot evict pod: disruption budget"
+            )
         self.events.append(f"evict {name}")
         self.pods.remove(gone)
         for owner in gone["metadata"]["ownerReferences"]:
@@ -110,9 +117,9 @@ class Cluster:
             raise Failure("no answer")
         return "passed"
 
-    def switch(self, *words):
+    def switch(self, *words, wait_s=0):
         self.events.clear()
-        options = make_parser().parse_args(["migration", "switch", "--wait=0", *words])
+        options = make_parser().parse_args(["migration", "switch", f"--wait={wait_s}", *words])
         return switch.Switch(self, options, self.check).run()
 
 
@@ -283,9 +290,23 @@ def test_network_is_tested_in_both_directions(monkeypatch, capsys, own, faults, 
     assert status == ("passed" not in words)
 
 
-@pytest.mark.parametrize(("kind", "status"), [("ReplicaSet", 1), ("Job", 0)])
-def test_switch_stops_if_a_controller_cannot_create_its_pod_again(capsys, kind, status):
+@pytest.mark.parametrize(
+    ("kind", "controllers", "status"),
+    [
+        ("ReplicaSet", [{"spec": {"replicas": 1}}], 1),
+        ("ReplicaSet", [{"spec": {"replicas": 5}}], 1),
+        ("ReplicaSet", [{"spec": {}}], 1),
+        ("ReplicaSet", None, 1),
+        ("ReplicaSet", [{"spec": {"replicas": 0}}], 0),
+        ("ReplicaSet", [], 0),
+        ("StatefulSet", [{"metadata": {"deletionTimestamp": "now"}, "spec": {"replicas": 1}}], 0),
+        ("DaemonSet", [{"status": {"desiredNumberScheduled": 0}}], 0),
+        ("Job", None, 0),
+    ],
+)
+def test_switch_stops_if_a_controller_lacks_a_pod_that_it_wants(capsys, kind, controllers, status):
     cluster = Cluster(pod("web", "a", kind=kind), pod("db", "b"))
+    cluster.controllers = controllers and [{"metadata": {}} | each for each in controllers]
     evict = cluster.evict
 
     def evict_for_good(uid):
@@ -298,3 +319,28 @@ def test_switch_stops_if_a_controller_cannot_create_its_pod_again(capsys, kind, 
 
     assert ("evict db" in cluster.events) is not bool(status)
     assert ("shop/ReplicaSet/web has 0 of 1 pods" in capsys.readouterr().err) is bool(status)
+
+
+@pytest.mark.parametrize(
+    ("answer", "status"),
+    [
+        (': admission webhook "virt" denied the request: evacuation has begun', 0),
+        (" (Forbidden): unable to create new content, because it is being terminated", 0),
+        (" (InternalError): failed calling webhook", 0),
+        (' (Forbidden): User "a" cannot create resource "pods/eviction"', 1),
+    ],
+)
+def test_refused_eviction_is_repeated_unless_a_right_is_missing(
+    monkeypatch, capsys, answer, status
+):
+    monkeypatch.setattr(switch, "PAUSE_S", 0)
+    cluster = Cluster(pod("web", "a"))
+
+    def refuse_once(_):
+        del cluster.evict
+        raise Unusable(f"Error from server{answer}")
+
+    cluster.evict = refuse_once
+
+    assert cluster.switch("a", wait_s=60) == status
+    assert answer in "".join(capsys.readouterr())

@@ -59,15 +59,24 @@ def lagging(allowed: Mapping[str, Before], pods: Iterable[Object]) -> list[Objec
     return [pod for pod in unready if counts[_owner(pod)] > allowed[_owner(pod)].unready]
 
 
-def shortfalls(allowed: Mapping[str, Before], pods: Iterable[Object]) -> list[str]:
-    """The controllers with fewer pods than before. A quota or a webhook may refuse new ones."""
+def shortfalls(allowed: Mapping[str, Before], pods: Iterable[Object]) -> dict[str, int]:
+    """The pods of each controller with fewer than before. A quota or webhook may refuse more."""
     counts = Counter(map(_owner, filter(_lives, pods)))
-    return [
-        f"{owner} has {counts[owner]} of {before.pods} pods"
+    return {
+        owner: counts[owner]
         for owner, before in allowed.items()
         # A Job may have finished.
         if counts[owner] < before.pods and owner.split("/")[1:2] != ["Job"]
-    ]
+    }
+
+
+def still_wanted(controller: Object, before: int) -> int:
+    """How many of its former pods a controller wants. An autoscaler or a rollout may shrink it."""
+    if is_ending(controller):
+        return 0
+    scheduled = controller.get("status", {}).get("desiredNumberScheduled")
+    wanted = controller.get("spec", {}).get("replicas", scheduled)
+    return min(before, wanted) if isinstance(wanted, int) else before
 
 
 def is_ending(pod: Object) -> bool:

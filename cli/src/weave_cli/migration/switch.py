@@ -153,13 +153,17 @@ class Switch:
         # A pod that was starting may have reported its address only now.
         if reasons := self._refusals(pods):
             raise Failure(reasons)
-        if held := [pod for pod in pods if not drain.is_ending(pod) and not self._evicts(pod)]:
+        answers = [(pod, self._ask_to_evict(pod)) for pod in pods if not drain.is_ending(pod)]
+        if held := [pod for pod, refusal in answers if "disruption budget" in refusal]:
             return f"a PodDisruptionBudget holds {names(held, _SOME)}"
+        for pod, refusal in answers:
+            if refusal:
+                return f"{full_name(pod)}: {refusal}"
         left = pods and self._pods_to_move(name)
         return f"{names(left, _SOME)} must end" if left else ""
 
-    def _evicts(self, pod: Object) -> bool:
-        """False if the API server refuses it for now."""
+    def _ask_to_evict(self, pod: Object) -> str:
+        """Returns the refusal, if any."""
         metadata = {key: pod["metadata"][key] for key in ("namespace", "name")}
         eviction = {
             "apiVersion": "policy/v1",
@@ -172,19 +176,38 @@ class Switch:
         try:
             self._kubectl.run("create", f"--raw={path}", "--filename=-", stdin=json.dumps(eviction))
         except Unusable as error:
-            if "(TooManyRequests)" in str(error):
-                return False
-            if "(NotFound)" not in str(error) and "(Conflict)" not in str(error):
+            # kubectl does not print the HTTP status, and a webhook says "later" in its own words.
+            # So only a missing right is final.
+            if "cannot create resource" in str(error):
                 raise
-        return True
+            if "(NotFound)" not in str(error) and "(Conflict)" not in str(error):
+                return str(error).rpartition("/eviction: ")[2]
+        return ""
 
     def _lagging(self, allowed: dict[str, drain.Before], *, all_run: bool) -> str:
         """Without `all_run` the node stays cordoned, so a pod may find no node."""
         found = self._pods_of(allowed)
-        if lacking := drain.shortfalls(allowed, found):
+        lacking = [
+            f"{owner} has {count} of {wanted} pods"
+            for owner, count in drain.shortfalls(allowed, found).items()
+            if count < (wanted := self._wanted(owner, count, allowed[owner].pods))
+        ]
+        if lacking:
             return f"{', '.join(lacking[:_SOME])} (`--skip readiness` accepts that)"
         pods = [pod for pod in found if all_run or "nodeName" in pod["spec"]]
         return names(drain.lagging(allowed, pods), _SOME)
+
+    def _wanted(self, owner: str, count: int, before: int) -> int:
+        """A controller that cannot be read wants as many pods as before."""
+        try:
+            namespace, kind, name = owner.split("/")
+            found = self._kubectl.objects(kind, namespace, name)
+        except (Unusable, ValueError):
+            return before
+        if found:
+            return drain.still_wanted(found[0], before)
+        # While it has pods, it may be a kind of the same name in another API group.
+        return before if count else 0
 
     def _wait(self, what: str, obstacle: Callable[[], str]) -> None:
         end, shown = time.monotonic() + self._options.wait, ""
