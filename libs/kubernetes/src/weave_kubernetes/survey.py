@@ -28,6 +28,8 @@ _FORBIDDEN, _NOT_FOUND = 403, 404
 _FEW = "5"
 # The defaults of k3s and RKE2.
 _RANCHER_PODS, _RANCHER_SERVICES = "10.42.0.0/16", "10.43.0.0/16"
+# The default of MicroK8s, whose real setting is only in files of the hosts.
+_MICROK8S_PODS = "10.1.0.0/16"
 
 
 @dataclass(slots=True)
@@ -54,6 +56,8 @@ class Survey:
         self.node_addresses.update(prefixes([_at(each, "address") for each in addresses]))
         conditions = _at(item, "status", "conditions") or ()
         self.has_run |= any(_at(each, "reason") == WORKS for each in conditions)
+        if _at(item, "metadata", "labels", "microk8s.io/cluster") and not self.slices:
+            self.pod_cidrs = self.pod_cidrs or prefixes(_MICROK8S_PODS)
         for name in ("k3s.io/node-args", "rke2.io/node-args"):
             with suppress(ValueError, TypeError):
                 words = json.loads(_at(item, "metadata", "annotations", name))
