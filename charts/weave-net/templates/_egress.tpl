@@ -1,7 +1,31 @@
+{{/* The value `egress` as JSON, with `addresses` that have no prefix length, and `to` that has one. */}}
+{{- define "weave-net.egressEntries" -}}
+{{- $entries := list }}
+{{- range .Values.egress }}
+{{- $addresses := list }}
+{{- range .addresses }}
+{{- $length := contains ":" . | ternary "/128" "/32" }}
+{{- $addresses = append $addresses (trimSuffix $length .) }}
+{{- if not (include "weave-net.looksLikeRange" (print (last $addresses) $length)) }}
+{{- fail (printf "egress: %q: addresses takes single IP addresses, such as 192.0.2.10; list each one." .) }}
+{{- end }}
+{{- end }}
+{{- $to := list }}
+{{- range .to }}
+{{- $to = append $to (contains "/" . | ternary . (print . (contains ":" . | ternary "/128" "/32"))) }}
+{{- if not (include "weave-net.looksLikeRange" (last $to)) }}
+{{- fail (printf "egress: %q: `to` takes IP addresses and networks such as 198.51.100.0/24, without names or ports; to allow only some names, leave it out and use a policy with domainNames (docs/egress.md)." .) }}
+{{- end }}
+{{- end }}
+{{- $entries = append $entries (dict "namespace" .namespace "name" .name "addresses" $addresses "to" $to) }}
+{{- end }}
+{{- toJson $entries }}
+{{- end }}
+
 {{/* The value `egress` in the form of the router's option. */}}
 {{- define "weave-net.egress" -}}
 {{- $entries := list }}
-{{- range .Values.egress }}
+{{- range include "weave-net.egressEntries" . | fromJsonArray }}
 {{- $to := empty .to | ternary "" (print "@" (join "+" .to)) }}
 {{- $entries = append $entries (printf "%s/%s=%s%s" .namespace (.name | default "*") (join "+" .addresses) $to) }}
 {{- end }}
@@ -11,7 +35,7 @@
 {{/* Stops the rendering if the router would refuse the value `egress`. */}}
 {{- define "weave-net.validateEgress" -}}
 {{- $earlier := list }}
-{{- range $entry := .Values.egress }}
+{{- range $entry := include "weave-net.egressEntries" . | fromJsonArray }}
 {{- $pods := $.Values.ipam.ranges | default (include "weave-net.recordedRanges" $ | splitList "," | compact) }}
 {{- $pods = concat $pods ($.Values.migration.from | nospace | splitList "," | compact) }}
 {{- $name := $entry.name | default "*" }}

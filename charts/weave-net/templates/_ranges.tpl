@@ -1,5 +1,10 @@
 {{/* Refuses unusable ranges when the chart is installed. The texts are those of the services (libs/model, usable.py). */}}
 
+{{/* Not empty if a text has the form ADDRESS/LENGTH. The schema could only answer with this expression. */}}
+{{- define "weave-net.looksLikeRange" -}}
+{{- if regexMatch "^([0-9]{1,3}([.][0-9]{1,3}){3}|[0-9a-fA-F:]*:[0-9a-fA-F:]*)/(0|[1-9][0-9]{0,2})$" . }}true{{ end }}
+{{- end }}
+
 {{/*
 Parses a range. The argument is a list: the name of the value, and the range. Stops the rendering if the range is invalid.
 Returns JSON: the numbers between the dots or colons, the bits of each number, and the prefix length.
@@ -7,6 +12,9 @@ Returns JSON: the numbers between the dots or colons, the bits of each number, a
 {{- define "weave-net.range" -}}
 {{- $name := index . 0 }}
 {{- $range := index . 1 }}
+{{- if not (include "weave-net.looksLikeRange" $range) }}
+{{- fail (printf "%s: %s is not a range in CIDR form, such as 192.0.2.0/24, 192.0.2.7/32 or 2001:db8::/48." $name ($range | default "an empty text")) }}
+{{- end }}
 {{- $isSix := contains ":" $range }}
 {{- $address := first (splitList "/" $range) }}
 {{- $length := int (last (splitList "/" $range)) }}

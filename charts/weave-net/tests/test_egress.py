@@ -26,6 +26,15 @@ def test_router_gets_the_entries_in_their_order():
     ]
 
 
+def test_single_address_may_have_its_length_or_not():
+    entry = {"addresses": ["192.0.2.10/32", "fd01::1/128"], "to": ["198.51.100.7", "fd02::7"]}
+
+    router = containers({"egress": [PAYMENTS | entry]})["router"]
+
+    expected = "payments/*=192.0.2.10+fd01::1@198.51.100.7/32+fd02::7/128"
+    assert environment(router)["WEAVE_EGRESS"] == expected
+
+
 def test_gossip_knows_the_addresses_too():
     gossip = containers({"egress": [PAYMENTS]})["gossip"]
 
@@ -40,7 +49,14 @@ def test_router_gets_no_variable_without_the_value():
     ("entries", "cause"),
     [
         ([{"namespace": "payments"}], "addresses"),
-        ([{**PAYMENTS, "addresses": ["192.0.2.0/24"]}], "addresses"),
+        ([{**PAYMENTS, "addresses": ["192.0.2.0/24"]}], "addresses takes single IP addresses"),
+        ([{**PAYMENTS, "addresses": ["fd00::/32"]}], "addresses takes single IP addresses"),
+        ([{**PAYMENTS, "addresses": ["example.org"]}], "addresses takes single IP addresses"),
+        ([{**PAYMENTS, "addresses": ["192.0.2.1", "192.0.2.1/32"]}], "is there twice"),
+        ([{**PAYMENTS, "to": ["example.org"]}], "example.org.*domainNames"),
+        ([{**PAYMENTS, "to": ["https://a.example"]}], "a.example.*domainNames"),
+        ([{**PAYMENTS, "to": ["198.51.100.7:443"]}], "without names or ports"),
+        ([{**PAYMENTS, "to": ["10.33.0.1"]}], "inside the address range of pods"),
         ([{**PAYMENTS, "addresses": ["192.0.2.300"]}], 'has no part "300"'),
         ([{**PAYMENTS, "addresses": ["fd00::1", "fd00:0::1"]}], "is there twice"),
         ([{**PAYMENTS, "addresses": ["127.0.0.1"]}], "holds loopback addresses"),

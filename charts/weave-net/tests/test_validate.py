@@ -166,7 +166,6 @@ def test_an_address_of_a_socket_holds_no_password() -> None:
     ("values", "place"),
     [
         ({"ipam": {"range": "10.0.0.0/8"}}, "range"),
-        ({"ipam": {"ranges": ["10.0.0.0"]}}, "ranges"),
         ({"mtu": 100}, "mtu"),
         # A key without a value removes the default.
         ({"ipam": {"ranges": None}}, "missing property 'ranges'"),
@@ -196,3 +195,17 @@ def test_lists_and_maps_may_be_empty() -> None:
     names = ("nodeSelector", "tolerations", "resources", "podAnnotations", "extraEnv")
 
     assert render(dict.fromkeys(names))
+
+
+@pytest.mark.parametrize("text", ["10.0.0.0", "example.org", "10.0.0.0/8/8", "0.0.0.0/x"])
+@pytest.mark.parametrize(
+    "value",
+    [
+        *("ipam.ranges[0]", "ipam.defaultSubnets[0]", "trustedSubnets[0]", "nonMasqueradeCidrs[0]"),
+        "ipam.ranges[0]=10.48.0.0/12,migration.from",
+        "gatewayPods[0].namespace=a,gatewayPods[0].name=b,gatewayPods[0].networks[0]",
+    ],
+)
+def test_wrong_network_is_refused_with_an_example(value, text):
+    with pytest.raises(Refused, match=f"{text} is not a range in CIDR form, such as"):
+        render({}, f"--set={value}={text}")
