@@ -97,7 +97,11 @@
 {{- end }}
 {{- /* Without a cluster, only its default range shows Weave Net. */}}
 {{- $isWeaveNet := and (eq $from "10.32.0.0/12") (not (include "weave-net.seesCluster" .)) }}
+{{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name }}
+{{- $record := dig "data" "migrated-from" "" (lookup "v1" "ConfigMap" .Release.Namespace .Values.name) }}
+{{- $isFinished := and $record $agents (not (include "weave-net.variableOf" (list $agents "WEAVE_MIGRATION_FROM"))) }}
 {{- range dig "items" list (lookup "apps/v1" "DaemonSet" "" "") }}
+{{- if include "weave-net.oldNetwork" . }}{{ $isFinished = false }}{{ end }}
 {{- if eq (include "weave-net.oldNetwork" .) "Weave Net" }}
 {{- $isWeaveNet = true }}
 {{- if ne (include "weave-net.encryption" $) "on" }}
@@ -106,6 +110,10 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- /* If Helm has given up waiting for the finish, --reuse-values takes the values of the revision before it. */}}
+{{- if $isFinished }}
+{{- fail (printf "migration.from=%s: the migration is finished, and the old network is gone; add --set migration.from= and remove it from your files of values." $from) }}
 {{- end }}
 {{- if and $isWeaveNet (eq .Values.name "weave-net") }}
 {{- fail "name=weave-net beside Weave Net: its objects have this name; set another, such as name=weave-next." }}

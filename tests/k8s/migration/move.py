@@ -151,7 +151,7 @@ class Move:
         self.page.run("Delete the old manifest")
         assert self.page.shell(ours) == objects
         self.wait_for_status("migration.from=")
-        self.page.run("Finish")
+        self.page.run("Finish", NAME=self.name)
         self.wait_for_status("No migration is in progress")
 
     def take_pods(self, node, expected_range):
@@ -216,13 +216,13 @@ def test_cluster_moves_without_a_wrong_connection(move):
     assert bool(re.search("wireguard|sleeve", paths)) == move.case.is_encrypted, paths
     move.switch(second, "Switch a node back")
     assert "default/open-node2" in move.page.shell("weave migration status")
-    assert "default/" in move.page.run("Finish", status=1)
+    assert "default/" in move.page.run("Finish", NAME=move.name, status=1)
     move.restart_all_agents()
     move.switch_the_rest(second, cordoned=third)
     move.finish()
 
     assert [line for node in move.cluster.nodes for line in move.old_parts(node)] == []
-    move.page.run("Finish")
+    move.page.run("Finish", NAME=move.name)
     with move.renewing_pods(third, move.new_range):
         move.cluster.kubectl(
             "delete", "pods", "-l", f"app in (open-{third.name},guarded-{third.name})"
