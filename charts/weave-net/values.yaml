@@ -37,7 +37,7 @@ noMasqLocal: true
 nonMasqueradeCidrs: []
 # Pods that may send from further networks: a list of `namespace`, `name` (`*` matches any text) and `networks`. See docs/network-policy.md.
 gatewayPods: []
-# Fixed source addresses of pods outside the cluster: a list of `namespace`, `addresses`, and optionally `name` (`*` matches any text) and `to` (networks). The first entry that fits applies. See docs/egress.md.
+# Fixed source addresses of pods outside the cluster: a list of `namespace`, `addresses`, and optionally `name` (`*` matches any text) and `to` (addresses or networks). The first entry that fits applies. See docs/egress.md.
 egress: []
 # Sends packets between nodes in the same layer 2 network without a tunnel if probes pass. Sets rp_filter to loose on the uplinks.
 direct: false
@@ -100,7 +100,7 @@ store:
     # For rediss:// with a private CA: an existing Secret with the key `ca.crt`.
     caSecret: ""
     # Image of the Redis that runs on each node.
-    image: redis:7.2-bookworm
+    image: docker.io/library/redis:7.2-bookworm
 
 kubernetes:
   # host:port of the API server. Needed if its Service address does not work before the pod network runs. Empty: the Service address.

@@ -311,3 +311,8 @@ def test_multicast_is_on_unless_it_is_turned_off() -> None:
 
     assert environment(containers()["router"])["WEAVE_MULTICAST"] == "true"
     assert environment(off["router"])["WEAVE_MULTICAST"] == "false"
+
+
+def test_image_of_redis_names_its_registry():
+    """CRI-O refuses a short name on a host with several search registries."""
+    assert containers({"store": {"type": "redis"}})["redis"]["image"].startswith("docker.io/")
