@@ -626,6 +626,8 @@ metadata:
     name: weave-net
     app.kubernetes.io/version: "0.3.0-dev"
     app.kubernetes.io/managed-by: kubectl
+  # Otherwise Argo CD would miss the finished Job, and create it again and again. The agents wait for it, so not PostSync.
+  annotations: {argocd.argoproj.io/hook: Sync}
 spec:
   ttlSecondsAfterFinished: 60
   template:

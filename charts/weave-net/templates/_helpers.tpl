@@ -13,9 +13,14 @@
 
 {{- define "weave-net.labels" -}}
 {{ include "weave-net.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "weave-net.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "weave-net.labelValue" (print .Chart.Name "-" .Chart.Version) }}
+{{- end }}
+
+{{/* Flux appends `+` and a digest to the version, and a parent chart may give any alias as the name. */}}
+{{- define "weave-net.labelValue" -}}
+{{ regexReplaceAll "[^A-Za-z0-9._-]" . "_" | trunc 63 | trimAll "._-" | quote }}
 {{- end }}
 
 {{- define "weave-net.selector" -}}

@@ -8,6 +8,9 @@ metadata:
   name: {{ .Values.name }}-mesh
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
+  {{- if include "weave-net.reinstaller" . }}
+  annotations: {helm.sh/resource-policy: keep}
+  {{- end }}
 type: Opaque
 data:
 {{- if and $kept $kept.data }}
@@ -53,6 +56,8 @@ metadata:
   name: {{ include "weave-net.secretJob" . }}-{{ sha256sum $pod | trunc 8 }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
+  # Otherwise Argo CD would miss the finished Job, and create it again and again. The agents wait for it, so not PostSync.
+  annotations: {argocd.argoproj.io/hook: Sync}
 spec:
   ttlSecondsAfterFinished: 60
   template:

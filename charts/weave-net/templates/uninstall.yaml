@@ -1,5 +1,5 @@
 {{- include "weave-net.defaults" . -}}
-{{- if include "weave-net.hasHooks" . }}
+{{- if and (include "weave-net.hasHooks" .) (not (include "weave-net.reinstaller" .)) }}
 # Tells all nodes to clean up before the release is deleted, and waits until they have confirmed it.
 {{- $hook := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 apiVersion: v1

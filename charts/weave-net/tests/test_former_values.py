@@ -24,7 +24,13 @@ def values_of(release):
 
 @pytest.mark.parametrize(
     ("release", "meaning"),
-    [("8b88488", NO_POLICIES), ("ad7b1ef1", API), ("7e9261b2", API), ("f2279f30", API)],
+    [
+        ("8b88488", NO_POLICIES),
+        ("ad7b1ef1", API),
+        ("7e9261b2", API),
+        ("f2279f30", API),
+        ("0694ada8", {}),
+    ],
 )
 def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning, tmp_path):
     """With --reuse-values Helm puts the former values in place of the chart's defaults."""

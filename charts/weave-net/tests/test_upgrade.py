@@ -52,14 +52,14 @@ def kinds(group: str, resource: str, kind: str) -> Object:
     return {"kind": "APIResourceList", "groupVersion": group, "resources": [found]}
 
 
-async def upgraded(server: FakeApiServer, folder: Path, values: Object) -> list[Object]:
+async def upgraded(server: FakeApiServer, folder: Path, values: Object, *more: str) -> list[Object]:
     """The objects of `helm upgrade`. Raises Refused."""
     options = [
         *("--is-upgrade", "--dry-run=server", "--kube-token", TOKEN),
         *("--kube-apiserver", f"https://127.0.0.1:{server.port}"),
         *("--kube-ca-file", str(folder / "ca.crt")),
     ]
-    return await asyncio.to_thread(render, values, *options)
+    return await asyncio.to_thread(render, values, *options, *more)
 
 
 async def test_upgrade_keeps_the_secret(
@@ -159,7 +159,8 @@ async def test_upgrade_does_not_widen_the_range_of_an_earlier_release(server, pr
 
 
 @pytest.mark.parametrize(
-    ("release", "at_once"), [("8b88488", "100%"), ("ad7b1ef1", 1), ("7e9261b2", 1), ("f2279f30", 1)]
+    ("release", "at_once"),
+    [("8b88488", "100%"), ("ad7b1ef1", 1), ("7e9261b2", 1), ("f2279f30", 1), ("0694ada8", 1)],
 )
 async def test_only_agents_with_unsigned_links_restart_together(
     server: FakeApiServer, present: Object, tmp_path: Path, release: str, at_once: object
@@ -277,6 +278,69 @@ async def test_finish_is_refused_too_early_and_can_be_repeated(server, present, 
         {"metadata": {"annotations": {"weave-net.io/migration": "finishing: a rule"}}},
     )
     assert await init_containers() == ["init", "finish"]
+
+
+async def test_finished_migration_does_not_begin_again(server, present, tmp_path):
+    server.objects["/api/v1/namespaces/kube-system/configmaps/next"] = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "data": {"migrated-from": "1:" + base64.b64encode(b"10.40.0.0/16").decode()},
+    }
+    run_release(server, MIGRATING)
+    assert await upgraded(server, tmp_path, MIGRATING)
+
+    run_release(server, FINISHED)
+    with pytest.raises(Refused, match="the migration is finished"):
+        await upgraded(server, tmp_path, MIGRATING)
+
+    run_old_network(server, "flannel/flannel:v0.26.0")
+    assert await upgraded(server, tmp_path, MIGRATING)
+
+
+RETRIES = {"install": {"remediation": {"retries": 3}}}
+UNINSTALLS = {"upgrade": {"remediation": {"retries": 3, "strategy": "uninstall"}}}
+INSTALLERS = {
+    "helm.cattle.io/v1": ("HelmChart", "HelmChartConfig"),
+    "helm.toolkit.fluxcd.io/v2": ("HelmRelease",),
+}
+
+
+@pytest.mark.parametrize(
+    ("specs", "is_upgrade", "cleans"),
+    [
+        ({}, False, True),
+        ({"HelmChart": {}}, True, False),
+        ({"HelmChart": {"failurePolicy": "reinstall"}}, False, False),
+        ({"HelmChart": {"failurePolicy": "abort"}, "HelmChartConfig": {}}, True, True),
+        ({"HelmChart": {"targetNamespace": "other"}}, True, True),
+        ({"HelmChart": {}, "HelmChartConfig": {"failurePolicy": "retry"}}, True, True),
+        ({"HelmRelease": {}}, False, True),
+        ({"HelmRelease": RETRIES}, False, False),
+        ({"HelmRelease": RETRIES}, True, True),
+        ({"HelmRelease": RETRIES | {"releaseName": "other"}}, False, True),
+        ({"HelmRelease": RETRIES | {"targetNamespace": "kube-system"}}, False, True),
+        ({"HelmRelease": {"upgrade": RETRIES["install"]}}, True, True),
+        ({"HelmRelease": UNINSTALLS}, True, False),
+    ],
+)
+async def test_uninstall_after_a_failure_keeps_the_network(
+    server, present, tmp_path, specs, is_upgrade, cleans
+):
+    options = [f"--is-upgrade={is_upgrade}"]
+    for api, names in INSTALLERS.items():
+        resources = [kinds(api, f"{kind.lower()}s", kind)["resources"][0] for kind in names]
+        server.objects[f"/apis/{api}"] = kinds(api, "", "") | {"resources": resources}
+        options += [f"--api-versions={api}/{kind}" for kind in names]
+        for kind in specs.keys() & names:
+            metadata = {"name": "weave-net", "namespace": "kube-system"}
+            item = {"apiVersion": api, "kind": kind, "metadata": metadata, "spec": specs[kind]}
+            listed(server, f"/apis/{api}/{kind.lower()}s", item)
+            server.objects[f"/apis/{api}/namespaces/kube-system/{kind.lower()}s/weave-net"] = item
+
+    items = await upgraded(server, tmp_path, {}, *options)
+
+    assert ("pre-delete" in str(items)) is cleans
+    assert ("resource-policy" in str(one(items, "Secret", NAME))) is not cleans
 
 
 def required(*terms):

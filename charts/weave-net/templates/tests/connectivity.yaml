@@ -1,6 +1,7 @@
 {{- include "weave-net.defaults" . -}}
 {{- if include "weave-net.hasHooks" . }}
 # `helm test`: starts a web server pod on every node. Another pod fetches a page from each, by its pod address.
+{{- /* All hooks have the name of the pod: `--logs` of Helm 3.19 and 4.2 reads a pod for each hook, and fails without one. */}}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $restricted := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
 apiVersion: v1
