@@ -8,7 +8,9 @@ use_directory_urls: false
 nav:
   - Overview: index.md
   - Install:
+      - Try it on kind: kind.md
       - install.md
+      - installers.md
       - The chart: chart.md
       - plain-host.md
       - migration.md

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import re
+import shlex
+
 import pytest
 
 from tests.k8s import figures
-from tests.k8s.agents import CHART, wait_ready
-from tests.k8s.cluster import ROOT, Cluster
+from tests.k8s.agents import CHART, agents, wait_ready
+from tests.k8s.cluster import ROOT, Cluster, wait
 from tests.k8s.residue import clean_helm_uninstall, clean_uninstall
-from tests.k8s.workload import deploy, failures, remove, running
+from tests.k8s.suite.disruption import lossless
+from tests.k8s.workload import Counting, deploy, failures, remove, running
 
 MANIFEST = ROOT / "charts" / "weave-net.yaml"
 UNINSTALL = ROOT / "charts" / "weave-net-uninstall.yaml"
@@ -23,6 +27,32 @@ def test_uninstall_leaves_nothing(cluster: Cluster) -> None:
     seconds = clean_helm_uninstall(cluster)
 
     figures.note("helm uninstall", f"{seconds:.1f} s")
+
+
+@pytest.mark.usefixtures("clean_cluster")
+def test_helm_takes_over_the_install_of_a_manifest(cluster):
+    secret = ["secret", "-n", "kube-system", "weave-net-mesh"]
+    cluster.kubectl("apply", "-f", str(MANIFEST.parent))
+    wait_ready(cluster)
+    deploy(cluster, "plain", 3)
+    pods, before = running(cluster, "plain"), cluster.get(*secret)["data"]
+
+    with Counting(cluster, *pods[:2]) as traffic:
+        _take_over_as_documented(cluster)
+        lossless("Helm takes over a manifest", traffic.result())
+
+    assert cluster.get(*secret)["data"] == before
+    kinds = "serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings,cronjobs"
+    assert cluster.get(kinds, "-A", "-l", "app.kubernetes.io/managed-by=kubectl")["items"] == []
+    # Helm can also remove what kubectl has set.
+    values = "--set=networkPolicy.enabled=false,maxUnavailable=100%"
+    cluster.helm("upgrade", "weave-net", str(ROOT / CHART), "--reuse-values", values)
+    wait_ready(cluster)
+    assert "EXPECT_NPC" not in str([pod["spec"] for pod in agents(cluster)])
+    remove(cluster, "plain")
+    jobs = ["jobs", "-n", "kube-system", "-l", "app.kubernetes.io/managed-by=kubectl"]
+    wait("the Job of the secret has deleted itself", lambda: not cluster.get(*jobs)["items"])
+    clean_helm_uninstall(cluster)
 
 
 @pytest.mark.nightly
@@ -53,6 +83,16 @@ def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
         cluster.kubectl("delete", *secret)
 
     clean_uninstall(cluster, uninstall)
+
+
+def _take_over_as_documented(cluster):
+    (block,) = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/installers.md").read_text(), re.DOTALL)
+    helm, *others = map(shlex.split, block.replace("$CHART", str(ROOT / CHART)).splitlines())
+    if not cluster.helm("version", "--short").startswith("v3"):
+        helm.append("--server-side=false")
+    cluster.helm(*helm[1:])
+    for words in others:
+        cluster.kubectl(*words[1:])
 
 
 def _apply_rendered_chart_again(cluster):
