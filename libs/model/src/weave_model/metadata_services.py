@@ -2,7 +2,13 @@
 
 from weave_model.prefix import Prefix
 
-# AWS: instance metadata and EKS Pod Identity. Google Cloud. Alibaba Cloud.
-METADATA_SERVICES = tuple(
-    map(Prefix.parse, ("fd00:ec2::254", "fd00:ec2::23", "fd20:ce::254", "100.100.100.200"))
+_ADDRESSES = (
+    "fd00:ec2::254",  # AWS
+    "fd00:ec2::23",  # EKS Pod Identity
+    "fd20:ce::254",  # Google Cloud
+    "100.100.100.200",  # Alibaba Cloud
+    "168.63.129.16",  # Azure, for the agent of the host
+    "fd00:c1::a9fe:a9fe",  # Oracle Cloud
+    "fd00:a9fe:a9fe::1",  # Akamai
 )
+METADATA_SERVICES = tuple(map(Prefix.parse, _ADDRESSES))

@@ -155,6 +155,7 @@ def test_address_expires_after_its_ttl_and_the_grace():
             for address in (
                 *("169.254.169.254", "127.0.0.1", "239.1.1.1", "fe80::1", "ff02::1"),
                 *("fd00:ec2::254", "fd00:ec2::23", "fd20:ce::254", "100.100.100.200"),
+                *("168.63.129.16", "fd00:c1::a9fe:a9fe", "fd00:a9fe:a9fe::1"),
             )
         ),
     ],
