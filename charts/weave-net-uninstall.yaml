@@ -48,6 +48,15 @@ rules:
     resources: [statefulsets]
     resourceNames: [weave-net-viewer]
     verbs: [delete]
+  # So must those that `helm test` has left.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weave-net-test]
+    verbs: [delete]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [weave-net-test]
+    verbs: [delete]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

@@ -17,7 +17,7 @@ KINDS = (
 )
 # The hooks of Helm stay, so that their logs can be read after the uninstall
 # (charts/weave-net/README.md).
-KEPT = ("job.batch/weave-net-uninstall", "pod/weave-net-uninstall-", "pod/weave-net-test")
+KEPT = ("job.batch/weave-net-uninstall", "pod/weave-net-uninstall-")
 # Those that tests create.
 SECRETS = ("nodes", "page", "state")
 # The parts that a pod network leaves on a node. All must be empty after an uninstall.

@@ -37,6 +37,15 @@ rules:
     resources: [statefulsets]
     resourceNames: [{{ .Values.name }}-viewer]
     verbs: [delete]
+  # So must those that `helm test` has left.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [{{ .Values.name }}-test]
+    verbs: [delete]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [{{ .Values.name }}-test]
+    verbs: [delete]
   # Finds the nodes that run an agent.
   - apiGroups: [""]
     resources: [pods]

@@ -53,6 +53,8 @@ def test_job_has_only_the_necessary_verbs() -> None:
         ("configmaps",): ["create", "list"],
         ("daemonsets/status", "weave-net"): ["patch"],
         ("statefulsets", "weave-net-viewer"): ["delete"],
+        ("daemonsets", "weave-net-test"): ["delete"],
+        ("pods", "weave-net-test"): ["delete"],
         ("pods",): ["list"],
         ("jobs", NAME): ["get"],
     }

@@ -64,7 +64,7 @@ kind: Pod
 metadata:
   name: {{ .Values.name }}-test
   namespace: {{ .Release.Namespace }}
-  # The pod stays until the next run, because `helm test --logs` reads its log.
+  # The pod stays until the next run or the uninstall, because `helm test --logs` reads its log.
   annotations: {helm.sh/hook: test, helm.sh/hook-weight: "0", helm.sh/hook-delete-policy: before-hook-creation}
 spec:
   restartPolicy: Never

@@ -72,6 +72,16 @@ async def test_hook_uninstalls_only_for_helm(server, annotations, writer, is_mea
     assert server.objects["/api/v1/nodes/n1"]["spec"]["taints"] == taints[: 1 if is_meant else 3]
 
 
+async def test_uninstall_removes_the_pods_of_helm_test(server):
+    left = {f"{FOLDER}/pods/weave-net-test", f"{AGENTS}-test"}
+    for path in left:
+        await server.put(path, {"metadata": {"name": "weave-net-test"}})
+
+    assert await uninstall.uninstall(server.client(), "ns", "weave-net", "a=b") == 0
+
+    assert left.isdisjoint(server.objects)
+
+
 async def test_uninstall_removes_the_marks_of_a_migration(server):
     labels, annotations = {uninstall.LABEL: "true", "a": "b"}, {uninstall.ANNOTATION: "switched"}
     await server.put(

@@ -43,7 +43,7 @@ MAX_NAME = 200
 # An agent cleans up within seconds. A node that is down never does.
 PATIENCE_S = 90.0
 _POLL_S = 0.5
-_VIEWER_S = 20.0
+_OWN_PODS_S = 20.0
 # Makes sure that the ConfigMap exists, because it owns the receipts.
 _OWNER_KEY = "receipts"
 
@@ -56,7 +56,7 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
             "to clean the nodes without Helm, see weave-net-uninstall.yaml"
         )
         return 0
-    await _remove_viewer(api, namespace, name)
+    await _remove_own_pods(api, namespace, name)
     coordination = ConfigMapCoordination(api, namespace, name)
     folder = f"/api/v1/namespaces/{namespace}/configmaps"
     nodes = await _nodes_with_agents(api, namespace, selector)
@@ -92,17 +92,22 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
     return 0
 
 
-async def _remove_viewer(api: ApiClient, namespace: str, name: str) -> None:
-    """Its pods use the pod network, and a runtime cannot remove them after that is gone."""
-    pods = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(f'app={name}-viewer')}"
-    # Without `web.viewer`, there is nothing to delete.
-    with suppress(ApiRefused, TimeoutError):
-        async with asyncio.timeout(_VIEWER_S):
-            await api.request(
-                "DELETE", f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}-viewer"
-            )
-            while (await api.list_as(pods, bool))[0]:  # noqa: ASYNC110 - it asks a server
-                await asyncio.sleep(_POLL_S)
+async def _remove_own_pods(api: ApiClient, namespace: str, name: str) -> None:
+    """They use the pod network, and a runtime cannot remove them after that is gone.
+
+    Helm keeps the pod of `helm test` for its log, and the servers of an interrupted test.
+    """
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    with suppress(ApiRefused):
+        await api.request("DELETE", f"{pods}/{name}-test")
+    for kind, app in (("statefulsets", f"{name}-viewer"), ("daemonsets", f"{name}-test")):
+        selected = f"{pods}?labelSelector={quote(f'app={app}')}"
+        # Usually there is nothing to delete.
+        with suppress(ApiRefused, TimeoutError):
+            async with asyncio.timeout(_OWN_PODS_S):
+                await api.request("DELETE", f"/apis/apps/v1/namespaces/{namespace}/{kind}/{app}")
+                while (await api.list_as(selected, bool))[0]:  # noqa: ASYNC110 - it asks a server
+                    await asyncio.sleep(_POLL_S)
 
 
 async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
