@@ -33,12 +33,14 @@ class BackgroundWork:
         """Waits for the result. If the caller is cancelled, the work goes on to its end."""
         task = self.start(work)
         try:
-            return await asyncio.shield(task)
+            # Not `shield`: from Python 3.14 on, it logs each failure after a cancel as an error.
+            await asyncio.wait([task])
         except asyncio.CancelledError:
             self._abandoned.add(task)
             task.add_done_callback(self._abandoned.discard)
             task.add_done_callback(_log_failure)
             raise
+        return task.result()
 
     def is_abandoned(self) -> bool:
         """Whether the caller of the current task has left."""
