@@ -79,7 +79,6 @@ def test_node_that_joins_later_pulls_the_published_image(cluster, registry, late
     wait(
         "the test pods are gone", lambda: not any(n.exec("ls", "/run/netns") for n in cluster.nodes)
     )
-    cluster.kubectl("delete", "pod", "-n", "kube-system", "weave-net-test")
     clean_helm_uninstall(cluster)
 
 

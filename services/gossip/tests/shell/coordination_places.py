@@ -38,7 +38,7 @@ class RedisServer:
     def start(self) -> None:
         self._process = subprocess.Popen(self._command, stdout=subprocess.PIPE, text=True)
         assert self._process.stdout is not None
-        started = any("ready to accept connections" in line for line in self._process.stdout)
+        started = any("ready to accept" in line.lower() for line in self._process.stdout)
         assert started, "redis-server did not start"
 
     def stop(self) -> None:

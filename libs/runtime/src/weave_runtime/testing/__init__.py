@@ -55,7 +55,7 @@ class RedisServer:
         self._process = subprocess.Popen(["redis-server", *options], stdout=subprocess.PIPE)
         assert self._process.stdout
         for line in self._process.stdout:
-            if b"ready to accept connections" in line:
+            if b"ready to accept connections" in line.lower():
                 return
         raise AssertionError("redis-server does not start")
 
