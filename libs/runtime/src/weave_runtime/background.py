@@ -20,7 +20,8 @@ class BackgroundWork:
     def __init__(self) -> None:
         # asyncio itself keeps only weak references to tasks.
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._abandoned: set[asyncio.Task[Any]] = set()
+        # What the caller of each task waits for. It is cancelled at the same moment as the caller.
+        self._waits: dict[asyncio.Task[Any] | None, asyncio.Future[None]] = {}
 
     def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts work that has no caller."""
@@ -32,30 +33,35 @@ class BackgroundWork:
     async def complete(self, work: Coroutine[Any, Any, T]) -> T:
         """Waits for the result. If the caller is cancelled, the work goes on to its end."""
         task = self.start(work)
+        wait = self._waits[task] = task.get_loop().create_future()
+        task.add_done_callback(self._wake_caller)
         try:
             # Not `shield`: from Python 3.14 on, it logs each failure after a cancel as an error.
-            await asyncio.wait([task])
+            await wait
         except asyncio.CancelledError:
-            self._abandoned.add(task)
-            task.add_done_callback(self._abandoned.discard)
             task.add_done_callback(_log_failure)
             raise
         return task.result()
 
     def is_abandoned(self) -> bool:
         """Whether the caller of the current task has left."""
-        return asyncio.current_task() in self._abandoned
+        return not self.current_caller()()
 
     def current_caller(self) -> Callable[[], bool]:
         """A function that any thread may call: whether the caller of the current task still
         waits."""
-        task = asyncio.current_task()
-        return lambda: task not in self._abandoned
+        wait = self._waits.get(asyncio.current_task())
+        return lambda: wait is None or not wait.cancelled()
 
     async def finish(self) -> None:
         """Waits for all work in progress."""
         if self._tasks:
             await asyncio.wait(self._tasks)
+
+    def _wake_caller(self, task: asyncio.Task[Any]) -> None:
+        wait = self._waits.pop(task)
+        if not wait.cancelled():
+            wait.set_result(None)
 
 
 def _log_failure(work: asyncio.Task[Any]) -> None:
