@@ -151,8 +151,15 @@ const char *tls_failure(const struct tls *tls)
 /* All paths share the queue of errors. An error that stayed there would end the next path, too. */
 static bool fail(struct tls *tls)
 {
+	unsigned long cause = ERR_peek_last_error();
+	/* The first error of the TLS layer: from OpenSSL 3.2 on, the last one only says "record layer failure". */
+	for (unsigned long error; (error = ERR_get_error());)
+		if (ERR_GET_LIB(error) == ERR_LIB_SSL) {
+			cause = error;
+			break;
+		}
 	if (!tls->failure)
-		tls->failure = ERR_reason_error_string(ERR_peek_last_error());
+		tls->failure = ERR_reason_error_string(cause);
 	ERR_clear_error();
 	return false;
 }
