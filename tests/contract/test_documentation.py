@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
+# Without this option, git refuses root in the clone of a user.
+GIT = ["git", "--git-dir=.git"]
 REFERENCE = re.compile(r"`([\w/.-]+\.py)::(\w+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#]+)")
 PAGES = sorted([*ROOT.glob("docs/**/*.md"), *ROOT.glob("tests/**/*.md")])
@@ -53,7 +55,7 @@ def test_links_in_documents_have_a_target(document: Path) -> None:
 
 
 def test_pages_named_in_code_exist():
-    search = ["git", "grep", "-ohP", r"(?<![/\w])docs/(adr/\d{4}|[\w/-]+\.md)"]
+    search = [*GIT, "grep", "-ohP", r"(?<![/\w])docs/(adr/\d{4}|[\w/-]+\.md)"]
     named = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout
 
     assert {name for name in named.split() if not any(ROOT.glob(f"{name}*"))} == set()
@@ -79,7 +81,7 @@ def test_picture_of_the_packages_matches_the_import_rules() -> None:
 
 
 def test_contributing_has_a_row_for_each_folder_of_tests():
-    files = subprocess.check_output(["git", "ls-files", "tests"], cwd=ROOT, text=True).split()
+    files = subprocess.check_output([*GIT, "ls-files", "tests"], cwd=ROOT, text=True).split()
     folders = {name.split("/")[1] for name in files if name.count("/") > 1}
 
     table = (ROOT / "CONTRIBUTING.md").read_text().partition("| what it proves |")[2]

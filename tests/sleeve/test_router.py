@@ -22,6 +22,7 @@ from weave_router.core.shared_keys import MeshSecret
 from weave_router.kernel.host import sleeve
 from weave_router.kernel.host.sleeve import Sleeves
 from weave_router.kernel.host.wireguard import WireguardDevices
+from weave_runtime import memory_files
 
 PACKETS = Path(__file__).parents[2] / "services" / "sleeve" / "packets"
 NAME = "weave-wg"
@@ -44,7 +45,7 @@ class PlayedOpener:
         each = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         each.bind((self.host, port))
         self.exists = True
-        return inner.detach(), each.detach(), os.memfd_create(name)
+        return inner.detach(), each.detach(), memory_files.create(name)
 
     def close(self) -> None:
         """The next router has the same opener."""

@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass
 from multiprocessing.connection import wait
 from pathlib import Path
 
+from weave_lab import syscalls
 from weave_lab.command import SLOWNESS
 from weave_lab.errors import LabError
 from weave_runtime.files import replace_file
@@ -74,7 +75,7 @@ class ProcessRecord:
     def send(self, number: signal.Signals) -> None:
         """Sends a signal. Does nothing if the process is gone."""
         with contextlib.suppress(ProcessLookupError, _Gone), self._descriptor() as descriptor:
-            signal.pidfd_send_signal(descriptor, number)
+            syscalls.send_signal(descriptor, number)
 
     def kill(self) -> None:
         """Ends it by SIGKILL. Returns when it is gone. Idempotent."""
@@ -95,7 +96,7 @@ class ProcessRecord:
     @contextlib.contextmanager
     def _descriptor(self) -> Iterator[int]:
         """A pidfd. It always refers to this process, even if the pid is reused."""
-        descriptor = os.pidfd_open(self.pid)
+        descriptor = syscalls.open_process(self.pid)
         try:
             if not self.is_alive:
                 raise _Gone
@@ -110,17 +111,16 @@ class _Gone(Exception):
 
 def spawn(argv: list[str], environment: Mapping[str, str], *, stdout: int, stderr: int) -> int:
     """Starts a program in its own session, so that it survives this process. Returns its pid."""
-    return os.posix_spawnp(
-        argv[0],
-        argv,
-        environment,
-        file_actions=[
-            (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-            (os.POSIX_SPAWN_DUP2, stdout, 1),
-            (os.POSIX_SPAWN_DUP2, stderr, 2),
-        ],
-        setsid=True,
-    )
+    files: list[tuple[int | str, ...]] = [
+        (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
+        (os.POSIX_SPAWN_DUP2, stdout, 1),
+        (os.POSIX_SPAWN_DUP2, stderr, 2),
+    ]
+    try:
+        return os.posix_spawnp(argv[0], argv, environment, file_actions=files, setsid=True)
+    except NotImplementedError:
+        # A Python for old systems, such as conda's.
+        return os.posix_spawnp("setsid", ["setsid", *argv], environment, file_actions=files)
 
 
 def living() -> Iterator[int]:

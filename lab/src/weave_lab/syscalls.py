@@ -1,4 +1,4 @@
-"""System calls for mount namespaces that Python 3.11 lacks."""
+"""System calls that Python 3.11 lacks, or a Python for old systems, such as conda's."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ MS_PRIVATE = 0x40000
 MS_SLAVE = 0x80000
 MS_SHARED = 0x100000
 MNT_DETACH = 0x2
+# The same on amd64 and arm64.
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
@@ -55,6 +57,18 @@ def set_hostname(name: str) -> None:
     """Sets the host name in this UTS namespace. Raises OSError."""
     raw = name.encode()
     _check(_LIBC.sethostname(raw, ctypes.c_size_t(len(raw))), name)
+
+
+def open_process(pid: int) -> int:
+    """pidfd_open(2). Raises OSError."""
+    descriptor: int = _LIBC.syscall(ctypes.c_long(_PIDFD_OPEN), pid, 0)
+    _check(min(descriptor, 0), f"process {pid}")
+    return descriptor
+
+
+def send_signal(descriptor: int, number: int) -> None:
+    """pidfd_send_signal(2). Raises OSError."""
+    _check(_LIBC.syscall(ctypes.c_long(_PIDFD_SEND_SIGNAL), descriptor, number, None, 0), "signal")
 
 
 def _check(result: int, subject: str) -> None:

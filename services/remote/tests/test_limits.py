@@ -39,7 +39,8 @@ async def test_service_survives_clients_that_send_anything(place: Place) -> None
     draw = random.Random(7)
     host, _, port = place.address.partition(":")
     trusted = place.certificates("bob")
-    context = ssl.create_default_context(cafile=Path(trusted.folder) / "ca.crt")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(Path(trusted.folder) / "ca.crt")
     context.load_cert_chain(Path(trusted.folder) / "tls.crt", Path(trusted.folder) / "tls.key")
     context.set_alpn_protocols(["h2"])
 

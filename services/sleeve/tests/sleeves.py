@@ -16,6 +16,7 @@ from services.sleeve.tests.library import CIPHERS
 from services.sleeve.tests.packets import NO_OFFLOAD
 from weave_model.prefix import Prefix, format_address
 from weave_model.wireguard import WireGuardPeer, WireGuardSetup, encode_setup
+from weave_runtime import memory_files
 
 PATIENCE_S = 30.0
 
@@ -126,7 +127,7 @@ class Sleeve:
         self._udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._udp.bind(("127.0.0.1", 0))
         self.port = self._udp.getsockname()[1]
-        self._table = os.memfd_create(name)
+        self._table = memory_files.create(name)
         self._device = ExitStack()
         self._device.callback(os.close, self._table)
         for each in (self.tun, self._inner_tun, self._udp):

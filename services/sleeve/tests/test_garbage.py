@@ -3,6 +3,7 @@
 import gc
 import os
 
+from weave_runtime import memory_files
 from weave_sleeve.ciphers import LibraryCiphers
 from weave_sleeve.packet_loops import PacketLoops
 
@@ -11,7 +12,7 @@ DEVICES = 100
 
 def test_former_device_is_freed_without_the_garbage_collector(library):
     def replace_device():
-        with os.fdopen(os.memfd_create("table"), "rb") as table:
+        with os.fdopen(memory_files.create("table"), "rb") as table:
             LibraryCiphers(str(library)).key_pair(os.urandom(32))
             PacketLoops(str(library), table.fileno(), -1, -1, -1).release()
 

@@ -17,6 +17,7 @@ from services.sleeve.tests.library import CIPHERS, LIBRARY
 from services.sleeve.tests.packets import NO_OFFLOAD, udp
 from weave_model.prefix import Family, Prefix
 from weave_model.wireguard import WireGuardPeer, WireGuardSetup
+from weave_runtime import memory_files
 from weave_sleeve.core.indices import PLACES
 from weave_sleeve.core.messages import CookieReply, Initiation, Response, decode, encode
 from weave_sleeve.packet_loops import Event, Kind, PacketLoops
@@ -36,7 +37,7 @@ class End:
         self.udp.bind(("127.0.0.1", 0))
         self.udp.settimeout(30)
         self._events, self._reports = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._table = os.memfd_create(name)
+        self._table = memory_files.create(name)
         self._tun, self._kernel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._tun.setblocking(False)
         descriptors = (each.fileno() for each in (self._tun, self.udp, self._reports))
