@@ -5,8 +5,10 @@ It needs root. It changes nothing, except that the kernel loads modules.
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
+from collections.abc import Sequence
 
 from weave_router.kernel import requirements
 from weave_router.kernel.firewall import features
@@ -22,10 +24,13 @@ _WAY_OUT = (
 )
 
 
-def main() -> int:
+def main(argv: Sequence[str]) -> int:
     """Returns the exit status: 0 it can, 1 it cannot, 2 the test was not possible."""
+    parser = argparse.ArgumentParser("python -m weave_router.kernel_check", description=__doc__)
+    parser.add_argument("--no-policies", action="store_true", help="for a node without npc")
+    further = {} if parser.parse_args(argv).no_policies else OF_POLICIES
     try:
-        found = requirements.lacking(features.NEEDED | OF_POLICIES)
+        found = requirements.lacking(features.NEEDED | further)
     except OSError as error:
         needs = "libnftables, and root or a privileged container"
         sys.stderr.write(f"The test of the kernel needs {needs}: {error}.\n")
@@ -37,4 +42,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

@@ -22,6 +22,7 @@ from weave_router.answers.connection_tracer import ConnectionTracer
 from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
 from weave_router.checks.data_path_check import DataPathCheck
+from weave_router.checks.kernel_options import KernelOptions
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
 from weave_router.core.paths.path_choice import Reach
@@ -69,6 +70,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     except ValueError as error:
         raise Invalid(f"option egress: {error}") from error
     async with AsyncExitStack() as stack:
+        options = KernelOptions()
+        stack.enter_context(options.explaining())
         kernel = _open_kernel(config)
         stack.callback(kernel.close)
         store = await open_store(
@@ -86,6 +89,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("records", records.run())
         router = Router(config, kernel, records)
         stack.push_async_callback(router.close)
+        supervisor.start("kernel options", options.report(router.node.problems))
         await router.start()
         router.multicast.start()
         crowding = Crowding(router.node, kernel, router.limits)

@@ -10,7 +10,7 @@ import errno
 from collections.abc import Mapping
 
 from weave_model.prefix import Family
-from weave_netlink.nftables import Messages, SetFlag
+from weave_netlink.nftables import Kind, Messages, SetFlag
 from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
@@ -40,16 +40,33 @@ NEEDED: dict[str, list[Request]] = {
     "tables of family inet (CONFIG_NF_TABLES_INET)": [],
     "the state of connections (CONFIG_NFT_CT)": rule(expressions.is_established()),
     "labels of connections (CONFIG_NF_CONNTRACK_LABELS)": rule(expressions.set_cut_label()),
-    "the log (CONFIG_NFT_LOG)": rule(expressions.log(LOG_GROUP, Direction.INGRESS, 96)),
+    "the log (CONFIG_NFT_LOG with CONFIG_NETFILTER_NETLINK_LOG)": rule(
+        expressions.log(LOG_GROUP, Direction.INGRESS, 96)
+    ),
     "limits (CONFIG_NFT_LIMIT)": rule(expressions.limit(1, 1)),
     "resets (CONFIG_NFT_REJECT_INET)": rule(expressions.reset()),
     "addresses of the host (CONFIG_NFT_FIB_INET)": rule(expressions.is_local()),
-    "named counters (Linux 4.10)": [_MESSAGES.counter(_COUNTER)],
+    "named counters (CONFIG_NFT_COUNTER)": [_MESSAGES.counter(_COUNTER)],
+    "rules that use them (CONFIG_NFT_OBJREF)": [
+        _MESSAGES.counter(_COUNTER),
+        *rule(expressions.count(_COUNTER)),
+    ],
     "ranges in sets (Linux 4.1)": [
         _MESSAGES.set(_SET, [ADDRESS[Family.IPV4]], SetFlag.INTERVAL),
     ],
     "sets that rules add to (Linux 4.1)": _seen(),
 }
+
+
+def require_nftables() -> None:
+    """Raises NetlinkError if the kernel has no nf_tables at all."""
+    try:
+        with TransactionSocket() as socket:
+            socket.dump(_MESSAGES.dump(Kind.GET_TABLE))
+    except OSError as error:
+        if error.errno in (errno.EPROTONOSUPPORT, errno.EINVAL):
+            subject = "network policies need a kernel with nftables (CONFIG_NF_TABLES)"
+            raise NetlinkError(error.errno, subject, "") from error
 
 
 def lacking(socket: TransactionSocket, needed: Mapping[str, list[Request]] = NEEDED) -> list[str]:

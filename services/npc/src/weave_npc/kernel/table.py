@@ -31,6 +31,7 @@ class PolicyTable:
     for two threads at once."""
 
     def __init__(self, old_ranges: tuple[Prefix, ...] = ()) -> None:
+        features.require_nftables()
         self._old_ranges = old_ranges
         self._socket = TransactionSocket()
         self._messages = Messages(base.TABLE)

@@ -33,11 +33,6 @@ def lacking(parts: Mapping[str, str] = features.NEEDED) -> list[str]:
         return namespace.run_inside(empty, lambda: [*_of_routing(), *_of_netfilter(parts)])
 
 
-def describe(missing: list[str]) -> str:
-    """One sentence with cause and remedy."""
-    return f"the kernel lacks {', '.join(missing)}: install its modules, or use another kernel"
-
-
 def _of_routing() -> Iterator[str]:
     with NetlinkSocket() as kernel:
         for kind in (LinkKind.BRIDGE, LinkKind.VETH, LinkKind.VXLAN):
@@ -50,7 +45,6 @@ def _of_routing() -> Iterator[str]:
 
 
 def _of_netfilter(parts: Mapping[str, str]) -> list[str]:
-    # Without such a socket, libnftables would end the process.
     if _error_of(lambda: TransactionSocket().close()) == errno.EPROTONOSUPPORT:
         return [_NF_TABLES]
     probe = Messages("probe")

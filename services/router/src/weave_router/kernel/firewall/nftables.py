@@ -50,6 +50,8 @@ class Nftables:
 
     def __init__(self) -> None:
         """Raises OSError if the library is not installed."""
+        # Raises OSError if the kernel has no such sockets. The library would end the process.
+        TransactionSocket().close()
         self._context = library.Context()
         self._socket = TransactionSocket()
         self._lock = threading.RLock()
