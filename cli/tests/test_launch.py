@@ -170,3 +170,27 @@ def test_launch_takes_variables_without_a_prefix_except_that_for_npc():
     names = ["KUBE_PEERS", "CONN_LIMIT", "NO_MASQ_LOCAL", "EXPECT_NPC", "PATH"]
 
     assert list(filter(settings.is_option, names)) == names[:3]
+
+
+def test_long_secret_file_is_named_with_the_limit(tmp_path):
+    (tmp_path / "secret").write_text("x" * 200_000)
+
+    with pytest.raises(Failure, match=f"{tmp_path}/secret has more than 131000 bytes"):
+        wanted(f"--password-file={tmp_path}/secret")
+
+
+def test_long_list_of_peers_is_named_with_the_limit():
+    with pytest.raises(Failure, match="KUBE_PEERS has more than 131000 bytes"):
+        wanted(*["a" * 50] * 3000)
+
+
+@pytest.mark.kernel
+@pytest.mark.parametrize(("words", "warns"), [("", True), (f"--password={'aB3-x9' * 6}", False)])
+def test_dry_run_warns_as_a_launch_does(words, warns):
+    hide = "mount -t tmpfs none /run; mount -t tmpfs none /var/lib; ip link set lo up"
+    launch = f"{sys.executable} -m weave_cli launch --foreground --dry-run {words}"
+
+    said = subprocess.check_output(["unshare", "-nm", "sh", "-ec", f"{hide}; {launch}"], text=True)
+
+    assert "nothing was changed" in said
+    assert ("WARNING: there is no secret: any host can join" in said) is warns

@@ -56,6 +56,16 @@ def installation(variables: Mapping[str, str]) -> None:
         )
 
 
+def kernel() -> None:
+    """It has the options that the router needs. If they cannot be tested, the launch goes on."""
+    argv = [*service.PYTHON, "weave_router.kernel_check", "--no-policies"]
+    done = subprocess.run(
+        argv, env=settings.environment({}), capture_output=True, text=True, check=False
+    )
+    if done.returncode == 1:
+        raise Failure(done.stderr.strip())
+
+
 def no_other_owner(*, ours_run: bool) -> None:
     """Neither the chart nor units that were written by hand have this host."""
     if enabled := sorted(path.name for path in units.FOLDER.glob("*.wants/weave-net[@-]*")):

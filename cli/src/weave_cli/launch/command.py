@@ -23,8 +23,11 @@ def plain_errors() -> Iterator[None]:
 
 def launch(
     variables: dict[str, str], *, adopts: bool, in_foreground: bool, is_dry_run: bool = False
-) -> None:
-    """Changes nothing until all checks have passed. Only a dry run returns. Raises Failure."""
+) -> str:
+    """Changes nothing until all checks have passed. Only a dry run returns, with its last line.
+
+    Raises Failure.
+    """
     os.umask(0o022)
     checks.installation(variables)
     lock.take()
@@ -43,6 +46,7 @@ def launch(
     elif replaces and not adoption.is_before_start():
         raise Failure(f"--adopt: Weave Net does not answer at {old_host.ADDRESS}; start it first")
     checks.options(variables)
+    checks.kernel()
     if not (ours_run or replaces):
         checks.free_ports(variables)
     has_state = any((settings.FOLDER.parent / "router").glob("*"))
@@ -52,12 +56,12 @@ def launch(
     else:
         checks.free_range(variables)
     found = adoption.inspect(report, variables) if replaces else None
-    if is_dry_run:
-        return
-    if found:
-        adoption.save(*found)
-    settings.save(variables)
-    continue_with("start", *["--foreground"] * in_foreground)
+    if not is_dry_run:
+        if found:
+            adoption.save(*found)
+        settings.save(variables)
+        continue_with("start", *["--foreground"] * in_foreground)
+    return settings.with_warnings(variables, "all checks have passed; nothing was changed")
 
 
 def _explain_nothing_to_adopt() -> None:

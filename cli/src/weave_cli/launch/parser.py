@@ -36,6 +36,8 @@ _OPTIONS = (
     ("--metrics-addr", "WEAVE_METRICS_ADDR", "HOST:PORT", "address for Prometheus"),
     ("--log-level", "WEAVE_LOG_LEVEL", "LEVEL", "debug, info, warning or error"),
 )
+# Linux starts no program with a variable of 128 KiB, including its name.
+_MAX_BYTES = 131_000
 # The services take several values in each of these.
 _LISTS = ("--ipalloc-range", "--ipalloc-default-subnet", "--trusted-subnets")
 _SWITCHES = (
@@ -114,14 +116,23 @@ def _typed(arguments: argparse.Namespace) -> dict[str, str]:
     if path := arguments.password_file:
         if _SECRET in typed:
             raise Unusable("--password has no effect beside --password-file: give one of them")
-        typed[_SECRET] = os.fsdecode(path.read_bytes()).rstrip("\r\n")
-        if not typed[_SECRET]:
-            raise Unusable(f"--password-file: {path} is empty")
+        typed[_SECRET] = _read_secret(path)
     if not all(each.strip() for each in arguments.peers):
         raise Unusable("the name of a peer is empty")
     if arguments.peers:
         typed["KUBE_PEERS"] = " ".join(arguments.peers)
     return typed
+
+
+def _read_secret(path: Path) -> str:
+    # It may be endless, like /dev/urandom.
+    with path.open("rb") as file:
+        content = file.read(_MAX_BYTES + 1)
+    if len(content) > _MAX_BYTES:
+        raise Unusable(f"--password-file: {path} has more than {_MAX_BYTES} bytes")
+    if not (secret := os.fsdecode(content).rstrip("\r\n")):
+        raise Unusable(f"--password-file: {path} is empty")
+    return secret
 
 
 def _is_given(name: str, text: str) -> bool:
@@ -137,6 +148,8 @@ def _check_texts(given: Mapping[str, str], unset: Container[str]) -> None:
     for name, text in given.items():
         if "\0" in text or text.encode(errors="replace").decode() != text:
             raise Unusable(f"{name} must be text in UTF-8")
+        if len(text.encode()) > _MAX_BYTES:
+            raise Unusable(f"{name} has more than {_MAX_BYTES} bytes")
         if name == _SECRET and name not in unset and _is_blank(text):
             raise Unusable(f"{name} is empty: give a secret, or run without it by `--unset {name}`")
 
@@ -159,13 +172,13 @@ def run(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     with command.plain_errors():
         if arguments.command == "launch":
             wanted = variables(arguments, os.environ, settings.load())
-            command.launch(
+            said = command.launch(
                 wanted,
                 adopts=arguments.adopt,
                 in_foreground=arguments.foreground,
                 is_dry_run=arguments.dry_run,
             )
-            return "all checks have passed; nothing was changed", 0
+            return said, 0
         if arguments.command == "reset":
             command.continue_with("reset", *["--force"] * arguments.force)
         command.stop()

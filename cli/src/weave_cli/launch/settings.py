@@ -84,7 +84,12 @@ def environment(variables: Mapping[str, str], service: str = "") -> dict[str, st
 
 def last_line(variables: Mapping[str, str], advice: str) -> str:
     """What a launch says at its end, with each protection that is off. `variables` are checked."""
-    return ". WARNING: ".join([f"weave-net is running; {advice}", *protections_off(variables)])
+    return with_warnings(variables, f"weave-net is running; {advice}")
+
+
+def with_warnings(variables: Mapping[str, str], text: str) -> str:
+    """The text, and each protection that is off. `variables` are checked."""
+    return ". WARNING: ".join([text, *protections_off(variables)])
 
 
 def protections_off(variables: Mapping[str, str]) -> list[str]:
