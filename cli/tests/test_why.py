@@ -281,7 +281,7 @@ def test_why_examines_the_pod_behind_a_service(pods: FakeNode, weave: Weave) -> 
     leads = f"chain ip nat KUBE-SEP-A leads TCP 80 of {SERVICE} to port 8080 of shop/db ({DB})"
     assert f"ok    service      {leads}" in lines
     asked = [request.destination for _, rpc, request in pods.requests if rpc == "Inspect"]
-    assert asked == [DB, WEB]
+    assert asked == [DB, SERVICE, WEB]
 
 
 @pytest.mark.parametrize(

@@ -48,6 +48,14 @@ def _old_redirect(scene: Scene) -> None:
     scene.run(scene.target, f"iptables-legacy -t nat -A PREROUTING {rule}")
 
 
+def _to_loopback(scene: Scene) -> None:
+    """A node of kind leads to Docker's resolver in this way."""
+    scene.listen_on_node(9100)
+    switch = "sysctl -qw net.ipv4.conf.all.route_localnet"
+    scene.run(scene.near, f"{switch}=1", undo=f"{switch}=0")
+    service_faults.serve(scene, "127.0.0.11", 9100)
+
+
 def _policy(scene: Scene) -> None:
     web = {"podSelector": {"matchLabels": {"app": "web"}}}
     ports = [{"protocol": "TCP", "port": PORT}]
@@ -255,4 +263,5 @@ VARIATIONS = [
         notes=1,
         only=("vxlan", "direct", "fallback", "cache"),
     ),
+    Variation("NAT to the loopback device", _to_loopback, shown="ok    source"),
 ]

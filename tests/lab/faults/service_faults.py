@@ -71,10 +71,16 @@ def _taken(scene: Scene) -> None:
     open_host_port(scene, scene.source.address)
 
 
+def _unrouted(scene: Scene) -> None:
+    serve(scene, scene.target.address)
+    scene.run(scene.source, f"ip route add prohibit {SERVICE}")
+
+
 FAULTS = [
     Fault("nothing listens behind a Service", _silent, f"nothing listens on TCP {PORT}"),
     Fault("Service with a wrong targetPort", _wrong_target_port, "nothing listens on TCP 8081"),
     Fault("Service without endpoints", _without_endpoint, f"no pod is behind TCP {SERVICE_PORT}"),
     Fault("Service leads to a deleted pod", _outdated, "no pod has the address"),
     Fault("host port taken", _taken, f"nothing listens on TCP {PORT} in default/web"),
+    Fault("pod has no route to a Service", _unrouted, f"cannot send to {SERVICE}"),
 ]

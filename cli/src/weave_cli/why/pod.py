@@ -48,7 +48,9 @@ def steps(case: Case, sandbox: Sandbox, other: End) -> Iterator[Step]:
         text = f"the command may not enter {pod}, and does not see firewall rules"
         yield unclear(part, text, "With the rights of root on the node it does: see docs/why.md")
     else:
-        found = _hops(case, sandbox, sandbox.view, other)
+        dialled = case.translation.end if case.translation and part == "source" else other
+        found = _in_pod(case, sandbox, sandbox.view, dialled)
+        found = found or _on_host(case, pod, sandbox.view, other)
         yield from found or [passes(part, _way(item, sandbox.view, other))]
 
 
@@ -102,7 +104,7 @@ def _remedy(case: Case, pod: End, difference: pb.CheckResponse.Difference) -> st
     return remedies.of_pod(case, pod)
 
 
-def _hops(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) -> list[Step]:
+def _in_pod(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) -> list[Step]:
     pod, item = sandbox.end, sandbox.end.item
     assert item is not None
     part, interface = _part(case, sandbox), item.attachment.key.interface
@@ -115,7 +117,8 @@ def _hops(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) ->
             f"packets from {pod} to {other} leave the pod through {first.interface}, "
             f"not {interface}"
         )
-        if other.place is Place.OUTSIDE:
+        is_service = part == "source" and case.destination.place is not Place.OUTSIDE
+        if other.place is Place.OUTSIDE and not is_service:
             return [unclear(part, text)]
         return [stops(part, text, "Correct the routes in the pod")]
     if first.source and f"{first.source}/{pod.address.length}" not in item.attachment.addresses:
@@ -130,7 +133,7 @@ def _hops(case: Case, sandbox: Sandbox, view: pb.InspectResponse, other: End) ->
         text = f"{pod} has the wrong hardware address {first.mac} for its gateway {first.gateway}"
         advice = f"Run `ip neigh del {first.gateway} dev {interface}` in the pod"
         return [stops(part, text, advice)]
-    return _on_host(case, pod, view, other)
+    return []
 
 
 def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list[Step]:

@@ -167,6 +167,12 @@ def _policies(
 def _with_sandboxes(node: Node, case: Case) -> Case:
     """Adds what the routers of both nodes say about the pods."""
     source, sender, told = _examined(node, case.source, case.destination, is_bound=False)
+    dialled = case.translation.end if case.translation else case.destination
+    if sender and sender.view and dialled.address != case.destination.address:
+        # The pod routes its packet before the node translates the address.
+        _, before, _ = _examined(node, case.source, dialled, is_bound=False)
+        if before and before.view and before.view.HasField("first"):
+            sender.view.first.CopyFrom(before.view.first)
     destination, receiver, more = _examined(node, case.destination, case.source, is_bound=True)
     answered = ((case.source, told), (case.destination, more))
     first = told or more
