@@ -68,6 +68,7 @@ def _mesh(
         "TerminationCount": gossip.terminated_connections,
         "ConnectionLimit": gossip.connection_limit,
         "Targets": list(gossip.targets),
+        **({"SharedAddress": gossip.shared_address} if gossip.shared_address else {}),
         "Documents": gossip.documents,
         "Quarantined": [
             {

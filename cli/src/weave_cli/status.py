@@ -69,6 +69,8 @@ def _mesh(answers: Answers) -> list[str]:
         ),
     ]
     # They come before the problems of the paths, which only follow from them.
+    if gossip.shared_address:
+        lines.append(text.field("Problem", gossip.shared_address))
     outbound = (each for each in mismatches.of_links(answers) if not each.is_inbound)
     unfit = [*mismatches.of_ranges(answers), *outbound][:_MAX_QUARANTINED]
     lines += [text.field("Problem", each.text) for each in unfit]

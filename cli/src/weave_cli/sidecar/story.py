@@ -48,6 +48,8 @@ class Story:
 def _mesh(gossip: gossip_pb2.GetStatusResponse) -> Iterator[Line]:
     yield Line(f"Our name is {text.peer(gossip.name, gossip.nickname)}")
     yield Line(f"Links between peers are {'encrypted' if gossip.encrypted else 'unencrypted'}")
+    if gossip.shared_address:
+        yield Line(gossip.shared_address, is_warning=True)
     others = [peer for peer in gossip.peers if peer.name != gossip.name]
     yield Line(f"Other peers: {sum(peer.reachable for peer in others)} of {len(others)} reachable")
     for peer in others:

@@ -74,6 +74,8 @@ def _mesh(answers: Answers) -> Iterator[Problem]:
         return
     if answers.gossip.collision:
         yield Problem("gossip", answers.gossip.collision)
+    if answers.gossip.shared_address:
+        yield Problem("gossip", answers.gossip.shared_address)
     for item in answers.gossip.quarantined[:_MAX_EACH]:
         yield Problem("gossip", f"document {item.topic} of {item.writer}: {item.reason}")
 

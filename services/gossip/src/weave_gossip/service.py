@@ -42,7 +42,9 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         network: TcpNetwork,
         deleted_nodes: DeletedNodes,
         state_dir: Path | None = None,
+        shared_address: Callable[[], str] = str,
     ) -> None:
+        self._shared_address = shared_address
         self._state_dir = state_dir
         self._driver = driver
         self._views = views
@@ -211,6 +213,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             terminated_connections=status.terminated_connections,
             connection_limit=status.connection_limit,
             collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
+            shared_address=self._shared_address(),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

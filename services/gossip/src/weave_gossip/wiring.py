@@ -182,7 +182,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             cluster.begin(supervisor, driver, views)
         supervisor.start("first view", _complete(driver, views, network, wait=bool(targets)))
         deleted = cluster.deleted if cluster else _no_nodes
-        gossip = GossipService(driver, views, settings, network, deleted, config.state_dir)
+        shared = partial(cluster.shared_address, views) if cluster else str
+        gossip = GossipService(driver, views, settings, network, deleted, config.state_dir, shared)
         if config.metrics_addr:
             metrics_port = MetricsPort(config.metrics_addr, config.metrics_of)
             supervisor.start("metrics port", metrics_port.serve())

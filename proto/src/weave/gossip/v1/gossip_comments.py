@@ -44,5 +44,6 @@ COMMENTS = {
     (4, 28, 3, 0, 2, 6): ' As in Peer.\n',
     (4, 28, 3, 1, 2, 7): ' The same as RFC 3339 text, or empty.\n',
     (4, 28, 2, 16): ' As in Peer.\n',
-    (4, 28, 2, 17): ' The files with stored records that the service could not read (docs/formats.md).\n',
+    (4, 28, 2, 17): ' A sentence, if this Kubernetes Node has no usable address of its own.\n',
+    (4, 28, 2, 18): ' The files with stored records that the service could not read (docs/formats.md).\n',
 }

@@ -941,6 +941,7 @@ class GetStatusResponse(_message.Message):
     TERMINATED_CONNECTIONS_FIELD_NUMBER: _builtins.int
     CONNECTION_LIMIT_FIELD_NUMBER: _builtins.int
     COLLISION_FIELD_NUMBER: _builtins.int
+    SHARED_ADDRESS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     name: _builtins.str
@@ -956,6 +957,8 @@ class GetStatusResponse(_message.Message):
     connection_limit: _builtins.int
     collision: _builtins.str
     """As in Peer."""
+    shared_address: _builtins.str
+    """A sentence, if this Kubernetes Node has no usable address of its own."""
     @_builtins.property
     def targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -988,11 +991,12 @@ class GetStatusResponse(_message.Message):
         terminated_connections: _builtins.int = ...,
         connection_limit: _builtins.int = ...,
         collision: _builtins.str = ...,
+        shared_address: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "shared_address", b"shared_address", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -80,6 +80,10 @@ class Cluster:
         unreached = [node.name for node in self._membership.unreached(peers)]
         return self._joining.why_not(max(1, sum(peer.reachable for peer in peers)), unreached)
 
+    def shared_address(self, views: Views) -> str:
+        """See `Membership.shared_address`."""
+        return self._membership.shared_address(views.peers.items.values())
+
     def own_uid(self) -> str:
         """The UID of this Node. Empty while it is not known."""
         return self._membership.own_uid()

@@ -105,8 +105,10 @@ class Observer:
         unreached = self._membership.unreached(peers) if views.is_complete else []
         connections = driver.ask(lambda mesh: mesh.queries.connections()) if unreached else []
         failures = _failures(connections)
+        reason = await why_not_ready(self._ready_port)
+        shared = self._membership.shared_address(peers)
         return Sight(
-            why_not_ready=await why_not_ready(self._ready_port),
+            why_not_ready=f"{shared}; {reason}" if shared and reason else reason,
             unreached={
                 node.name: next(filter(None, map(failures.get, node.addresses)), "")
                 for node in unreached

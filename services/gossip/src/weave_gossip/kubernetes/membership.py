@@ -94,6 +94,12 @@ class Membership:
         serving = [node for name, node in self._nodes.items() if name in self._serving]
         return nodes.unreached(serving, self._own_node, peers)
 
+    def shared_address(self, peers: Iterable[PeerView]) -> str:
+        """Says that this Node has no usable address of its own. Empty: it has one."""
+        twins = self._index.twins()
+        is_cut_off = bool(twins and nodes.unreached(twins, self._own_node, peers))
+        return self._index.shared_address(is_cut_off=is_cut_off)
+
     def has_majority(self, peers: Iterable[PeerView]) -> bool:
         """Whether these peers reach more than half of the Nodes."""
         return len(nodes.unreached(self.all(), self._own_node, peers)) * 2 < len(self._nodes)

@@ -6,6 +6,7 @@ import ipaddress
 from collections.abc import Callable
 
 from weave_gossip.node_facts import NodeFacts
+from weave_kubernetes import shared_addresses
 from weave_model.target import format_endpoint
 
 
@@ -61,6 +62,19 @@ class NodeIndex:
             if address.version not in found and is_local(text):
                 found[address.version] = address.packed
         return tuple(found[version] for version in sorted(found))
+
+    def twins(self) -> list[NodeFacts]:
+        """The other Nodes that have an address of this one."""
+        names = {name for address in self._own_addresses() for name in self._holders[address]}
+        return [self.nodes[name] for name in names - {self._own_name}]
+
+    def shared_address(self, *, is_cut_off: bool) -> str:
+        """See `shared_addresses.explain`."""
+        return shared_addresses.explain(self._own_addresses(), self._holders, is_cut_off=is_cut_off)
+
+    def _own_addresses(self) -> tuple[str, ...]:
+        own = self.nodes.get(self._own_name)
+        return own.addresses if own else ()
 
     def _touch(self, address: str) -> None:
         self._touched.add(address)

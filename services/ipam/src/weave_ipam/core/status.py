@@ -13,6 +13,8 @@ from weave_ipam.core.takeover.takeovers import Takeovers
 from weave_model.prefix import Prefix
 
 ALL_UNREACHABLE = "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead"
+# Then the fault is more likely here, and the owners are alive.
+NEVER_REACHED = "all IP ranges owned by unreachable peers - this node has not reached them yet"
 WAITING = "waiting for IP(s) to become available"
 READY = "ready"
 # For comparison: in a cluster of a thousand peers each one has a few blocks.
@@ -47,7 +49,8 @@ def status_text(pool: Pool, peers: Peers, queue: RequestQueue) -> str:
     if view is None:
         return pool.ring.initial.status()
     if not any(peers.is_reachable(segment.owner) for segment in view.segments):
-        return ALL_UNREACHABLE
+        is_known = any(peers.info(segment.owner) for segment in view.segments)
+        return ALL_UNREACHABLE if is_known else NEVER_REACHED
     if queue.wanted_prefixes(pool.family):
         return WAITING
     return READY
