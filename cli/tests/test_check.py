@@ -59,7 +59,7 @@ def world(cluster, monkeypatch):  # noqa: C901 - its functions are the cluster
         groups = json.dumps({"multicast": {"off": made.no_multicast.get(where[0], "")}})
         return Done(words[0] == "why", answers.get(words[0], groups), "")
 
-    def objects(self, kind, namespace="", name="", labels=""):
+    def objects(self, kind, namespace="", name="", labels="", fields=""):
         return made.pods if "check" in labels else listed(self, kind, namespace, name, labels)
 
     def ask(*words):

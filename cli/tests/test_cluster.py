@@ -59,7 +59,7 @@ def cluster(monkeypatch, capsys):
         item("Service", "far", externalName="example.com"),
     ]
 
-    def listed(_, kind, namespace="", name="", labels=""):
+    def listed(_, kind, namespace="", name="", labels="", fields=""):
         return [
             each
             for each in objects

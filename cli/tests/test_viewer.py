@@ -65,7 +65,7 @@ def plugin(refused, viewer, monkeypatch):
     """Runs the plugin in a thread. `kubectl port-forward` leads to the viewer."""
     listed = Kubectl.objects
 
-    def objects(self, kind, namespace="", name="", labels=""):
+    def objects(self, kind, namespace="", name="", labels="", fields=""):
         if labels == "app=next-viewer":
             return [pod("next-viewer-0", "n1", "net")]
         return listed(self, kind, namespace, name, labels)

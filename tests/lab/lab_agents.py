@@ -1,5 +1,7 @@
 """The nodes of a lab in the place of the agents that `kubectl weave` asks."""
 
+from types import SimpleNamespace
+
 from weave_cli.kubectl import Done
 
 _POD = {"metadata": {}, "status": {"phase": "Running", "conditions": []}}
@@ -10,6 +12,8 @@ class LabAgents:
         self._lab = lab
         self.nodes = [node.name for node in lab.nodes()]
         self.pods = dict.fromkeys(self.nodes, _POD)
+        self.namespace, self.node_objects = "kube-system", {}
+        self.kubectl = SimpleNamespace(objects=lambda *_, **__: [])
         self.daemonset = {"kind": "DaemonSet", "spec": {"template": {"spec": {"containers": []}}}}
 
     def answer(self, node, *words, stdin=""):

@@ -81,13 +81,13 @@ class Kubectl:
             process.kill()
 
     def objects(
-        self, kind: str, namespace: str = "", name: str = "", labels: str = ""
+        self, kind: str, namespace: str = "", name: str = "", labels: str = "", fields: str = ""
     ) -> list[dict[str, Any]]:
         """The objects of a kind. None if the cluster does not define it."""
         words = ["get", kind, "--output=json"]
         words.append(f"--namespace={namespace}" if namespace else "--all-namespaces")
-        if name:
-            words.append(f"--field-selector=metadata.name={name}")
+        if chosen := ",".join(filter(None, [name and f"metadata.name={name}", fields])):
+            words.append(f"--field-selector={chosen}")
         if labels:
             words.append(f"--selector={labels}")
         try:

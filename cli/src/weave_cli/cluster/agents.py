@@ -12,6 +12,7 @@ from weave_cli.failure import Unusable
 from weave_cli.kubectl import Done, Kubectl, OnLine
 from weave_cli.migration.objects import Cluster
 from weave_cli.terminal import warn
+from weave_cli.text import printable
 from weave_kubernetes.answers import Object
 
 K = TypeVar("K")
@@ -199,9 +200,18 @@ def obstacle(pod: Object) -> str:
     """Why a pod is not ready."""
     status = pod["status"]
     reasons = [
-        f"{each['name']}: {state.get('reason', 'not ready')}"
+        f"{each['name']}: {state.get('reason', 'not ready')}{_last_words(each)}"
         for each in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
         for state in each["state"].values()
         if not each["ready"]
     ]
     return str(status.get("message") or ", ".join(reasons) or status["phase"])
+
+
+def _last_words(container: Object) -> str:
+    """Those of a container that does not run."""
+    state = (
+        container.get("lastState", {}) if "waiting" in container["state"] else container["state"]
+    )
+    message = state.get("terminated", {}).get("message", "").strip()
+    return f": {printable(message)}" if message else ""

@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from weave_cli.cluster import egress, probe, verdicts
+from weave_cli.cluster import egress, probe, runtime, verdicts
 from weave_cli.cluster.agents import Agents, addresses, host_addresses, place, place_of_agent
 from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
 from weave_cli.cluster.status import NO_ANSWER, summaries
@@ -130,7 +130,15 @@ class _Run:
         running, faults = self._rig.started()
         cluster = Cluster([], running, [self._agents.daemonset])
         old = cluster.pods_in(prefixes(cluster.own("WEAVE_MIGRATION_FROM")))
-        self._pods = [pod for pod in running if pod not in old]
+        ranges = prefixes(sorted({each for node in self._nodes.values() for each in node.ranges}))
+        ours = cluster.pods_in(ranges) if ranges else running
+        self._pods = [pod for pod in ours if pod not in old]
+        faults += (
+            f"{_node(pod)}: its pod got {addresses(pod)[0]} from another network. Remove that"
+            f" network's CNI configuration, or {runtime.conf_advice(self._agent(pod))}"
+            for pod in running
+            if pod not in ours and pod not in old
+        )
         if missing := sorted(self._nodes.keys() - map(_node, self._pods)):
             self._gaps.append(f"{', '.join(missing)}, without a test pod in weave-net")
         everywhere = [each for pod in self._pods for each in addresses(pod)]

@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 from importlib.resources import files
 
-from weave_cli.cluster import probe
+from weave_cli.cluster import probe, runtime
 from weave_cli.cluster.agents import Agents, addresses, obstacle
 from weave_cli.failure import Unusable
 from weave_cli.migration.objects import containers
@@ -140,7 +140,9 @@ class Rig:
         # A pod whose container has failed has no reason of its own.
         if status["phase"] == "Failed" and (reason := status.get("reason")):
             return NotAdmitted(f"{node}, whose kubelet refuses the pod ({reason}): {obstacle(pod)}")
-        return f"{node}: {obstacle(pod)} {self._warning(pod)}"
+        warning = self._warning(pod)
+        advice = runtime.missing_plugin(warning, self._agents.pods[node])
+        return f"{node}: {advice}" if advice else f"{node}: {obstacle(pod)} {warning}"
 
     def _warning(self, pod: Object) -> str:
         """Only an Event has the error of the CNI plugin."""

@@ -6,7 +6,7 @@ import argparse
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 
 import msgspec
 
@@ -14,6 +14,7 @@ from weave_cli import egress, text
 from weave_cli.cluster import api_status
 from weave_cli.cluster import egress as egress_faults
 from weave_cli.cluster.agents import Agents, is_ready, obstacle
+from weave_cli.cluster.kubelets import Kubelets
 from weave_cli.cluster.questions import on_all
 from weave_cli.cluster.viewer import NoAccess
 from weave_cli.failure import Unusable
@@ -44,6 +45,8 @@ class Summary:
     source: str = "agent"
     # As in the report. None: the router has not answered.
     egress: Sequence[Object] | None = None
+    # The interfaces of pods. None: the router has not answered.
+    attachments: int | None = None
 
 
 def status(agents: Agents, options: argparse.Namespace) -> int:
@@ -60,6 +63,13 @@ def status(agents: Agents, options: argparse.Namespace) -> int:
         say(json.dumps({node: asdict(each) for node, each in found.items()}, indent=2))
     else:
         say(table(found))
+        if unused := {
+            n for n, each in found.items() if each.attachments == 0 and not each.problems
+        }:
+            warn(
+                f"No pod of {egress.few(unused)} uses weave-net now."
+                " `kubectl weave check` tests whether one can start there."
+            )
     if all(each.state == NO_ANSWER for each in found.values()):
         return 2
     if any(each.problems for each in found.values()):
@@ -124,10 +134,17 @@ def summaries(agents: Agents, *, asks_api_server: bool = False) -> dict[str, Sum
     if refusal and asks_api_server:
         warn(f"Only the API server answers, which knows no peers or paths: {refusal}")
         told |= {node: _of_api_server(agents, node) for node in told if node in agents.alive}
-    return {
-        node: Summary([str(found)]) if isinstance(found, Unusable) else found
-        for node, found in told.items()
-    }
+    kubelets = Kubelets(agents)
+    return {node: _with_kubelet(kubelets, node, found) for node, found in told.items()}
+
+
+def _with_kubelet(kubelets: Kubelets, node: str, told: Summary | Unusable) -> Summary:
+    own = Summary([str(told)]) if isinstance(told, Unusable) else told
+    works = own.state == "ready"
+    found = kubelets.problems(node, is_ready=works, is_unused=own.attachments == 0)
+    causes = list(map(text.printable, found))
+    state = "not ready" if works and causes else own.state
+    return replace(own, problems=[*dict.fromkeys([*causes, *own.problems])], state=state)
 
 
 def _of_api_server(agents: Agents, node: str) -> Summary:
@@ -163,11 +180,13 @@ def _summary(report: Object, pod: Object) -> Summary:
         [each["Range"] for each in families],
         conflicts,
         egress=report.get("Egress", []) if "DataPath" in router else None,
+        attachments=router.get("DataPath", {}).get("Attachments"),
     )
 
 
 def _problems(report: Object) -> Iterator[str]:
     router, cni, npc = (report.get(each, {}) for each in ("Router", "CNI", "NPC"))
+    yield router.get("SharedAddress", "")
     yield from report["Problems"].values()
     yield from (each["Text"] for each in router.get("DataPath", {}).get("Problems", ()))
     yield from (*cni.get("Reasons", ()), cni.get("Shortage"), npc.get("Reason"))

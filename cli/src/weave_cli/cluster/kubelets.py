@@ -1,0 +1,96 @@
+"""What the kubelets have told the API server: the reasons why a node cannot run pods."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from datetime import datetime
+
+from weave_cli.cluster import runtime
+from weave_cli.cluster.agents import Agents
+from weave_cli.failure import Unusable
+from weave_cli.migration import nodes
+from weave_cli.migration.objects import full_name
+from weave_kubernetes import shared_addresses
+from weave_kubernetes.answers import Object
+
+# A kubelet gives up a call to its runtime after this time.
+_SANDBOX_S = 120
+
+
+class Kubelets:
+    """Reads Nodes, waiting pods and their Events, as far as the user may."""
+
+    def __init__(self, agents: Agents) -> None:
+        self._agents = agents
+        self._holders: dict[str, set[str]] = defaultdict(set)
+        for name, node in agents.node_objects.items():
+            for address in _addresses(node):
+                self._holders[address].add(name)
+        self._waiting: dict[str, list[Object]] = defaultdict(list)
+        for pod in self._list("pods", "status.phase=Pending,spec.nodeName!="):
+            if not (pod["status"].get("podIPs") or pod["spec"].get("hostNetwork")):
+                self._waiting[pod["spec"]["nodeName"]].append(pod)
+        self._warnings: dict[str, list[str]] = defaultdict(list)
+        if self._waiting:
+            for event in self._list("events", "type=Warning,involvedObject.kind=Pod"):
+                self._warnings[event["involvedObject"].get("uid")].append(event.get("message", ""))
+
+    def problems(self, name: str, *, is_ready: bool, is_unused: bool) -> Iterator[str]:
+        """`is_ready`: the node's agent. `is_unused`: no pod of the node has our network."""
+        node = self._agents.node_objects.get(name, {})
+        if text := shared_addresses.explain(
+            _addresses(node), self._holders, is_cut_off=not is_ready
+        ):
+            yield text
+        # All the rest may only follow from the fault of an agent.
+        if not is_ready:
+            return
+        agent = self._agents.pods[name]
+        if unready := _unmet(node, "Ready"):
+            message = unready.get("message", "")
+            if runtime.NO_NETWORK in message:
+                yield runtime.no_network(message, agent)
+            else:
+                yield f"its Node is not ready: {message}"
+        elif text := self._why_pods_wait(self._waiting[name], agent, is_unused=is_unused):
+            yield text
+
+    def _why_pods_wait(self, pods: list[Object], agent: Object, *, is_unused: bool) -> str:
+        suspicion = ""
+        for pod in pods:
+            warnings = self._warnings[pod["metadata"]["uid"]]
+            for message in reversed(warnings):
+                if advice := runtime.missing_plugin(message, agent):
+                    return f"{full_name(pod)} cannot start, because {advice}"
+            # containerd may cause only one Event, and that expires after an hour.
+            if is_unused and not warnings and _waited_s(pod) > _SANDBOX_S:
+                suspicion = (
+                    f"{full_name(pod)} gets no sandbox, and no pod here uses weave-net. If the"
+                    f" container runtime does not find the plugin, {runtime.bin_advice(agent)}"
+                )
+        return suspicion
+
+    def _list(self, kind: str, fields: str) -> list[Object]:
+        for namespace in ("", self._agents.namespace):
+            with contextlib.suppress(Unusable):
+                return self._agents.kubectl.objects(kind, namespace, fields=fields)
+        return []
+
+
+def _addresses(node: Object) -> list[str]:
+    """Those that the mesh dials."""
+    found = nodes.addresses(node, "InternalIP") or nodes.addresses(node, "ExternalIP")
+    return [str(each).partition("/")[0] for each in found]
+
+
+def _unmet(item: Object, condition: str) -> Object:
+    conditions = item.get("status", {}).get("conditions", ())
+    return next((c for c in conditions if (c["type"], c["status"]) == (condition, "False")), {})
+
+
+def _waited_s(pod: Object) -> float:
+    since = _unmet(pod, "PodReadyToStartContainers").get("lastTransitionTime")
+    return time.time() - datetime.fromisoformat(since).timestamp() if since else 0
