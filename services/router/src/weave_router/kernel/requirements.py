@@ -61,11 +61,11 @@ def _of_netfilter(parts: Mapping[str, str]) -> list[str]:
 
 
 def _error_of(attempt: Callable[[], object]) -> int | None:
-    """Raises PermissionError, which says nothing about the kernel."""
+    """Raises OSError for a missing right, which says nothing about the kernel."""
     try:
         attempt()
-    except PermissionError:
-        raise
     except OSError as error:
+        if error.errno == errno.EPERM:
+            raise
         return error.errno
     return None
