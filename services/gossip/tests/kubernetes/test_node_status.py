@@ -150,7 +150,9 @@ async def test_observer_reports_an_unreachable_node_with_the_error_of_the_link(
     clock = iter(range(0, 100000, 20))
     driver = SimpleNamespace(ask=lambda _: [failed], now=lambda: float(next(clock)))
     lost = NodeFacts("b", "uid-b", ("10.0.0.2",))
-    membership = SimpleNamespace(unreached=lambda _: [lost], departures={})
+    membership = SimpleNamespace(
+        unreached=lambda _: [lost], shared_address=lambda _: "", departures={}
+    )
     writer = EventWriter(server.client(), "a", lambda: "uid-a")
     async with HttpServer("127.0.0.1:0", ready=lambda: "") as http:
         observer = Observer(cast("Any", membership), writer, http.port)
