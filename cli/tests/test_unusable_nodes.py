@@ -174,3 +174,19 @@ def test_check_fails_if_a_pod_gets_another_network(world):
 
     assert found["pods"] == "FAIL"
     assert "cni.confDir" in text
+
+
+@pytest.mark.parametrize(
+    ("address", "start", "code"),
+    [("10.88.0.2", "2021", 1), ("10.88.0.2", "2019", 0), ("10.32.0.2", "2021", 0)],
+)
+def test_status_finds_a_new_pod_in_another_network(cluster, address, start, code):
+    cluster.report["IPAM"] = {"Range": "10.32.0.0/12", "Conflicts": []}
+    ready = {"type": "Ready", "status": "True", "lastTransitionTime": PAST}
+    cluster.objects[0]["status"]["conditions"] = [ready]
+    runs = {"phase": "Running", "podIPs": [{"ip": address}], "startTime": start + PAST[4:]}
+    cluster.objects.append(item("Pod", "new", status=runs, nodeName="n1"))
+
+    found, text = cluster.run("status", "--node=n1")
+
+    assert (found, "cni.confDir" in text) == (code, bool(code))

@@ -134,8 +134,7 @@ class _Run:
         ours = cluster.pods_in(ranges) if ranges else running
         self._pods = [pod for pod in ours if pod not in old]
         faults += (
-            f"{_node(pod)}: its pod got {addresses(pod)[0]} from another network. Remove that"
-            f" network's CNI configuration, or {runtime.conf_advice(self._agent(pod))}"
+            runtime.other_network(f"the pod of {_node(pod)}", addresses(pod)[0], self._agent(pod))
             for pod in running
             if pod not in ours and pod not in old
         )

@@ -5,16 +5,17 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from weave_cli.cluster import runtime
-from weave_cli.cluster.agents import Agents
+from weave_cli.cluster.agents import Agents, addresses
 from weave_cli.failure import Unusable
 from weave_cli.migration import nodes
-from weave_cli.migration.objects import full_name
+from weave_cli.migration.objects import Cluster, full_name
 from weave_kubernetes import shared_addresses
 from weave_kubernetes.answers import Object
+from weave_kubernetes.survey import prefixes
 
 # A kubelet gives up a call to its runtime after this time.
 _SANDBOX_S = 120
@@ -38,7 +39,9 @@ class Kubelets:
             for event in self._list("events", "type=Warning,involvedObject.kind=Pod"):
                 self._warnings[event["involvedObject"].get("uid")].append(event.get("message", ""))
 
-    def problems(self, name: str, *, is_ready: bool, is_unused: bool) -> Iterator[str]:
+    def problems(
+        self, name: str, ranges: Sequence[str], *, is_ready: bool, is_unused: bool
+    ) -> Iterator[str]:
         """`is_ready`: the node's agent. `is_unused`: no pod of the node has our network."""
         node = self._agents.node_objects.get(name, {})
         if text := shared_addresses.explain(
@@ -49,7 +52,7 @@ class Kubelets:
         if not is_ready:
             return
         agent = self._agents.pods[name]
-        if unready := _unmet(node, "Ready"):
+        if unready := _condition(node, "Ready", "False"):
             message = unready.get("message", "")
             if runtime.NO_NETWORK in message:
                 yield runtime.no_network(message, agent)
@@ -57,6 +60,22 @@ class Kubelets:
                 yield f"its Node is not ready: {message}"
         elif text := self._why_pods_wait(self._waiting[name], agent, is_unused=is_unused):
             yield text
+        elif is_unused and ranges:
+            for pod in self._strays(name, ranges)[:1]:
+                yield runtime.other_network(full_name(pod), addresses(pod)[0], agent)
+
+    def _strays(self, node: str, ranges: Sequence[str]) -> list[Object]:
+        """The pods that got another network while the agent was ready."""
+        since = _condition(self._agents.pods[node], "Ready", "True").get("lastTransitionTime", "")
+        new = [
+            pod
+            for pod in self._list("pods", f"spec.nodeName={node}")
+            if addresses(pod) and not pod["spec"].get("hostNetwork")
+            if pod["status"].get("startTime", "") > since
+        ]
+        cluster = Cluster([], new, [self._agents.daemonset])
+        known = cluster.pods_in(prefixes([*ranges]) + prefixes(cluster.own("WEAVE_MIGRATION_FROM")))
+        return [pod for pod in new if pod not in known]
 
     def _why_pods_wait(self, pods: list[Object], agent: Object, *, is_unused: bool) -> str:
         suspicion = ""
@@ -86,11 +105,11 @@ def _addresses(node: Object) -> list[str]:
     return [str(each).partition("/")[0] for each in found]
 
 
-def _unmet(item: Object, condition: str) -> Object:
+def _condition(item: Object, kind: str, status: str) -> Object:
     conditions = item.get("status", {}).get("conditions", ())
-    return next((c for c in conditions if (c["type"], c["status"]) == (condition, "False")), {})
+    return next((c for c in conditions if (c["type"], c["status"]) == (kind, status)), {})
 
 
 def _waited_s(pod: Object) -> float:
-    since = _unmet(pod, "PodReadyToStartContainers").get("lastTransitionTime")
+    since = _condition(pod, "PodReadyToStartContainers", "False").get("lastTransitionTime")
     return time.time() - datetime.fromisoformat(since).timestamp() if since else 0

@@ -49,6 +49,14 @@ def no_network(message: str, agent: Object) -> str:
     )
 
 
+def other_network(pod: str, address: str, agent: Object) -> str:
+    """For a new pod with an address outside the pod CIDR."""
+    return (
+        f"{pod} got {address} from another network. Remove that network's CNI configuration."
+        f" If it is in another folder than ours, {conf_advice(agent)}"
+    )
+
+
 def bin_advice(agent: Object) -> str:
     """For a runtime that has not named its plugin folder."""
     return (

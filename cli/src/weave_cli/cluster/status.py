@@ -135,13 +135,17 @@ def summaries(agents: Agents, *, asks_api_server: bool = False) -> dict[str, Sum
         warn(f"Only the API server answers, which knows no peers or paths: {refusal}")
         told |= {node: _of_api_server(agents, node) for node in told if node in agents.alive}
     kubelets = Kubelets(agents)
-    return {node: _with_kubelet(kubelets, node, found) for node, found in told.items()}
+    completed = agents.each(lambda node: _with_kubelet(kubelets, node, _or_error(told[node])), told)
+    return {node: _or_error(found) for node, found in completed}
 
 
-def _with_kubelet(kubelets: Kubelets, node: str, told: Summary | Unusable) -> Summary:
-    own = Summary([str(told)]) if isinstance(told, Unusable) else told
+def _or_error(found: Summary | Unusable) -> Summary:
+    return Summary([str(found)]) if isinstance(found, Unusable) else found
+
+
+def _with_kubelet(kubelets: Kubelets, node: str, own: Summary) -> Summary:
     works = own.state == "ready"
-    found = kubelets.problems(node, is_ready=works, is_unused=own.attachments == 0)
+    found = kubelets.problems(node, own.ranges, is_ready=works, is_unused=own.attachments == 0)
     causes = list(map(text.printable, found))
     state = "not ready" if works and causes else own.state
     return replace(own, problems=[*dict.fromkeys([*causes, *own.problems])], state=state)
