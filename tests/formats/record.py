@@ -223,6 +223,9 @@ def record():
         module = runpy.run_path(str(Path(__file__).with_name("small_formats.py")))
         with tempfile.TemporaryDirectory() as folder:
             sample["small"] = asyncio.run(module["small_formats"](Path(folder)))
+    if importlib.util.find_spec("weave_npc.non_pods"):
+        module = runpy.run_path(str(Path(__file__).with_name("added_formats.py")))
+        sample |= {part: module[part]() for part in ("fields", "lookups")}
     if (ROOT / "services/sleeve/packets/held.h").exists():
         module = runpy.run_path(str(Path(__file__).with_name("definitions.py")))
         sample["definitions"] = module["definitions"]()

@@ -1,0 +1,61 @@
+"""The parts `fields` and `lookups` of the samples are read whole, and written alike."""
+
+import contextlib
+import zlib
+
+import pytest
+
+from tests.formats import added_formats as given
+from tests.formats.recorded import NEWEST, each_sample
+from tests.formats.small_formats import PEER
+from tests.kernel.namespaces import netns
+from weave_gossip.codec.facts import FactsCodec
+from weave_host import codec
+from weave_model.attachment import AttachmentKey
+from weave_model.subnets import origin_of
+from weave_npc import pod_documents
+from weave_npc.kernel.table import PolicyTable
+
+
+def unpacked(fields):
+    """Another zlib may compress differently."""
+    return fields | {"pods": zlib.decompress(bytes.fromhex(fields["pods"]))}
+
+
+def test_newest_fields_are_written():
+    assert unpacked(given.fields()) == unpacked(NEWEST["fields"])
+
+
+@each_sample("fields")
+def test_cluster_of_a_peer_is_read(sample):
+    assert FactsCodec().decode_facts(bytes.fromhex(sample["fields"]["facts"])) == given.FACTS
+
+
+@each_sample("fields")
+def test_projects_and_isolated_subnets_are_read(sample):
+    fields = sample["fields"]
+
+    assert codec.read_names(bytes.fromhex(fields["names"])) == given.NAMES
+    assert codec.read_state(bytes.fromhex(fields["state"])) == given.CONTAINERS
+    assert [origin_of(AttachmentKey(*each, "eth0")) for each in fields["isolated"]] == given.ORIGINS
+
+
+@each_sample("fields")
+def test_document_of_pods_is_read(sample):
+    document, retired = bytes.fromhex(sample["fields"]["pods"]), given.RETIRED
+
+    node, [pod] = pod_documents.Reader().read(PEER, document)
+    news = pod_documents.read_news(None, document)
+
+    assert (node, pod.labels, pod.addresses) == ("n1", given.POD.labels, given.POD.addresses)
+    assert pod_documents.read_head(document) == (given.NON_PODS, True)
+    assert news.retired == {(retired.key, retired.uid): retired.addresses}
+
+
+@pytest.mark.kernel
+@each_sample("lookups")
+def test_lookups_are_adopted(sample):
+    with netns("lookups") as node, contextlib.closing(node.call(PolicyTable)) as table:
+        node.run("nft", sample["lookups"])
+
+        assert set(table.lookups()) == given.LOOKUPS
