@@ -15,7 +15,7 @@ import pytest
 
 from scripts.former_releases import LAST_RELEASE
 from scripts.release.versions import ROOT
-from tests.plain_host.hosts import Host, hosts
+from tests.plain_host.hosts import hosts
 from tests.waiting import wait_until
 from weave_lab import engines
 
@@ -44,14 +44,14 @@ def wheel_of(commit, folder):
     return path
 
 
-def type_block(number, one, two, how=Host.sh):
+def type_block(number, one, two):
     """Runs a block of the walk-through, except its last line. Returns that."""
     text = (ROOT / "docs/containers.md").read_text().partition("## A Compose application")[2]
     block = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)[number]
     *lines, (last, _) = re.findall(r"(.*?) +# on (\w+)", block)
     for line, where in lines:
         chosen = {"both": (one, two), "host1": (one,), "host2": (two,)}[where]
-        on_each(chosen, lambda host, line=line: how(host, f"cd {ROOT}/examples/two-hosts; {line}"))
+        on_each(chosen, lambda host, line=line: host.sh(f"cd {ROOT}/examples/two-hosts; {line}"))
     return last
 
 
@@ -115,8 +115,7 @@ def pair(tmp_path):
 
 def test_application_survives_an_upgrade_and_power_cuts_beside_a_copy(pair):
     one, two = pair
-    # f2279f30 refuses a container in the first moments of its router.
-    curl = type_block(0, one, two, Host.until)
+    curl = type_block(0, one, two)
     visits = answer(one, curl)["visits"]
     shop = replicas_of(two, "shop")
     assert len(shop) == 2
