@@ -1,6 +1,6 @@
 """`make kind` with real kind and Docker, as a user who has neither root, Python nor Go.
 
-The tests share one machine and one cluster, and run in this order.
+The tests share one machine and one cluster, and run in this order. `make test-kind` runs them.
 """
 
 import re
@@ -15,7 +15,7 @@ from tests.kind import node_image
 from tests.visitor.machine import BASES, CLONE, USER, machine
 from tests.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
 
 NODE_IMAGE = "localhost/node:assembled"
 OTHER_KUBECONFIG = """apiVersion: v1
@@ -105,7 +105,7 @@ def test_pods_talk_across_nodes_and_the_policy_blocks(paste, printed):
 def test_plugin_reads_and_writes_files_of_the_user(paste):
     dry_run = "kubectl weave policy dry-run --delete examples/kind/shop.yaml"
 
-    assert "shop/guest" in paste(f"cd {CLONE}; {dry_run}")
+    assert "would be allowed" in paste(f"cd {CLONE}; {dry_run}", status=1)
     paste("kubectl weave report -o report.tar.gz; test -O report.tar.gz")
 
 
@@ -148,7 +148,9 @@ def test_second_run_starts_stopped_nodes_and_brings_changed_sources(laptop, past
     assert_three_things_work(paste, printed)
 
 
-def test_removal_leaves_other_clusters_and_the_kubeconfig(laptop, printed):
+def test_removal_leaves_other_clusters_and_the_kubeconfig(laptop, paste, printed):
+    paste("kubectl weave flows --follow >/dev/null 2>&1 &")
+    wait_until(lambda: len(paste("docker ps -q").split()) == 4, 60)
     other = laptop.sh(
         f"docker create --label io.x-k8s.kind.cluster=other {BASES['BASE']} true", USER
     )
