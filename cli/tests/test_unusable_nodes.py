@@ -150,6 +150,29 @@ def test_virtual_address_beside_an_own_one_is_no_problem(cluster):
     assert status(cluster)[0] == 0
 
 
+def test_node_without_a_machine_does_not_make_its_successor_unready(cluster):
+    dead = with_addresses("gone", "192.0.2.1")
+    dead["status"]["conditions"] = [{"type": "Ready", "status": "Unknown"}]
+    cluster.objects += with_addresses("n1", "192.0.2.1"), dead
+
+    assert status(cluster)[0] == 0
+
+
+def test_missing_plugin_of_a_second_network_is_no_fault_of_the_node(cluster):
+    message = NO_PLUGIN.format("macvlan", "/opt/cni/bin").replace("weave-net", "multus")
+    cluster.objects += waiting(), event(message)
+
+    assert status(cluster)[0] == 0
+
+
+def test_slow_pod_is_no_suspicion_during_a_migration(cluster):
+    variable = {"name": "WEAVE_MIGRATION_FROM", "value": "10.244.0.0/16"}
+    cluster.objects[0]["spec"]["containers"] = [{"name": "weave", "env": [variable]}]
+    cluster.objects.append(waiting())
+
+    assert status(cluster)[0] == 0
+
+
 def test_status_quotes_the_last_words_of_a_container(cluster):
     cluster.report["Ready"] = False
     router = {"name": "router", "ready": False, "state": {"waiting": {"reason": "BackOff"}}}

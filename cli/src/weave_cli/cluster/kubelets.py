@@ -26,6 +26,8 @@ class Kubelets:
 
     def __init__(self, agents: Agents) -> None:
         self._agents = agents
+        # The kinds that the user may not list in all namespaces.
+        self._refused: set[str] = set()
         self._holders: dict[str, set[str]] = defaultdict(set)
         for name, node in agents.node_objects.items():
             for address in _addresses(node):
@@ -79,13 +81,15 @@ class Kubelets:
 
     def _why_pods_wait(self, pods: list[Object], agent: Object, *, is_unused: bool) -> str:
         suspicion = ""
+        # Before its switch, a node is unused on purpose.
+        is_odd = is_unused and "events" not in self._refused and not _migrates(agent)
         for pod in pods:
             warnings = self._warnings[pod["metadata"]["uid"]]
             for message in reversed(warnings):
                 if advice := runtime.missing_plugin(message, agent):
                     return f"{full_name(pod)} cannot start, because {advice}"
             # containerd may cause only one Event, and that expires after an hour.
-            if is_unused and not warnings and _waited_s(pod) > _SANDBOX_S:
+            if is_odd and not warnings and _waited_s(pod) > _SANDBOX_S:
                 suspicion = (
                     f"{full_name(pod)} gets no sandbox, and no pod here uses weave-net. If the"
                     f" container runtime does not find the plugin, {runtime.bin_advice(agent)}"
@@ -96,13 +100,22 @@ class Kubelets:
         for namespace in ("", self._agents.namespace):
             with contextlib.suppress(Unusable):
                 return self._agents.kubectl.objects(kind, namespace, fields=fields)
+            self._refused.add(kind)
         return []
 
 
 def _addresses(node: Object) -> list[str]:
-    """Those that the mesh dials."""
+    """Those that the mesh dials. A silent Node has none: a new machine may have them now."""
+    if _condition(node, "Ready", "Unknown"):
+        return []
     found = nodes.addresses(node, "InternalIP") or nodes.addresses(node, "ExternalIP")
     return [str(each).partition("/")[0] for each in found]
+
+
+def _migrates(agent: Object) -> bool:
+    containers = agent["spec"].get("containers", ())
+    variables = (each for container in containers for each in container.get("env", ()))
+    return any(each["name"] == "WEAVE_MIGRATION_FROM" and each.get("value") for each in variables)
 
 
 def _condition(item: Object, kind: str, status: str) -> Object:

@@ -23,6 +23,9 @@ def missing_plugin(message: str, agent: Object) -> str:
         return ""
     theirs, ours = list(map(PurePosixPath, found[2].split())), _folder(agent, "cni-bin")
     if ours in theirs:
+        # Only the pods that ask Multus for a second network need that one's plugin.
+        if "multus" in message.lower() and not found[1].startswith(("weave", "multus")):
+            return ""
         return f"its container runtime does not find the plugin {found[1]} in {ours}"
     return (
         f"its container runtime looks for CNI plugins in {theirs[0]}, but weave-net is in {ours}:"

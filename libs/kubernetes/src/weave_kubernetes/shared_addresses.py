@@ -25,5 +25,6 @@ def explain(
     more = f" and {len(names) - _NAMES} more" if len(names) > _NAMES else ""
     return (
         f"the Nodes {', '.join(names[:_NAMES])}{more} share the address {shared[0]}: set"
-        " `--node-ip` of each kubelet to an address of its own that the other nodes reach"
+        " `--node-ip` of each kubelet to an address of its own that the other nodes reach,"
+        " or delete a Node whose machine is gone"
     )
