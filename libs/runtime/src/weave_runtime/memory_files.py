@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import os
+from collections.abc import Callable
 
 _MFD_CLOEXEC = 1
 
@@ -13,7 +15,15 @@ def create(name: str) -> int:
         return os.memfd_create(name)
     import ctypes
 
-    descriptor: int = ctypes.CDLL(None, use_errno=True).memfd_create(name.encode(), _MFD_CLOEXEC)
+    descriptor = _of_libc()(name.encode(), _MFD_CLOEXEC)
     if descriptor < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return descriptor
+
+
+@functools.cache
+def _of_libc() -> Callable[[bytes, int], int]:
+    """Once, because only the garbage collector frees what ctypes makes for a library."""
+    import ctypes
+
+    return ctypes.CDLL(None, use_errno=True).memfd_create
