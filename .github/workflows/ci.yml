@@ -36,6 +36,24 @@ jobs:
         with:
           name: pictures-of-the-page
           path: build/screenshots
+  # As a user of Docker, with the official base images and kind's official node image.
+  kind:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: stable
+          cache: false
+      - run: go -C tests/kind/tools install tool
+      - run: make demo
+      - run: make kind && make kind
+      - run: |
+          export KUBECONFIG=build/kind/weave-net/kubeconfig
+          kubectl -n shop exec deploy/web -- get db
+          kubectl -n shop exec deploy/guest -- get db 2>&1 | grep 'timed out'
+      - run: make kind-down
   # `kubectl weave`, installed as its users do, with a real kubectl.
   plugin:
     strategy:
