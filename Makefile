@@ -10,6 +10,7 @@ BIN := .venv/bin
 SOURCES := $(wildcard libs/*/src services/*/src) proto/src cli/src lab/src
 PIP_COMPILE := ../$(BIN)/pip-compile --quiet --upgrade --generate-hashes --no-emit-index-url --no-emit-trusted-host \
 	--no-emit-find-links --strip-extras --allow-unsafe --no-header
+RETURN_FILES := . scripts/engine.sh && return_files
 PYTEST := $(BIN)/python -m pytest
 # Stored byte code halves the time that each worker needs to collect the tests.
 TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --tier
@@ -40,6 +41,8 @@ help: ## List the targets
 setup: ## Install what is missing: Python (as root), the locked tools, our packages
 	@scripts/install-debian-packages python git
 	@scripts/make-venv dev own
+	@mkdir -p build
+	@$(RETURN_FILES)
 
 root:
 	@[ "$$(id -u)" -eq 0 ] || { echo '`make $(MAKECMDGOALS)` creates network namespaces; run it with sudo.' >&2; exit 1; }
@@ -58,6 +61,7 @@ loops: setup
 build: loops ## Compile the CNI executable, the fast path, the loops of sleeve and gossip, and our packages to byte code
 	@scripts/install-debian-packages fast-path
 	@$(MAKE) --silent -C services/router/bpf
+	@$(RETURN_FILES)
 
 front-end: $(FRONT_END) ## Install the library of the page of `weave web`, with npm
 
@@ -70,6 +74,7 @@ $(FRONT_END): cli/front-end/npm-shrinkwrap.json
 	cp build/front-end/node_modules/lit-html/LICENSE $(basename $@).LICENSE
 	cp build/front-end/node_modules/lit-html/lit-html.js $@
 	@touch $@
+	@$(RETURN_FILES)
 
 recording: system build front-end ## Record the page of `weave web` for docs/observe.md, while a node is cut off and comes back; needs root
 	scripts/install-debian-packages browser
@@ -143,9 +148,13 @@ kind: ## A Kubernetes of three nodes with weave-net and an example; needs Docker
 kind-down: ## Remove the cluster of `make kind`
 	@scripts/kind down
 
+test-kind: root setup ## Run `make kind` with real kind, as a user of Docker; needs root, Go and micromamba
+	scripts/install-debian-packages visitor cluster
+	KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} $(PYTEST) -n0 -s -v tests/kind/cluster.py $(ARGS)
+
 test-visitor: root setup ## Run the README's commands on bare Debian 12 and 13, and as a user of Docker or podman; needs root and Go
 	scripts/install-debian-packages visitor
-	$(PYTEST) -p no:xdist -s -v tests/visitor/first_commands.py $(ARGS)
+	$(PYTEST) -n0 -s -v tests/visitor/first_commands.py $(ARGS)
 
 bench: system build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors
 	scripts/install-debian-packages loads
@@ -182,7 +191,7 @@ bench-scale: system build ## One real agent among 50, 500 and 5,000 simulated no
 	scripts/install-debian-packages cluster
 	$(BIN)/python -m bench.scale $(ARGS)
 
-bench-pods: root build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
+bench-pods: system build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
 	$(BIN)/python -m bench.pod_sources $(ARGS)
 
 bench-policy: system build ## Measure the cost of network policies: 10 minutes, as root; ARGS='events packets' measures only these

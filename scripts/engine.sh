@@ -49,17 +49,21 @@ has_image() { "$engine" inspect --type image "$1" >/dev/null 2>&1; }
 
 # Shows the steps, and after a failure the end of the output.
 build_image() { # <argument of `docker build`>...
-    local options=(--network host --force-rm) name log status=0
+    local options=(--network host --force-rm) name log shown='' status=0
     [ "$engine" != buildah ] || options=(--isolation chroot --layers --force-rm)
     # Only the names: a value may have a password.
     for name in PIP_INDEX_URL GOPROXY NPM_CONFIG_REGISTRY {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY; do
         [ -z "${!name-}" ] || options+=(--build-arg "$name")
     done
+    local step='^(Step|STEP|\[|#[0-9]+ \[).* (RUN .*)'
     log=$(mktemp)
     # An image with attestations is an index, which cannot be part of the index of `make publish`.
     BUILDX_NO_DEFAULT_ATTESTATIONS=1 "$engine" build "${options[@]}" "$@" 2>&1 | tee "$log" |
         while IFS= read -r line; do
-            [[ ! $line =~ ^(Step|STEP|\[|#[0-9]+\ \[).*\ (RUN\ .*) ]] || echo "  ${BASH_REMATCH[2]:0:100}"
+            # BuildKit repeats the title of a step.
+            [[ $line =~ $step && $shown != *"$line"* ]] || continue
+            shown=$shown$line
+            echo "  ${BASH_REMATCH[2]:0:100}"
         done || status=$?
     [ "$status" -eq 0 ] || tail -n 40 "$log" >&2
     rm "$log"
@@ -90,5 +94,5 @@ with_python() { # <image> <input> <output> <script> <argument>...
 return_files() {
     [ "$(id -u)" -eq 0 ] && [ ! -O . ] && [ "$(uname -s)" = Linux ] || return 0
     find . -xdev \( -name .venv -o -name build -o -name __pycache__ -o -name '*.egg-info' -o -name '.*cache' \
-        -o -name .hypothesis -o -name _build.py \) -prune -exec chown -hR --from=0 --reference=. {} + || true
+        -o -name .hypothesis -o -name _build.py -o -name 'lit-html.*' \) -prune -exec chown -hR --from=0 --reference=. {} + || true
 }
