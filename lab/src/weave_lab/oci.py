@@ -123,7 +123,7 @@ def _digest(blob: bytes) -> str:
     return hashlib.sha256(blob).hexdigest()
 
 
-def _json(content: Object) -> bytes:
+def _json(content: Object | list[Object]) -> bytes:
     return json.dumps(content).encode()
 
 
