@@ -37,9 +37,13 @@ def main(argv: list[str]) -> int:
     late_s = float(argv[2]) if len(argv) > 2 else _LATE_S
     is_v6 = ipaddress.ip_address(address).version == 6
     family = socket.AF_INET6 if is_v6 else socket.AF_INET
-    # Allows our group in this network namespace to use the kernel's echo sockets. These write
+    # Allows all groups in this network namespace to use the kernel's echo sockets. These write
     # identifier and checksum, and only receive answers to their own requests.
-    _WHO_MAY.write_text(f"0 {os.getegid()}")
+    try:
+        _WHO_MAY.write_text("0 2147483647")
+    except OSError:
+        # A user namespace does not have all groups.
+        _WHO_MAY.write_text(f"0 {os.getegid()}")
     with socket.socket(family, socket.SOCK_DGRAM, _ICMP[family]) as client:
         set_buffer(client, socket.SO_RCVBUF, _BUFFER_BYTES)
         client.connect((address, 0))
