@@ -42,7 +42,15 @@ def test_root_runs_both_commands_without_harm(release):
 
 @pytest.fixture(scope="module")
 def docker():
-    """Docker 20.10, whose default is the classic builder. tests/kind has BuildKit."""
+    with machine("trixie") as host:
+        host.start_docker()
+        yield host
+
+
+@pytest.fixture
+def old_docker():
+    """20.10, with the classic builder. It starts no privileged container if it lacks a capability
+    itself."""
     with machine("bookworm") as host:
         host.start_docker()
         yield host
@@ -73,7 +81,8 @@ def test_user_runs_both_commands_in_a_container(engine):
     assert host.sh(f"{name} ps -aq 2>/dev/null; {name} volume ls -q 2>/dev/null", USER) == ""
 
 
-def test_docker_builds_the_image_from_a_clone(docker):
+def test_docker_builds_the_image_from_a_clone(old_docker):
+    docker = old_docker
     arguments = "--build-arg BASE --build-arg GO_BASE --build-arg GOPROXY"
 
     docker.sh(f"docker build {arguments} -t plain .", USER, **BASES, GOPROXY="")
