@@ -60,7 +60,8 @@ def old_docker():
 def podman():
     """Without root, and without a session of systemd."""
     with machine("trixie") as host:
-        host.install("podman uidmap")
+        # crun refuses a machine that has both versions of cgroups.
+        host.install("podman runc uidmap")
         host.import_bases("podman")
         yield host
 
