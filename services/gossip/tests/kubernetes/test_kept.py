@@ -88,6 +88,7 @@ async def test_configmap_reads_work_while_the_api_server_is_unreachable(
 ) -> None:
     agent = Agent(server, KeptEntries(store, boot_id))
     await agent.coordination.compare_and_swap("ipam/ring", 0, b"ring")
+    await agent.has_kept({"ipam/ring": RING})
     server.is_away = True
     server.cut()
 
