@@ -6,6 +6,8 @@ import random
 import pytest
 from hypothesis import settings
 
+from weave_runtime import retried
+
 # Shared parts of the tests show the compared values too when they fail.
 pytest.register_assert_rewrite("tests")
 pytest_plugins = ["pytester", "tests.tiers"]
@@ -19,6 +21,18 @@ settings.load_profile("weave")
 # Fixtures with a cluster for several modules.
 SHARED_CLUSTERS = frozenset({"cluster", "plugin"})
 FIXED_SIM_SEEDS = range(5)
+
+
+@pytest.fixture(autouse=True)
+def _no_former_failures() -> None:
+    """The failures belong to the process, which all tests share."""
+    retried._failing.clear()  # noqa: SLF001
+
+
+@pytest.fixture
+def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Work counts as failing from its second failed try."""
+    monkeypatch.setattr(retried, "PATIENCE_S", 0)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

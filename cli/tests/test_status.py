@@ -288,3 +288,15 @@ def test_status_names_a_stopped_npc_when_the_node_enforces_policies(
 
     assert done.status == 1
     assert "Status: npc does not answer" in done.out.partition("Service: npc")[2]
+
+
+@pytest.mark.parametrize("service", ["gossip", "ipam", "router", "cni", "npc"])
+def test_status_and_report_name_work_that_keeps_failing(
+    node: FakeNode, weave: Weave, service: str
+) -> None:
+    node.answers["cni", "GetStatus"].enforces_policy = True
+    node.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)
+    node.answers[service, "GetStatus"].failing_work.append("cannot write: full")
+
+    assert f"Problem: {service}: cannot write: full" in weave("status").out
+    assert json.loads(weave("report").out)["Failures"] == [f"{service}: cannot write: full"]

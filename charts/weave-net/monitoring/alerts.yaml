@@ -80,6 +80,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The network of {{ $value }} deleted pods on {{ $labels.instance }} is not removed."
+      - alert: WeaveServiceFails
+        expr: weave_service_failures > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A write, repair or check of {{ $labels.service }} on {{ $labels.instance }} keeps failing."
       - alert: WeaveDataPathProblem
         expr: weave_router_problems > 0
         for: 10m

@@ -35,6 +35,12 @@ class Answers:
     problems: Mapping[str, str] = field(default_factory=dict)
 
 
+def failures_of(answers: Answers) -> list[tuple[str, str]]:
+    """The service and one sentence, for each work that keeps failing."""
+    told = {service: getattr(answers, service) for service in _REQUESTS}
+    return [(service, text) for service, each in told.items() if each for text in each.failing_work]
+
+
 def ask(node: Node, *services: str, brief: Collection[str] = ()) -> Answers:
     """Asks these services one after the other. A missing answer goes to `problems`.
 

@@ -1,7 +1,7 @@
 """`weave report`: the state of all services as JSON, with the field names of Weave Net's report.
 
-New fields are `Router.Paths`, `Router.DataPath`, `Egress`, `CNI`, `NPC` and `Problems`. The report
-holds no secret, because the services put none into their answers.
+New fields are `Router.Paths`, `Router.DataPath`, `Egress`, `CNI`, `NPC`, `Failures` and `Problems`.
+The report holds no secret, because the services put none into their answers.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli import egress, text
-from weave_cli.answers import Answers, stale_policies
+from weave_cli.answers import Answers, failures_of, stale_policies
 from weave_cli.states import LIVE, link_state, path_kind, path_state
 from weave_client import Path, read_path
 from weave_model.prefix import Prefix
@@ -40,6 +40,7 @@ def report(answers: Answers) -> Json:
         result["Egress"] = msgspec.to_builtins(entries)
     result["CNI"] = _cni(answers.cni)
     result["NPC"] = _npc(answers.npc)
+    result["Failures"] = [": ".join(each) for each in failures_of(answers)] or None
     result["Problems"] = dict(answers.problems)
     return {key: value for key, value in result.items() if value is not None}
 

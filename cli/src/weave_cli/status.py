@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from weave.router.v1 import documents_pb2
 from weave_cli import mismatches, text
-from weave_cli.answers import Answers, paths_of, stale_policies
+from weave_cli.answers import Answers, failures_of, paths_of, stale_policies
 from weave_cli.states import (
     PATH_LABELS,
     PATH_STATES,
@@ -35,6 +35,8 @@ def summary(answers: Answers) -> str:
     ]
     if answers.npc or "npc" in answers.problems:
         blocks.append([text.field("Service", "npc"), *_npc(answers)])
+    if failures := failures_of(answers):
+        blocks.append([text.field("Problem", ": ".join(each)) for each in failures])
     if kept := _unreadable(answers):
         blocks.append(kept)
     return "\n\n".join("\n".join(block) for block in blocks)

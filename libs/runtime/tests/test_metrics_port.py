@@ -58,6 +58,8 @@ async def test_page_has_the_metrics_of_each_service_that_answers() -> None:
     assert families["weave_own"].samples[0].value == 1
     up = {each.labels["service"]: each.value for each in families["weave_service_up"].samples}
     assert up == {"gossip": 1, "cni-shim": 1, "npc": 0}
+    failures = families["weave_service_failures"].samples
+    assert [each.labels["service"] for each in failures] == ["gossip", "cni-shim"]
     memory = families["process_resident_memory_bytes"].samples
     assert [each.labels["service"] for each in memory] == ["gossip", "cni-shim"]
 

@@ -192,6 +192,7 @@ def _problems(report: Object) -> Iterator[str]:
     router, cni, npc = (report.get(each, {}) for each in ("Router", "CNI", "NPC"))
     yield router.get("SharedAddress", "")
     yield from report["Problems"].values()
+    yield from report.get("Failures", ())
     yield from (each["Text"] for each in router.get("DataPath", {}).get("Problems", ()))
     yield from (*cni.get("Reasons", ()), cni.get("Shortage"), npc.get("Reason"))
     yield from (f"{each['Policy']}: {'; '.join(each['Texts'])}" for each in npc.get("Problems", ()))

@@ -14,7 +14,7 @@ from weave_client import Node
 from weave_runtime import removal
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.pulse import pulse, until_pulse_s
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 # The pages that the kubelet's probes read. cni-shim includes ipam, the router and npc.
@@ -75,7 +75,7 @@ class Observer:
     async def tell_story(self) -> None:
         """Runs until cancelled."""
         story, peers, brief = Story(), 0, ("gossip", "ipam")
-        check = SelfCheck("read the status of this node")
+        check = Retried("read the status of this node")
         while True:
             await asyncio.sleep(peers * _PER_PEER_S)
             # At the moment of `peers.serve`, because each call wakes gRPC's threads for seconds.

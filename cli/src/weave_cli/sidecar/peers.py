@@ -64,7 +64,7 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
     told, reword_at = problems.Published(VERSION, ()), 0.0
     with Node(run_dir) as node:
         while True:
-            brief = "ipam", "router"
+            brief = "gossip", "ipam", "router"
             answers = await asyncio.to_thread(ask, node, *brief, "cni", brief=brief)
             found = problems.to_publish(answers)
             if now() >= reword_at or {p.part for p in found} != {p.part for p in told.problems}:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from weave_cli.answers import Answers, stale_policies
+from weave_cli.answers import Answers, failures_of, stale_policies
 from weave_cli.web.model import Cluster, Limit, Problem
 
 UNREACHABLE = "the node is unreachable"
@@ -61,6 +61,7 @@ def _own(answers: Answers) -> Iterator[Problem]:
         *_data_path(answers),
         *_addresses(answers),
         *_policies(answers),
+        *(Problem(*each) for each in failures_of(answers)),
     ]
     yield from own
     for reason in _new_pods(answers):

@@ -13,8 +13,10 @@ from weave_runtime.http_client import HttpError, fetch
 _MAX_BYTES = 4 << 20
 _TIMEOUT_S = 2.0
 # Every process has these metrics under the same names.
-_OF_PROCESS = re.compile(r"^(?:# (?:HELP|TYPE) )?((?:python|process)_\w+).*\n", re.MULTILINE)
-_SAMPLE = re.compile(r"(process_\w+) (\S+)\n")
+_OF_PROCESS = re.compile(
+    r"^(?:# (?:HELP|TYPE) )?((?:python|process|weave_service)_\w+).*\n", re.MULTILINE
+)
+_SAMPLE = re.compile(r"(\w+) (\S+)\n")
 
 
 async def gather(services: Sequence[tuple[str, str]]) -> str:
@@ -31,14 +33,14 @@ async def gather(services: Sequence[tuple[str, str]]) -> str:
 
 
 def _of_processes(pages: Iterable[tuple[str, str]]) -> Iterable[str]:
-    """The memory, the CPU time and the files of each process, with the name of the service.
+    """Memory, CPU time, files and failures of each process, with the name of the service.
 
     A page may contain each family only once, with all its samples together.
     """
     families: dict[str, list[str]] = {}
     for service, text in pages:
         for line in _OF_PROCESS.finditer(text):
-            if line[1].startswith("process_"):
+            if not line[1].startswith("python_"):
                 lines = families.setdefault(line[1], [])
                 sample = _SAMPLE.fullmatch(line[0])
                 if sample:

@@ -16,6 +16,7 @@ import h11
 
 from weave_model.errors import Conflict, Invalid
 from weave_runtime.addresses import split_port
+from weave_runtime.retried import failures
 
 if TYPE_CHECKING:
     from prometheus_client.registry import Collector
@@ -201,11 +202,13 @@ class HttpServer(PageServer):
 
 
 def _scraper(collector: Collector) -> Callable[[], Page]:
-    from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, generate_latest
+    from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, Gauge, generate_latest
     from prometheus_client.registry import CollectorRegistry
 
     registry = CollectorRegistry()
     registry.register(collector)
+    text = "Writes, repairs and checks that keep failing."
+    Gauge("weave_service_failures", text, registry=registry).set_function(lambda: len(failures()))
     return lambda: Page(
         generate_latest(REGISTRY) + generate_latest(registry), kind=CONTENT_TYPE_LATEST
     )

@@ -18,7 +18,7 @@ from weave_cni_shim.core.failure import CniError
 from weave_cni_shim.sources import AddressSources
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
 from weave_model.errors import DomainError
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 
 # A sandbox that looked dead is checked again after this time.
 CONFIRM_S = 5.0
@@ -75,7 +75,7 @@ class Collector:
     async def run(self, interval: timedelta) -> None:
         """Removes dead attachments forever."""
         interval_s = interval.total_seconds()
-        check = SelfCheck("look for stale attachments")
+        check = Retried("look for stale attachments")
         while True:
             await asyncio.sleep(min(interval_s, CONFIRM_S) if self._looks_soon else interval_s)
             with check.attempt():

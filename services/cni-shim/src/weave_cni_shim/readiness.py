@@ -11,7 +11,7 @@ from weave_cni_shim.needs import Needs
 from weave_cni_shim.precedence import Precedence
 from weave_cni_shim.publication import Publication
 from weave_cni_shim.readiness_log import ReadinessLog
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 # The interval of checks on this host while all is well.
@@ -53,7 +53,7 @@ class Readiness:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._needs = needs
-        self._check = SelfCheck("check whether an ADD would succeed")
+        self._check = Retried("check whether an ADD would succeed")
         self._publication = Publication(conflist)
         self._on_ready = on_ready
         self._precedence = precedence or Precedence(conflist.path)

@@ -22,6 +22,7 @@ from weave_cni_shim.spool import Spool
 from weave_model.attachment import why_never_an_interface
 from weave_model.errors import DomainError, Invalid
 from weave_model.subnets import subnets_of
+from weave_runtime import retried
 from weave_runtime.messages import read_all, read_host, read_key, read_workload
 from weave_runtime.store import unreadable
 
@@ -66,6 +67,7 @@ class CniService(cni_pb2_grpc.CniServicer):
             spooled=len(self._spool),
             enforces_policy=self._attacher.enforces_policy,
             shortage=self._readiness.shortage,
+            failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir) + self._spool.unreadable(),
         )
 

@@ -20,6 +20,7 @@ from weave_gossip.settings import Settings
 from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
+from weave_runtime import retried
 from weave_runtime.store import unreadable
 from weave_runtime.watch import Removed, Upsert
 
@@ -214,6 +215,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             connection_limit=status.connection_limit,
             collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
             shared_address=self._shared_address(),
+            failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

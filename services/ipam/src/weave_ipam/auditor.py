@@ -15,7 +15,7 @@ from weave_ipam.router_client import RouterClient
 from weave_model.attachment import Workload
 from weave_model.errors import DomainError
 from weave_runtime.backoff import LONGEST_RETRY_S, Backoff
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 
 # The interval between searches for leaked addresses. A leak of a few minutes does no harm. The
 # first search gives the router time to find its attachments.
@@ -53,7 +53,7 @@ class Auditor:
                 owner.post(functools.partial(adopt, in_use, has_dead_pods=has_dead_pods))
                 await owner.until_done()
         await asyncio.sleep(FIRST_AUDIT_S)
-        check = SelfCheck("look for leaked addresses")
+        check = Retried("look for leaked addresses")
         while True:
             with check.attempt():
                 await self._free_the_dead()

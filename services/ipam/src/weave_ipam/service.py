@@ -16,6 +16,7 @@ from weave_model.errors import Absent, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import RingView
+from weave_runtime import retried
 from weave_runtime.client import time_left
 from weave_runtime.messages import read_all, read_host, read_key, read_workload, write_address
 from weave_runtime.store import unreadable
@@ -233,5 +234,6 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
             reason=reason,
             store=self._node.store_name,
             exhausted=exhausted,
+            failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )

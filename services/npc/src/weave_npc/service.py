@@ -16,6 +16,7 @@ from weave_npc.assembly import PolicyNode
 from weave_npc.core.verdicts.explain import flow_text
 from weave_npc.flows import Flows, Question
 from weave_npc.service_names import ServiceNames
+from weave_runtime import retried
 from weave_runtime.background import BackgroundWork
 from weave_runtime.messages import read_address, read_key, write_address
 from weave_runtime.store import unreadable
@@ -67,6 +68,7 @@ class NpcService(NpcServicer):
             stale=codec.stale_message(node.cluster.lapse()),
             pod_source=node.exchange.source.value,
             pod_source_reason=node.exchange.source_reason,
+            failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
         if node.names is not None and node.names.is_active:

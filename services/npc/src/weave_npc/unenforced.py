@@ -14,7 +14,7 @@ from weave_npc.core.policies.cluster_policy import API_VERSION, KIND
 from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.objects import PolicyObject, any_objects
 from weave_npc.policies import Policies, Problem
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 
 GROUP = "/apis/policy.networking.k8s.io"
 # A cluster without the group costs one request in this time.
@@ -23,7 +23,7 @@ LOOK_S = 30.0
 
 async def report_unenforced(api: ApiClient, policies: Policies) -> None:
     """Looks until it is cancelled. After a failure the last answer stays."""
-    check = SelfCheck("look for policies that are not enforced")
+    check = Retried("look for policies that are not enforced")
     while True:
         with check.attempt():
             policies.put_unenforced([each async for each in _problems(api)])

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 
 # The metrics show each kind at all times, so that a query finds it before the first fault.
 Kind = Literal[
@@ -80,9 +80,9 @@ class Problems:
             if problem.text not in known:
                 log.warning("%s", problem.text)
 
-    def self_check(self, purpose: str) -> SelfCheck:
+    def self_check(self, purpose: str) -> Retried:
         """A check whose own failure is a problem. It says nothing about the packets of pods."""
-        return SelfCheck(
+        return Retried(
             purpose, lambda text: self.tell(purpose, [Problem("unchecked", text)] if text else [])
         )
 

@@ -27,6 +27,7 @@ from weave_router.inputs import OVERLAY_KEY
 from weave_router.multicast.keeper import KEY as MULTICAST_KEY
 from weave_router.node.node import Node
 from weave_router.router import Router
+from weave_runtime import retried
 from weave_runtime.messages import (
     read_address,
     read_key,
@@ -247,6 +248,7 @@ class RouterService(RouterServicer):
             published_only=node.settings.published_only,
             non_masquerade_cidrs=map(str, node.settings.non_masquerade_cidrs),
             egress=router.egress.report.status() if router.egress else (),
+            failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
 

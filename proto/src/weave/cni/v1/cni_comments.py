@@ -11,6 +11,7 @@ COMMENTS = {
     (4, 1, 2, 9): " A port opens only after npc has loaded the pod's policies. Without npc, NetworkPolicy has no\n effect.\n",
     (4, 1, 2, 10): ' The reason why an ADD would find no address although the node is ready. Empty: there are\n addresses.\n',
     (4, 1, 2, 11): ' The files with stored records that the service could not read (docs/formats.md).\n',
+    (4, 1, 2, 12): ' One sentence for each write, repair or check that keeps failing.\n',
     (4, 2, 2, 0): ' The network "weave-attach.net1.10.33.1.0-24" isolates it in that subnet (docs/formats.md).\n',
     (4, 2, 2, 3): ' Exactly these addresses ("10.32.4.2/32"), at most one per family. Empty: any.\n',
     (4, 3, 2, 0): ' "10.32.4.2/32".\n',

@@ -84,6 +84,7 @@ class GetStatusResponse(_message.Message):
     ENFORCES_POLICY_FIELD_NUMBER: _builtins.int
     SHORTAGE_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
+    FAILING_WORK_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     conflist: _builtins.str
     """Path of the conflist while it is present, else empty."""
@@ -110,6 +111,10 @@ class GetStatusResponse(_message.Message):
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
 
+    @_builtins.property
+    def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each write, repair or check that keeps failing."""
+
     def __init__(
         self,
         *,
@@ -125,10 +130,11 @@ class GetStatusResponse(_message.Message):
         enforces_policy: _builtins.bool = ...,
         shortage: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
+        failing_work: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds", b"adds", "cni_versions", b"cni_versions", "conflist", b"conflist", "dels", b"dels", "enforces_policy", b"enforces_policy", "executable", b"executable", "failures", b"failures", "ready", b"ready", "reasons", b"reasons", "shortage", b"shortage", "spooled", b"spooled", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds", b"adds", "cni_versions", b"cni_versions", "conflist", b"conflist", "dels", b"dels", "enforces_policy", b"enforces_policy", "executable", b"executable", "failing_work", b"failing_work", "failures", b"failures", "ready", b"ready", "reasons", b"reasons", "shortage", b"shortage", "spooled", b"spooled", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,4 +46,5 @@ COMMENTS = {
     (4, 28, 2, 16): ' As in Peer.\n',
     (4, 28, 2, 17): ' A sentence, if this Kubernetes Node has no usable address of its own.\n',
     (4, 28, 2, 18): ' The files with stored records that the service could not read (docs/formats.md).\n',
+    (4, 28, 2, 19): ' One sentence for each write, repair or check that keeps failing.\n',
 }

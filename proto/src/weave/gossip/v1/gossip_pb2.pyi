@@ -943,6 +943,7 @@ class GetStatusResponse(_message.Message):
     COLLISION_FIELD_NUMBER: _builtins.int
     SHARED_ADDRESS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
+    FAILING_WORK_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     name: _builtins.str
     nickname: _builtins.str
@@ -971,6 +972,10 @@ class GetStatusResponse(_message.Message):
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
 
+    @_builtins.property
+    def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each write, repair or check that keeps failing."""
+
     def __init__(
         self,
         *,
@@ -993,10 +998,11 @@ class GetStatusResponse(_message.Message):
         collision: _builtins.str = ...,
         shared_address: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
+        failing_work: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "shared_address", b"shared_address", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "failing_work", b"failing_work", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "shared_address", b"shared_address", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

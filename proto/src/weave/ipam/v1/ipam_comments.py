@@ -48,4 +48,5 @@ COMMENTS = {
     (4, 24, 2, 3): ' The reason why not. Empty: ready.\n',
     (4, 24, 2, 5): ' The reason why a family is exhausted. Empty: none is. Then `ready` is false and `reason` may\n have this text. Health and readiness of the process do not change.\n',
     (4, 24, 2, 6): ' The files with stored records that the service could not read (docs/formats.md).\n',
+    (4, 24, 2, 7): ' One sentence for each write, repair or check that keeps failing.\n',
 }

@@ -749,6 +749,7 @@ class GetStatusResponse(_message.Message):
     STORE_FIELD_NUMBER: _builtins.int
     EXHAUSTED_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
+    FAILING_WORK_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     ready: _builtins.bool
     """True while Allocate would succeed."""
@@ -765,6 +766,10 @@ class GetStatusResponse(_message.Message):
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
 
+    @_builtins.property
+    def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each write, repair or check that keeps failing."""
+
     def __init__(
         self,
         *,
@@ -775,10 +780,11 @@ class GetStatusResponse(_message.Message):
         store: _builtins.str = ...,
         exhausted: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
+        failing_work: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exhausted", b"exhausted", "families", b"families", "name", b"name", "ready", b"ready", "reason", b"reason", "store", b"store", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exhausted", b"exhausted", "failing_work", b"failing_work", "families", b"families", "name", b"name", "ready", b"ready", "reason", b"reason", "store", b"store", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -245,6 +245,7 @@ class GetStatusResponse(_message.Message):
     POD_SOURCE_FIELD_NUMBER: _builtins.int
     POD_SOURCE_REASON_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
+    FAILING_WORK_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     reason: _builtins.str
     policies: _builtins.int
@@ -272,6 +273,10 @@ class GetStatusResponse(_message.Message):
     def unreadable_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The files with stored records that the service could not read (docs/formats.md)."""
 
+    @_builtins.property
+    def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each write, repair or check that keeps failing."""
+
     def __init__(
         self,
         *,
@@ -287,10 +292,11 @@ class GetStatusResponse(_message.Message):
         pod_source: _builtins.str = ...,
         pod_source_reason: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
+        failing_work: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["domain_names", b"domain_names", "stale", b"stale"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "failing_work", b"failing_work", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

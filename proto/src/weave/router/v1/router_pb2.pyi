@@ -1868,6 +1868,7 @@ class GetStatusResponse(_message.Message):
     KEY_ROUND_FIELD_NUMBER: _builtins.int
     TRUSTED_SUBNETS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
+    FAILING_WORK_FIELD_NUMBER: _builtins.int
     MIGRATION_FROM_FIELD_NUMBER: _builtins.int
     PUBLISHED_ONLY_FIELD_NUMBER: _builtins.int
     NON_MASQUERADE_CIDRS_FIELD_NUMBER: _builtins.int
@@ -1927,6 +1928,10 @@ class GetStatusResponse(_message.Message):
         """The files with stored records that the service could not read (docs/formats.md)."""
 
     @_builtins.property
+    def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each write, repair or check that keeps failing."""
+
+    @_builtins.property
     def migration_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The pod CIDRs of the old network, until FinishMigration has left nothing: "10.32.0.0/12"."""
 
@@ -1961,6 +1966,7 @@ class GetStatusResponse(_message.Message):
         key_round: _builtins.int = ...,
         trusted_subnets: _abc.Iterable[_builtins.str] | None = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
+        failing_work: _abc.Iterable[_builtins.str] | None = ...,
         migration_from: _abc.Iterable[_builtins.str] | None = ...,
         published_only: _builtins.bool = ...,
         non_masquerade_cidrs: _abc.Iterable[_builtins.str] | None = ...,
@@ -1969,7 +1975,7 @@ class GetStatusResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "exposed", b"exposed", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "exposed", b"exposed", "failing_work", b"failing_work", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,7 +17,7 @@ from weave_gossip.views import Views
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_model.prefix import Prefix
 from weave_runtime.logs import once_per
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -93,7 +93,7 @@ class Observer:
     async def run(self, views: Views, driver: Driver) -> None:
         """Runs until cancelled."""
         notices = Notices(self._trusted_subnets)
-        check = SelfCheck("look for problems of this node")
+        check = Retried("look for problems of this node")
         while True:
             with check.attempt():
                 for notice in notices.look(await self._see(views, driver), driver.now()):

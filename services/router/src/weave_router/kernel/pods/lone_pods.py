@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from weave_router.kernel.pods.namespace import OpenedNamespace, run_inside
-from weave_runtime.self_check import SelfCheck
+from weave_runtime.retried import Retried
 
 # By then, an ADD in progress has succeeded or was undone.
 PAUSE_S = 90.0
@@ -30,7 +30,7 @@ async def warn_of_lone_pods(
     """Logs one line about the sandboxes without a network, if they still
     have none after a pause."""
     find = find or find_lone_pods
-    with SelfCheck("look for sandboxes without a network").attempt():
+    with Retried("look for sandboxes without a network").attempt():
         if not (before := await asyncio.to_thread(find)):
             return
         await asyncio.sleep(pause_s)
