@@ -46,6 +46,16 @@ class Network:
     version: str
     plugins: tuple[Json, ...]
 
+    def with_capability(self, name: str, value: object) -> Network:
+        """Passes a value of the runtime to the plugins that declare the capability."""
+        plugins = (
+            each | {"runtimeConfig": each.get("runtimeConfig", {}) | {name: value}}
+            if each.get("capabilities", {}).get(name)
+            else each
+            for each in self.plugins
+        )
+        return replace(self, plugins=tuple(plugins))
+
     def plugin_input(self, index: int, previous: Json | None) -> str:
         """Standard input of one plugin, as libcni builds it."""
         config = {key: value for key, value in self.plugins[index].items() if key != "capabilities"}

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from weave_cni_shim import kubelet
 from weave_lab import pods, processes, service_view, services
+from weave_lab.cni import Json
 from weave_lab.command import SLOWNESS, run
 from weave_lab.daemon_status import check_daemon
 from weave_lab.errors import LabError
@@ -173,9 +174,9 @@ class Node(Machine):
 
     # Pods
 
-    def add_pod(self, name: str, uid: str = "") -> Pod:
+    def add_pod(self, name: str, uid: str = "", ports: Sequence[Json] = ()) -> Pod:
         """Adds a pod through the node's CNI executable. See `pods.add`."""
-        return pods.add(self, name, uid)
+        return pods.add(self, name, uid, ports)
 
     def delete_pod(self, name: str) -> None:
         """Deletes a pod. Succeeds when repeated. Raises CniError or LabError."""

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from weave_lab import processes
-from weave_lab.cni import PodRecord, Sandbox
+from weave_lab.cni import Json, PodRecord, Sandbox
 from weave_lab.command import SLOWNESS, check, run
 from weave_lab.errors import LabError
 from weave_lab.host import Trait
@@ -73,16 +73,19 @@ class Pod:
         )
 
 
-def add(node: Machine, name: str, uid: str = "") -> Pod:
+def add(node: Machine, name: str, uid: str = "", ports: Sequence[Json] = ()) -> Pod:
     """Creates the namespace and runs ADD. Raises CniError, and then nothing is left, or LabError.
 
-    `uid` is that of the pod's object in the Kubernetes API, if there is one.
+    `uid` is that of the pod's object in the Kubernetes API, if there is one. `ports` are its
+    hostPorts, as CNI's `portMappings`.
     """
     path = _record_path(node, checked_pod_name(name))
     known = PodRecord.load(path)
     if known is not None and not known.deleted:
         raise LabError(f"{node.name} already has a pod {name!r}")
     network = node.network()
+    if ports:
+        network = network.with_capability("portMappings", list(ports))
     sandbox = Sandbox(
         pod=name,
         container_id=secrets.token_hex(32),
