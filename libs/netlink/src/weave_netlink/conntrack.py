@@ -6,6 +6,7 @@ import errno
 import functools
 import struct
 from collections.abc import Callable, Iterable
+from itertools import starmap
 from typing import NamedTuple
 
 from weave_netlink import wire
@@ -15,6 +16,13 @@ _SUBSYSTEM = 1
 _UPDATE, _GET, _DELETE = (_SUBSYSTEM << 8 | number for number in range(3))
 _FAMILIES = {4: 2, 16: 10}
 ORIGINAL, _REPLY, _STATE, _ID, _ZONE, _LABELS, _LABELS_MASK = 1, 2, 4, 12, 18, 22, 23
+_STATUS, _SNAT, _TIMEOUT, _MARK, _DNAT = 3, 6, 7, 8, 13
+# IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. The kernel sets the other bits itself.
+_COPIED_STATUS = 0b1110
+# The attribute of a translated address, by its length.
+_NAT_ADDRESS = {4: 1, 16: 4}
+# Linux gives clients this port or a higher one, and so do other systems.
+FIRST_CLIENT_PORT = 32768
 # The kernel counts packets and bytes only if net.netfilter.nf_conntrack_acct is 1.
 _COUNTERS = (9, 10)
 ENDS, _PORTS = 1, 2
@@ -29,6 +37,8 @@ _PROTOCOL, SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
 # struct nf_ct_tcp_flags: the value and the mask of IP_CT_TCP_FLAG_BE_LIBERAL.
 _LIBERAL = b"\x08\x08"
+# Without a handshake the kernel assumes SACK_PERM and BE_LIBERAL, and knows no WINDOW_SCALE.
+_PICKED_UP, _PICKED_UP_MASK = 0b1010, 0b1011
 # linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT.
 _OPEN = (3, 4, 5)
 # By family: the position of the client's port in the attribute of the original direction. Before it
@@ -137,10 +147,14 @@ class GroupReader:
         there, back, found = entry
         asked = there.destination, there.destination_port
         ends = Ends(there.source, back.source, back.protocol, back.source_port, *asked)
+        state, labels = found.get(_STATE, b""), found.get(_LABELS, b"")
+        if there.source_port < FIRST_CLIENT_PORT <= back.source_port and _is_picked_up(state):
+            # The kernel has missed its beginning, and has seen a packet of the server first.
+            server, port = there.source, there.source_port
+            ends = Ends(back.source, server, back.protocol, port, server, port)
         if not self._wanted(ends):
             return None
         layout = self._layouts[len(message)] = _Layout(message)
-        state, labels = found.get(_STATE, b""), found.get(_LABELS, b"")
         return self._groups.setdefault(
             layout.common(message), Group(ends, labels, _is_open(state), [], [])
         )
@@ -205,6 +219,51 @@ def set_labels(groups: Iterable[Group], mask: bytes, labels: bytes) -> list[Requ
     ]
 
 
+def get(update: Request) -> Request:
+    """Asks for the entry that a request of `set_labels` is about."""
+    return update._replace(kind=_GET)
+
+
+def replace_with_labels(entry: Entry, labels: bytes) -> list[Request]:
+    """Removes an entry, and creates it again with labels. Its counters begin at 0."""
+    there, back, found = entry
+    octets, subject = len(there.source), "copy of a connection"
+    # The kernel changes the addresses of the reply direction itself when it sets NAT up.
+    addresses = enumerate((there.destination, there.source), SOURCES[octets])
+    others = (each for each in wire.split_attributes(found[_REPLY]) if each[0] != ENDS)
+    reply = (
+        wire.nested(ENDS, *starmap(wire.attribute, addresses)),
+        *starmap(wire.attribute, others),
+    )
+    status = int.from_bytes(found[_STATUS], "big") & _COPIED_STATUS
+    parts = [
+        _header(octets),
+        wire.nested(ORIGINAL, found[ORIGINAL]),
+        wire.nested(_REPLY, *reply),
+        wire.attribute(_STATUS, status.to_bytes(4, "big")),
+        wire.attribute(_LABELS, labels),
+        *(wire.attribute(kind, found[kind]) for kind in (_ZONE, _TIMEOUT, _MARK) if kind in found),
+    ]
+    for kind, before, after in (
+        (_SNAT, there.source, back.destination),
+        (_DNAT, there.destination, back.source),
+    ):
+        if before != after:
+            parts.append(wire.nested(kind, wire.attribute(_NAT_ADDRESS[octets], after)))
+    if _STATE in found:
+        parts.append(wire.nested(_STATE, _copied_state(found[_STATE])))
+    flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
+    return [remove(entry, subject), Request(_UPDATE, flags, b"".join(parts), subject)]
+
+
+def _copied_state(state: bytes) -> bytes:
+    """A copy knows no sequence numbers, so it is liberal."""
+    if not (tcp := _tcp(state)):
+        return state
+    tcp |= {kind: bytes((tcp[kind][0] | _LIBERAL[0], _PICKED_UP_MASK)) for kind in _TCP_FLAGS}
+    return wire.nested(_TCP, *starmap(wire.attribute, tcp.items()))
+
+
 def decode(payload: bytes) -> Entry | None:
     """The entry in the payload of a message. None: it has no readable addresses."""
     found = wire.parse_attributes(payload, _NFGENMSG.size)
@@ -254,8 +313,17 @@ def _port(payload: bytes | None) -> int:
 
 @functools.lru_cache(maxsize=256)
 def _is_open(state: bytes) -> bool:
-    tcp = wire.parse_attributes(wire.parse_attributes(state).get(_TCP, b""))
+    tcp = _tcp(state)
     return _TCP_STATE not in tcp or tcp[_TCP_STATE][0] in _OPEN
+
+
+def _is_picked_up(state: bytes) -> bool:
+    tcp = _tcp(state)
+    return all(tcp.get(kind, b"\0")[0] & _PICKED_UP_MASK == _PICKED_UP for kind in _TCP_FLAGS)
+
+
+def _tcp(state: bytes) -> dict[int, bytes]:
+    return wire.parse_attributes(wire.parse_attributes(state).get(_TCP, b""))
 
 
 def _header(address_bytes: int) -> bytes:

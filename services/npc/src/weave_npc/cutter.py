@@ -14,6 +14,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.verdicts.verdict import decide
 from weave_npc.kernel.connections import Alike, Connections
+from weave_runtime.retried import Retried
 
 # Changes come in bursts. Each look walks through the table of all connections, which takes the
 # kernel a few milliseconds even where there are none.
@@ -43,6 +44,7 @@ class Cutter:
         self._reading = asyncio.Lock()
         self._opened: tuple[ThreadPoolExecutor, Connections] | None = None
         self.cut = 0
+        self._work = Retried("end the connections that network policies forbid")
 
     def request(self, addresses: Collection[Prefix]) -> None:
         """The table has changed for connections of these addresses. Never blocks."""
@@ -56,6 +58,7 @@ class Cutter:
         with (
             ThreadPoolExecutor(1, thread_name_prefix="connections") as reader,
             ThreadPoolExecutor(1, thread_name_prefix="marks") as marker,
+            self._work,
         ):
             connections = await loop.run_in_executor(reader, self._open)
             self._opened = reader, connections
@@ -117,9 +120,10 @@ class Cutter:
                     self.cut += sum(each.count for each in cut)
                     allowed += sum(each.count for each in healed)
         except OSError as error:
-            log.warning("connections that policies forbid may continue: %s", error)
+            self._work.failed(error)
             self.request(addresses)
             return False
+        self._work.succeeded()
         # Such a change may be undone before it comes into the kernel.
         self._early = self._early | marked if is_early else set()
         self.request(self._early)

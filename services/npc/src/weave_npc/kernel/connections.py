@@ -6,6 +6,7 @@ the direction that no policy forbids.
 
 from __future__ import annotations
 
+import errno
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
@@ -15,8 +16,9 @@ from weave_netlink import conntrack
 from weave_netlink.conntrack import Ends, Group, GroupReader
 from weave_netlink.listener import Listener, Overrun
 from weave_netlink.nftables import Messages
-from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_netlink.transactions import TransactionSocket
+from weave_netlink.wire import Request
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.expressions import PROTOCOLS, label_bits
@@ -98,11 +100,25 @@ class Connections:
         """Cuts connections, and lets others continue. Raises OSError."""
         requests = conntrack.set_labels((each.group for each in cut), _CUT, _CUT)
         requests += conntrack.set_labels((each.group for each in healed), _CUT, bytes(len(_CUT)))
-        self._marker.execute_all(requests)
+        errors = []
+        for failure in self._marker.execute(requests):
+            is_without_room = failure.error.errno == errno.ENOSPC
+            errors += self._cut_copy(failure.request) if is_without_room else [failure.error]
         if cut:
             # The kernel does not tell the router about labels, but about changes of nftables. Then
             # its fast path forgets all connections (docs/adr/0022). This change leaves nothing.
             self._marker.commit([_SIGNAL.table(), _SIGNAL.delete_table()])
+        if errors:
+            raise errors[0]
+
+    def _cut_copy(self, refused: Request) -> list[NetlinkError]:
+        """An entry that began without npc's table has no room for labels, but a copy of it has."""
+        try:
+            entry = conntrack.decode(self._marker.get(conntrack.get(refused)).payload)
+        except NetlinkError as error:
+            return [] if error.errno == errno.ENOENT else [error]
+        requests = conntrack.replace_with_labels(entry, _CUT) if entry else []
+        return [failure.error for failure in self._marker.execute(requests)]
 
 
 class NewConnections:
