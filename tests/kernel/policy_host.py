@@ -45,11 +45,11 @@ class PolicyHost:
 
     def opens(self, source: str, destination: str, port: int) -> bool:
         """Whether a UDP connection from port 4000 can be opened."""
-        return self._arrives(datagram(source, destination, 4000, port))
+        return self.arrives(datagram(source, destination, 4000, port))
 
     def answers(self, source: str, destination: str, port: int) -> bool:
         """Whether a packet from the other end of that connection passes."""
-        return self._arrives(datagram(source, destination, port, 4000))
+        return self.arrives(datagram(source, destination, port, 4000))
 
     # The packet of `opens` again.
     goes_on = opens
@@ -69,9 +69,9 @@ class PolicyHost:
     def goes_on_without_tracking(self, source: str, destination: str) -> bool:
         """Whether a TCP segment passes when the kernel does not know its connection."""
         self._port += 1
-        return self._arrives(first_packet(source, destination, "TCP", self._port, 80, _ACK))
+        return self.arrives(first_packet(source, destination, "TCP", self._port, 80, _ACK))
 
-    def _arrives(self, packet: bytes) -> bool:
+    def arrives(self, packet: bytes) -> bool:
         before = self._passed()
         self._send(packet)
         return self._passed() > before

@@ -105,6 +105,7 @@ def test_folders_have_the_specified_owners_and_modes(node: Node) -> None:
         "/run/weave/host 0 0 750",
         "/run/weave/ipam 56787 56787 750",
         "/run/weave/npc 56781 56781 750",
+        "/run/weave/policies 56781 56784 750",
         "/run/weave/remote 56791 56791 750",
         "/run/weave/router 56784 56784 750",
         "/run/weave/sleeve 56784 56793 750",

@@ -38,14 +38,13 @@ def lab() -> Iterator[Lab]:
 
 def test_verify_prints_one_difference_for_each_change(lab: Lab) -> None:
     n1 = lab.node("n1")
-    web, db, cache, old = (add_pod(n1, name, "x") for name in ("web", "db", "cache", "old"))
+    web, db, _, old = (add_pod(n1, name, "x") for name in ("web", "db", "cache", "old"))
     before = n1.exec(VERIFY)
     changes = f"""
         device() {{ ip -o route get "$1" | sed 's/.* dev \\([^ ]*\\) .*/\\1/'; }}
         old=$(device {old.address}) web=$(device {web.address})
         mac=$(weave ps | awk '/default.web$/ {{ print $2 }}')
         nft "delete element inet weave bindings4 {{ \\"$web\\" . $mac . {web.address} }}"
-        nft "delete element inet weave-npc from4 {{ {cache.address} }}"
         ip route del {db.address}
         ip link set "$old" down
         end=$(bridge fdb show dev vxlan-6784 | awk '{{ print $1; exit }}')
@@ -64,7 +63,6 @@ def test_verify_prints_one_difference_for_each_change(lab: Lab) -> None:
         f"of default/old ({old.address}) is down",
         "leave to 10.99.0.77 through vxlan-6784, but the path to n2 leads to 10.99.0.2",
         f"the firewall drops packets from default/web ({web.address}) as forged",
-        f"no network policies apply to packets from default/cache ({cache.address})",
     ]
     assert len(found) == len(expected), after.stdout
     assert all(text in line for text, line in zip(expected, found, strict=True)), after.stdout

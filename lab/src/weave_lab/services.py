@@ -127,6 +127,7 @@ def make_folders(node: NodeLayout) -> None:
         _ensure_owned(node.state_dir / service.folder, service.uid, service.gid, 0o700)
     # The router listens there for the process `weave_sleeve`.
     _ensure_owned(node.run_dir / "sleeve", ROUTER_ID, SLEEVE_ID, 0o750)
+    _ensure_owned(node.run_dir / "policies", NPC.uid, ROUTER_ID, 0o750)
 
 
 def base_environment(lab: str, extra: Mapping[str, str]) -> dict[str, str]:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 import random
+import tempfile
 import threading
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 from services.npc.tests.core.interpreter import carry_out, empty
 from weave_model.prefix import Prefix
@@ -15,6 +18,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Change, Table
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.policies.network_policy import parse_network_policy
+from weave_npc.fallback_file import FallbackFile
 from weave_npc.writer import Writer
 from weave_runtime.testing.waiting import eventually
 
@@ -27,6 +31,16 @@ class SlowKernel:
     def __init__(self) -> None:
         self.changes = threading.Semaphore(0)
         self.permissions = threading.Semaphore(0)
+        self.port = os.eventfd(0)
+
+    def fileno(self) -> int:
+        return self.port
+
+    def was_changed(self) -> bool:
+        return False
+
+    def identity(self) -> int:
+        return 1
 
     def carry_out(self, change: Change) -> None:
         if change:
@@ -44,7 +58,9 @@ class SlowKernel:
 
     def ensure(self) -> None: ...
     def remove(self) -> None: ...
-    def close(self) -> None: ...
+
+    def close(self) -> None:
+        os.close(self.port)
 
 
 class RefusingKernel(SlowKernel):
@@ -58,6 +74,9 @@ class RefusingKernel(SlowKernel):
 
     def carry_out(self, change: Change) -> None:
         self.table = carry_out(self.table, change)
+
+    def replace(self, desired, protected):
+        self.table = desired
 
     def read(self, desired: Table) -> Table:
         self.reads += 1
@@ -76,7 +95,11 @@ async def running(
         enforcement.put_pod(Pod(PodKey("shop", name), {"app": name}, (address,)))
         enforcement.admit(PodKey("shop", name), (address,))
     told: asyncio.Queue[Collection[Prefix]] = asyncio.Queue()
-    writer = Writer(enforcement, lambda: kernel, interval_s, random.Random(1), told.put_nowait)
+    folder = tempfile.TemporaryDirectory()
+    file = FallbackFile(Path(folder.name))
+    writer = Writer(
+        enforcement, lambda: kernel, file, interval_s, random.Random(1), told.put_nowait
+    )
     task = asyncio.ensure_future(writer.run())
     try:
         async with asyncio.timeout(20):
@@ -85,6 +108,7 @@ async def running(
         task.cancel()
         await asyncio.wait({task})
         await writer.close()
+        folder.cleanup()
 
 
 def isolate(enforcement: Enforcement, name: str) -> None:

@@ -39,6 +39,7 @@ class Rig:
         self.api = api
         self.host = host
         self.folder = folder
+        self.run_dir = folder.with_name("run")
 
     async def put_pod(self, name: str, app: str, address: str = "", **spec: Any) -> None:
         item = {
@@ -60,6 +61,7 @@ class Rig:
     @asynccontextmanager
     async def service(self, **options: Any) -> AsyncIterator[PolicyNode]:
         """The service. Its table stays afterwards, as after a kill."""
+        options.setdefault("run_dir", self.run_dir)
         config = Config(kube_node="n1", state_dir=self.folder, **options)
         store = await open_store("", self.folder, owner="npc")
         table = self.host.space.call(PolicyTable)

@@ -135,7 +135,7 @@ async def test_nothing_is_enforced_after_policies_are_turned_off(rig: Rig) -> No
     await rig.put_policy("closed", CLOSED)
     async with rig.service() as made:
         await admit(made, "db", DB)
-    options = ["--kube-node", "n1", "--state-dir", str(rig.folder), "--run-dir", str(rig.folder)]
+    options = ["--kube-node", "n1", "--state-dir", str(rig.folder), "--run-dir", str(rig.run_dir)]
 
     before = await rig.passes(OTHER, DB)
     command = [sys.executable, "-m", "weave_npc", "--turned-off", *options]
@@ -144,16 +144,4 @@ async def test_nothing_is_enforced_after_policies_are_turned_off(rig: Rig) -> No
     assert not before
     assert await rig.passes(OTHER, DB)
     assert not list(rig.folder.iterdir())
-
-
-async def test_damaged_table_is_repaired(rig: Rig) -> None:
-    await rig.put_policy("closed", CLOSED)
-    async with rig.service() as made:
-        await admit(made, "db", DB)
-        rig.host.space.run("nft", "delete table inet weave-npc")
-
-        differences = await made.writer.verify()
-
-        assert differences
-        assert not await rig.passes(OTHER, DB)
-        assert await made.writer.verify() == []
+    assert not list((rig.run_dir / "policies").iterdir())

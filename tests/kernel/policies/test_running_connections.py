@@ -20,10 +20,9 @@ async def test_connection_that_began_while_the_table_was_damaged_ends(rig: Rig) 
     async with rig.service() as made:
         await admit(made, "db", DB)
         rig.host.space.run("nft", "flush map inet weave-npc to4")
-        assert await asyncio.to_thread(rig.host.opens, WEB, DB, 80)
-        await rig.until_answers(pass_on=True)
-
-        await made.writer.verify()
+        # The service cannot repair it before this test lets the event loop run.
+        assert rig.host.opens(WEB, DB, 80)
+        assert rig.host.answers(DB, WEB, 80)
 
         await rig.until_answers(pass_on=False)
         await rig.api.delete(f"{NETWORKING}/namespaces/shop/networkpolicies/closed")

@@ -21,6 +21,8 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.cutter import Cutter
 from weave_npc.drops import Drops
 from weave_npc.events import EventWriter
+from weave_npc.fallback_file import FallbackFile
+from weave_npc.gaps import Gaps
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
 from weave_npc.kernel.table import PolicyTable
@@ -72,7 +74,13 @@ class PolicyNode:
         interval_s = config.verify_interval.total_seconds()
         self.cutter = Cutter(self.enforcement, kernel.connections)
         self.writer = Writer(
-            self.enforcement, kernel.table, interval_s, rng, self.cutter.request, self._start_names
+            self.enforcement,
+            kernel.table,
+            FallbackFile(config.run_dir),
+            interval_s,
+            rng,
+            self.cutter.request,
+            self._start_names,
         )
         self.cluster = Cluster(api, self.enforcement, self.admission, self._request, rng, config)
         self._unknown_pods = UnknownPods(
@@ -84,6 +92,8 @@ class PolicyNode:
         self.drops = Drops(self.enforcement, kernel.drop_log)
         self._config = config
         self._events = EventWriter(api, self.name)
+        self.gaps = Gaps(self._events, self.name)
+        self.writer.on_gap = self.gaps.add
         self._tasks = asyncio.TaskGroup()
         # None until a policy names a domain.
         self.names: DomainNames | None = None

@@ -112,7 +112,7 @@ class DomainNames:
         takes the first policy with a name."""
         self.is_active = True
         try:
-            found = await self._writer.look(lambda table: table.lookups())
+            found = await self._writer.lookups()
             self._counted = await self._writer.look(_over_rate)
         except OSError as error:
             log.warning("addresses of domain names are closed until the next lookup: %s", error)

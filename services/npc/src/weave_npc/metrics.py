@@ -106,6 +106,16 @@ class PolicyCollector(Collector):
             node.writer.repairs,
         )
         yield _counter(
+            "weavenpc_enforcement_gaps",
+            "How often another program removed or changed the policies of this node's pods.",
+            node.gaps.count,
+        )
+        yield _counter(
+            "weavenpc_enforcement_gap_seconds",
+            "The time until npc had restored them.",
+            node.gaps.seconds,
+        )
+        yield _counter(
             "weavenpc_cut_connections",
             "Running connections that a change of policies ended.",
             node.cutter.cut,

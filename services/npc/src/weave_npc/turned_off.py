@@ -13,6 +13,7 @@ import os
 from weave_kubernetes.api import ApiClient
 from weave_model.errors import DomainError
 from weave_npc.config import Config
+from weave_npc.fallback_file import FallbackFile
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.publisher_annotation import annotate
 from weave_runtime import removal
@@ -30,6 +31,7 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
     must start."""
     is_settled = await _remove_annotation(config)
     try:
+        FallbackFile(config.run_dir).remove()
         table = PolicyTable()
         try:
             table.remove()

@@ -7,16 +7,25 @@ import logging
 import random
 import time
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeVar
+from functools import partial
+from typing import NamedTuple, TypeVar
 
 from weave_model.prefix import Prefix
+from weave_netlink.policy_table import FALLBACK
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.enforcement.table import Change, diff
+from weave_npc.core.enforcement.local_pods import Protected
+from weave_npc.core.enforcement.table import Change, Table, diff
+from weave_npc.core.names.lookups import Allowed
+from weave_npc.fallback_file import FallbackFile
 from weave_npc.table_thread import TableInKernel, TableThread
+from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
 
 # After a refusal the table is read back, so the next try differs from the one before.
 RETRY_S = 1.0
+_WHOLE = "the whole table"
 
 _T = TypeVar("_T")
 
@@ -36,16 +45,25 @@ class Transactions:
         self.seconds += seconds
 
 
+class _Doubt(NamedTuple):
+    """Since when the table may be wrong. `is_exact`: the kernel reported a change at that time."""
+
+    since_s: float
+    is_exact: bool
+
+
 class Writer:
     """Belongs to one event loop. The calls to the kernel run in a separate thread.
 
-    During a transaction, further events are collected for the next one.
+    During a transaction, further events are collected for the next one. A change by another program
+    is repaired at its event.
     """
 
     def __init__(
         self,
         enforcement: Enforcement,
         open_table: Callable[[], TableInKernel],
+        file: FallbackFile,
         interval_s: float,
         rng: random.Random,
         on_written: Callable[[Collection[Prefix]], None],
@@ -68,6 +86,15 @@ class Writer:
         self.counters: dict[str, int] = {}
         self.transactions = Transactions()
         self.repairs = 0
+        # Gets the seconds in which pods were without their policies, and whether they are exact.
+        self.on_gap: Callable[[float, bool], None] = lambda *_: None
+        self._work = Retried("write the network policies")
+        self._heard: TableInKernel | None = None
+        self._is_first = True
+        self._file = file
+        # 0: no table is known to be ours.
+        self._identity, age_s = file.former()
+        self._doubt = _Doubt(time.monotonic() - age_s, is_exact=False) if self._identity else None
 
     def request(self) -> None:
         """Requests a transaction with everything that happens until it begins. Never blocks."""
@@ -84,54 +111,72 @@ class Writer:
         """Reads from the table between two transactions. Raises OSError."""
         return await self._table.run(read)
 
+    async def lookups(self) -> list[Allowed]:
+        """Those of the former process. A saved ruleset has none that count. Raises OSError."""
+        return await self._table.run(lambda table: [] if self._is_lost(table) else table.lookups())
+
     async def run(self) -> None:
         """Writes until it is cancelled. Call it once all objects are known."""
-        async with self._turn:
-            await self._repair_until_it_works()
-        next_look = self._next_look()
-        while True:
-            try:
-                async with asyncio.timeout_at(next_look):
-                    await self._wanted.wait()
-            except TimeoutError:
-                await self.verify()
-                next_look = self._next_look()
-                continue
-            async with self._turn:
-                await self._write()
+        keeping = asyncio.create_task(self._file.keep(lambda: not (self.failure or self._doubt)))
+        try:
+            with self._work:
+                await self._follow()
+        finally:
+            keeping.cancel()
+            self._stop_listening()
 
     async def verify(self) -> list[str]:
         """Compares the kernel with the policies and repairs it. Returns the
         names of the differences."""
         async with self._turn:
-            await self._write()
-            comparison, doubtful = self._comparison(), self._enforcement.take_doubtful()
-            try:
-                differences = await self._table.run(comparison)
-            except Exception as error:
-                is_bug = not isinstance(error, OSError)
-                log.warning("cannot compare the table: %s", error, exc_info=is_bug)
-                differences = await self._repair_until_it_works()
-            if differences:
-                self.repairs += 1
-                log.warning("repaired: %s", "; ".join(differences[:5]))
-                # The wrong table may have let forbidden connections begin.
-                doubtful |= self._enforcement.local
-            self._on_written(doubtful)
-            return differences
+            return await self._repair_until_it_works()
 
     async def close(self, *, remove_table: bool = False) -> None:
         """Ends the thread. The table stays and remains in force, unless `remove_table` is set."""
+        self._stop_listening()
         if remove_table:
+            self._file.remove()
             await self._table.run(lambda table: table.remove())
         await self._table.close()
 
-    async def _write(self) -> None:
+    async def _follow(self) -> None:
+        while True:
+            await self.verify()
+            next_look = self._next_look()
+            while self._doubt is None:
+                left_s = next_look - asyncio.get_running_loop().time()
+                if left_s <= 0 or not await is_set_within(self._wanted, left_s) or self._doubt:
+                    break
+                async with self._turn:
+                    await self._write()
+
+    def _hear(self) -> None:
+        if self._heard is not None and self._heard.was_changed():
+            self._doubt = self._doubt or _Doubt(time.monotonic(), is_exact=True)
+            self.request()
+
+    def _stop_listening(self) -> None:
+        if self._heard is not None:
+            asyncio.get_running_loop().remove_reader(self._heard.fileno())
+            self._heard = None
+
+    async def _take(self) -> tuple[Change, set[Prefix], int]:
+        """The next change, its doubtful addresses, and the number of those who wait for it."""
         if self._prepare is not None:
             await self._prepare()
         self._wanted.clear()
-        waiters, self._waiters = self._waiters, []
-        change, doubtful = self._enforcement.take_change(), self._enforcement.take_doubtful()
+        change = self._enforcement.take_change()
+        return change, self._enforcement.take_doubtful(), len(self._waiters)
+
+    def _settle(self, doubtful: Collection[Prefix], waiting: int) -> None:
+        self._on_written(doubtful)
+        for waiter in self._waiters[:waiting]:
+            if not waiter.done():
+                waiter.set_result(None)
+        del self._waiters[:waiting]
+
+    async def _write(self) -> None:
+        change, doubtful, waiting = await self._take()
         if change:
             started = time.monotonic()
             try:
@@ -139,51 +184,111 @@ class Writer:
             except OSError as error:
                 log.warning("the kernel refused a change: %s", error)
                 await self._repair_until_it_works()
-            self._on_written(doubtful)
+                # The repair has settled all of them.
+                waiting = 0
+            self._describe()
             self.transactions.add(time.monotonic() - started)
-        for waiter in waiters:
-            if not waiter.done():
-                waiter.set_result(None)
+        self._settle(doubtful, waiting)
 
     async def _repair_until_it_works(self) -> list[str]:
         while True:
-            if self._prepare is not None:
-                await self._prepare()
-            # A refused change is not carried out: the comparison finds all of it.
-            self._enforcement.take_change()
+            change, doubtful, waiting = await self._take()
+            self._hear()
+            # What another program changes from now on needs a further repair.
+            doubt, self._doubt = self._doubt, None
+            desired, protected = self._enforcement.table(), self._enforcement.protected
             try:
-                differences = await self._table.run(self._comparison())
+                await self._listen()
+                # A packet can pass between two tables, so one error does not replace a good one.
+                is_suspect = bool(self._work.failure or (doubt and doubt.is_exact))
+                work = partial(self._repair, change, desired, protected, is_suspect=is_suspect)
+                differences = await self._table.run(work)
             except Exception as error:  # noqa: BLE001 - npc is not ready, and says why
-                failure = str(error) if isinstance(error, OSError) else repr(error)
-                if self.failure != failure:
-                    log.warning("the policies cannot be written: %s", failure)
-                self.failure = failure
-                await asyncio.sleep(RETRY_S)
-                continue
-            self.failure = ""
+                self._doubt = doubt or self._doubt
+                await self._fail(error, protected)
+            else:
+                break
+        self._describe()
+        if differences or doubt or self.failure:
             # Forbidden connections could begin before, also while the service was down.
-            self._on_written(self._enforcement.local)
-            return differences
+            doubtful |= self._enforcement.local
+        self._report(differences, doubt or self._doubt, is_protecting=bool(protected))
+        self.failure, self._is_first = "", False
+        self._work.succeeded()
+        self._settle(doubtful, waiting)
+        return differences
 
-    def _comparison(self) -> Callable[[TableInKernel], list[str]]:
-        """Work for the thread, with the policies as they are at this moment."""
-        change, desired = self._enforcement.take_change(), self._enforcement.table()
+    async def _listen(self) -> None:
+        if self._heard is None:
+            self._heard = await self._table.run(lambda table: table)
+            asyncio.get_running_loop().add_reader(self._heard.fileno(), self._hear)
 
-        def compare_and_repair(table: TableInKernel) -> list[str]:
-            table.carry_out(change)
-            differences = [] if table.base_is_right() else ["the fixed part of the table"]
-            if differences:
-                table.ensure()
-            repair = diff(table.read(desired), desired)
-            table.carry_out(repair)
-            self.counters = table.counters()
-            return differences + _names(repair)
+    async def _fail(self, error: Exception, protected: Protected) -> None:
+        self.failure = str(error) if isinstance(error, OSError) else repr(error)
+        self._work.failed(self.failure)
+        if protected and self._doubt and self._doubt.is_exact:
+            # The status has the first refusal, and the router tries this, too.
+            with suppress(OSError):
+                await self._table.run(lambda table: table.fall_back(protected))
+        await asyncio.sleep(RETRY_S)
 
-        return compare_and_repair
+    def _repair(
+        self,
+        change: Change,
+        desired: Table,
+        protected: Protected,
+        table: TableInKernel,
+        *,
+        is_suspect: bool,
+    ) -> list[str]:
+        """Work for the thread. Returns the names of the differences."""
+        differences = [_WHOLE]
+        if not self._is_lost(table):
+            try:
+                # Before the first success, the kernel lacks what the change builds on.
+                differences = _correct(table, Change() if self.failure else change, desired)
+            except (OSError, LookupError, ValueError) as error:
+                if not is_suspect:
+                    raise
+                log.info("the table cannot be corrected, so it is replaced: %r", error)
+        if differences == [_WHOLE]:
+            table.replace(desired, protected)
+        if differences == [_WHOLE] or not self._identity:
+            # It may be lost again by now.
+            self._identity = table.identity() or self._identity
+        self.counters = table.counters()
+        return differences
+
+    def _is_lost(self, table: TableInKernel) -> bool:
+        return bool(self._identity) and table.identity() != self._identity
+
+    def _describe(self) -> None:
+        if self._heard is not None:
+            self._file.put(self._identity, self._heard.port, self._enforcement.protected)
+
+    def _report(self, differences: list[str], doubt: _Doubt | None, *, is_protecting: bool) -> None:
+        # At the start, other differences come from policies that changed while npc was down.
+        if not differences or (self._is_first and differences != [_WHOLE]):
+            return
+        self.repairs += 1
+        log.warning("repaired: %s", "; ".join(differences[:5]))
+        if doubt and is_protecting:
+            self.on_gap(time.monotonic() - doubt.since_s, doubt.is_exact)
 
     def _next_look(self) -> float:
         spread = 0.75 + self._rng.random() / 2
         return asyncio.get_running_loop().time() + self._interval_s * spread
+
+
+def _correct(table: TableInKernel, change: Change, desired: Table) -> list[str]:
+    """Changes only what differs, so counters and hooks stay."""
+    table.carry_out(change)
+    differences = [] if table.base_is_right() else ["the fixed part of the table"]
+    if differences:
+        table.ensure()
+    repair = diff(table.read(desired), desired)
+    table.carry_out(repair)
+    return differences + _names(repair)
 
 
 def _names(change: Change) -> list[str]:
@@ -195,5 +300,12 @@ def _names(change: Change) -> list[str]:
         "elements too many in": (change.old_elements,),
         "too much": (change.old_counters, change.old_sets, change.old_chains),
     }
-    names = [f"{words} {n}" for words, parts in fields.items() for each in parts for n in each]
+    names = [
+        f"{words} {n}"
+        for words, parts in fields.items()
+        for each in parts
+        for n in each
+        # The router may add the fallback just after a repair.
+        if not n.startswith(FALLBACK)
+    ]
     return [*names, "different rules for DNS answers"] if change.new_reading else names

@@ -31,6 +31,7 @@ Kind = Literal[
     "not-probed",
     "outside-blocked",
     "pod-outside-range",
+    "policies-missing",
     "ports-not-tried",
     "probes-blocked",
     "route-overlap",

@@ -39,6 +39,7 @@ from weave_router.kernel.probes.echo import EchoSocket
 from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
 from weave_router.limit_watch import LimitWatch
+from weave_router.policy_fallback import PolicyFallback
 from weave_router.problems import Problem
 from weave_router.questions import answer_questions
 from weave_router.records import STATE_FORMAT, Records, prepare
@@ -90,6 +91,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         router = Router(config, kernel, records)
         stack.push_async_callback(router.close)
         supervisor.start("kernel options", options.report(router.node.problems))
+        fallback = PolicyFallback(config.run_dir, router.node.problems)
+        supervisor.start("policy fallback", fallback.run())
         await router.start()
         router.multicast.start()
         crowding = Crowding(router.node, kernel, router.limits)

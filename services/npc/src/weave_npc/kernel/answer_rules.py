@@ -41,7 +41,7 @@ from weave_netlink.wire import Request
 from weave_npc.core.enforcement.rules import AddressIn, AskerSet, End
 from weave_npc.core.enforcement.table import Reading
 from weave_npc.core.names.reader import BURST_S
-from weave_npc.kernel import expressions, features
+from weave_npc.kernel import base, expressions, features
 from weave_npc.kernel.base import ADDRESS, BaseChain
 
 LEASE_S = 2
@@ -65,9 +65,9 @@ _TOO_MANY = "the pod opens too many TCP connections to its resolver"
 # linux/netfilter/nf_tables.h
 _NETWORK, _TRANSPORT = 1, 2
 _META_PRIORITY, _META_MARK, _META_DEVICE = 2, 3, 4
-_CT_STATE, _CT_DIRECTION = 0, 1
+_CT_STATE = 0
 _EQUAL, _NOT_EQUAL = 0, 1
-_UNTRACKED, _REPLY, _SYN, _UPDATE, _BYPASS = 64, b"\x01", b"\x02", 1, 1
+_UNTRACKED, _SYN, _UPDATE, _BYPASS = 64, b"\x02", 1, 1
 _SOURCE_OFFSET = {Family.IPV4: 12, Family.IPV6: 8}
 
 
@@ -97,7 +97,7 @@ def chains(reading: Reading) -> dict[str, BaseChain]:
         has_priority + decide(Code.GOTO, _FROM_NPC),
     )
     replies = (
-        expressions.tracking(_CT_DIRECTION) + _is(_REPLY) + decide(Code.GOTO, _HOLD),
+        expressions.is_reply() + decide(Code.GOTO, _HOLD),
         is_untracked + expressions.is_local() + decide(Code.GOTO, _HOLD),
     )
     return {
@@ -124,11 +124,7 @@ def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Itera
             else:
                 key = [ADDRESS[family]]
                 yield messages.set(name, key, flags, size=_RATE_ELEMENTS, timeout_s=_RATE_S)
-    wanted = chains(reading)
-    yield from (messages.chain(name, chain.hook) for name, chain in wanted.items())
-    for name, chain in wanted.items():
-        yield messages.flush_chain(name)
-        yield from (messages.rule(name, *rule) for rule in chain.commented())
+    yield from base.writing(messages, chains(reading))
 
 
 def removal(messages: Messages) -> Iterator[Request]:

@@ -9,7 +9,7 @@
 
 The first two also end TCP connections that the kernel has lost track of. The node itself always
 reaches its pods. Established connections pass first, unless they are marked as cut, because each
-earlier rule costs time for each packet. The chains with hooks are created once and never removed.
+earlier rule costs time for each packet. The chains with hooks stay as long as the table is in force.
 Without them packets would pass.
 """
 
@@ -28,12 +28,14 @@ from weave_npc.core.enforcement.rules import End, MidStream
 from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import expressions
 
-TABLE = "weave-npc"
 CUT = "cut"
 LOG_GROUP = FOOTPRINT.log_group
 # One packet of a connection is reported, then none for this time.
 SEEN_S = 60
 _SEEN_ELEMENTS = 65535
+# The kernel may track nothing while the table is lost. A late answer to a forbidden datagram would
+# then open a connection the other way. So protected pods are in these sets for a moment afterwards.
+LATE, LATE_S = "late", 2
 # The headers of IPv6 and TCP with room for options.
 _SNAP_BYTES = 96
 _LOGS_PER_S, _LOG_BURST = 100, 200
@@ -44,6 +46,9 @@ _ICMP = {Family.IPV4: 1, Family.IPV6: 58}
 _INPUT, _FORWARD, _OUTPUT, _POSTROUTING = 1, 2, 3, 4
 # The policies of the source apply first, then those of the destination.
 _SOURCE, _DESTINATION = 0, 1
+BEFORE_PODS = _POSTROUTING, _DESTINATION
+# IPVS (99) has taken the packets for Services by then. They are judged after its DNAT, in `output`.
+BEFORE_PROGRAMS = _INPUT, 100
 
 _DROP, _ACCEPT, _RETURN = map(decide, (Code.DROP, Code.ACCEPT, Code.RETURN))
 # Names of sets: connections that were reported recently, and the same for staged policies.
@@ -51,6 +56,7 @@ _SEEN = {_DROP: "seen", _RETURN: "staged-seen"}
 _PINGED = {_DROP: "pinged", _RETURN: "staged-pinged"}
 _IS_CUT = "a network policy no longer allows this connection"
 _IS_LOST = "conntrack has lost this connection, so network policies cannot judge it"
+_IS_LATE = "this may reply to a datagram that passed while network policies were not in force"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,23 +85,36 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
     targets += tuple(expressions.led_by_member(family, f"{TO}{family}") for family in Family)
     # A pod must find its gateway, whatever it may send to its node.
     to_node = expressions.is_neighbour_discovery() + _ACCEPT, *_led(End.SOURCE, TO_NODE)
+    judged = expressions.set_judged()
+    late = expressions.seems_an_answer() + decide(Code.JUMP, LATE)
     found = {
-        # Without a rule that sets labels the kernel keeps none.
-        "labels": BaseChain((expressions.set_cut_label(),)),
+        LATE: BaseChain(tuple(_late()), purpose=_IS_LATE),
         LOST: BaseChain(tuple(_lost()), purpose=_IS_LOST),
         STAGED: BaseChain(tuple(_staged())),
         "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE), _IS_CUT),
         "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
-        "to-pods": BaseChain((known, *targets), (_POSTROUTING, _DESTINATION)),
-        "to-this-node": BaseChain((cut, known, *to_node), (_INPUT, _SOURCE), _IS_CUT),
+        "to-pods": BaseChain((known, late, judged, *targets), BEFORE_PODS),
+        "to-this-node": BaseChain((cut,), (_INPUT, _SOURCE), _IS_CUT),
+        "to-programs": BaseChain((known, judged, *to_node), BEFORE_PROGRAMS),
     }
     return found | {DROPPED[direction]: _dropped(direction) for direction in Direction}
 
 
-def seen_sets(messages: Messages) -> Iterator[Request]:
-    """The sets of connections that were reported recently."""
+def writing(messages: Messages, wanted: Mapping[str, BaseChain]) -> Iterator[Request]:
+    """Creates these chains, or replaces their rules."""
+    yield from (messages.chain(name, chain.hook) for name, chain in wanted.items())
+    for name, chain in wanted.items():
+        yield messages.flush_chain(name)
+        yield from (messages.rule(name, *rule) for rule in chain.commented())
+
+
+def timed_sets(messages: Messages) -> Iterator[Request]:
+    """The sets whose elements expire, such as the connections that were reported recently."""
     flags = SetFlag.DYNAMIC | SetFlag.TIMEOUT
     for family in Family:
+        for side in (TO, FROM):
+            name = late_set(side, family)
+            yield messages.set(name, [ADDRESS[family]], SetFlag.TIMEOUT, timeout_s=LATE_S)
         pair = [ADDRESS[family]] * 2
         for names, key in ((_SEEN, [*pair, Type.PROTOCOL, Type.PORT]), (_PINGED, pair)):
             for name in names.values():
@@ -103,10 +122,22 @@ def seen_sets(messages: Messages) -> Iterator[Request]:
                 yield messages.set(set_name, key, flags, size=_SEEN_ELEMENTS, timeout_s=SEEN_S)
 
 
-def seen_names() -> frozenset[str]:
+def timed_names() -> frozenset[str]:
     """Their names."""
-    names = (*_SEEN.values(), *_PINGED.values())
+    names = (*_SEEN.values(), *_PINGED.values(), f"{LATE}-{TO}", f"{LATE}-{FROM}")
     return frozenset(f"{name}{family}" for family in Family for name in names)
+
+
+def late_set(side: str, family: Family) -> str:
+    """The name of the set of pods whose policies for one side have just come back."""
+    return f"{LATE}-{side}{family}"
+
+
+def _late() -> Iterator[bytes]:
+    yield expressions.is_local() + _RETURN
+    for family in Family:
+        for end, side in ((End.SOURCE, TO), (End.DESTINATION, FROM)):
+            yield expressions.is_in([end], family, late_set(side, family)) + _DROP
 
 
 def _led(end: End, name: str) -> Iterator[bytes]:

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from weave_model import groups
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
+from weave_netlink.conntrack import FIRST_CLIENT_PORT
 from weave_netlink.nftables import Code, big, decide, expression, register
 from weave_npc.core.enforcement.local_pods import SELF
 from weave_npc.core.enforcement.rules import (
@@ -34,6 +35,8 @@ from weave_npc.core.facts import Protocol
 PROTOCOLS = {Protocol.TCP: 6, Protocol.UDP: 17, Protocol.SCTP: 132}
 # The bit of a connection's label that marks it as forbidden by policies.
 CUT_LABEL = 97
+# The bit of connections that began while the table was in force.
+JUDGED_LABEL = 98
 
 _CODES = {Kind.ACCEPT: Code.ACCEPT, Kind.GOTO: Code.GOTO, Kind.JUMP: Code.JUMP}
 # Offset in the network header.
@@ -50,7 +53,7 @@ _NFPROTO, _L4PROTO = 15, 16
 _EQUAL, _NOT_EQUAL, _AT_MOST, _AT_LEAST = 0, 1, 3, 5
 _ESTABLISHED_OR_RELATED, _NEW = 2 | 4, 8
 _SYN = 2
-_CT_STATE, _CT_LABELS = 0, 13
+_CT_STATE, _CT_DIRECTION, _CT_LABELS = 0, 1, 13
 _FIB_SOURCE, _FIB_DESTINATION, _FIB_TYPE, _LOCAL = 1, 2, 3, 2
 
 
@@ -121,16 +124,34 @@ def is_cut() -> bytes:
     return tracking(_CT_LABELS) + has_bits(label_bits())
 
 
-def set_cut_label() -> bytes:
-    """Sets the label. The kernel stores labels only if there is such a rule."""
-    value = expression("immediate", big(1, 1), _data(2, label_bits()))
+def is_reply() -> bytes:
+    """The packet goes to the end that has opened its connection."""
+    return tracking(_CT_DIRECTION) + compare(_EQUAL, b"\x01")
+
+
+def seems_an_answer() -> bytes:
+    """A datagram goes from a port as servers have it to a port as clients have it."""
+    low, high = (struct.pack(">H", FIRST_CLIENT_PORT + offset) for offset in (-1, 0))
+    source = payload(_TRANSPORT, 0, 2) + compare(_AT_MOST, low)
+    destination = payload(_TRANSPORT, 2, 2) + compare(_AT_LEAST, high)
+    return is_protocol(PROTOCOLS[Protocol.UDP]) + source + destination
+
+
+def was_judged() -> bytes:
+    """The connection began while the table was in force."""
+    return tracking(_CT_LABELS) + has_bits(label_bits(JUDGED_LABEL))
+
+
+def set_judged() -> bytes:
+    """Sets that label. A connection gets room for labels only while there is such a rule."""
+    value = expression("immediate", big(1, 1), _data(2, label_bits(JUDGED_LABEL)))
     return value + expression("ct", big(4, 1), big(2, _CT_LABELS))
 
 
-def label_bits() -> bytes:
+def label_bits(label: int = CUT_LABEL) -> bytes:
     """The labels of a connection with only that one, as the kernel stores them."""
     words = [0, 0, 0, 0]
-    words[CUT_LABEL // 32] = 1 << CUT_LABEL % 32
+    words[label // 32] = 1 << label % 32
     return struct.pack("=4I", *words)
 
 
@@ -141,10 +162,19 @@ def led_by(end: End, family: Family, name: str) -> bytes:
 
 def led_by_member(family: Family, name: str) -> bytes:
     """Like `led_by`, for a copy of a multicast or broadcast packet. Its next hop is the member."""
+    return _member(family) + _lookup(name, verdicts=True)
+
+
+def is_to_member(family: Family, name: str) -> bytes:
+    """The packet is such a copy, and its member is in a set."""
+    return _member(family) + _lookup(name)
+
+
+def _member(family: Family) -> bytes:
     lowest = groups.RANGES[family].to_bytes()
     to_group = address(End.DESTINATION, family, 0) + compare(_AT_LEAST, lowest)
     hop = expression("rt", big(2, _NEXT_HOP[family]), big(1, register(0)))
-    return is_family(family) + to_group + hop + _lookup(name, verdicts=True)
+    return is_family(family) + to_group + hop
 
 
 def is_multicast_from(sources: Prefix) -> bytes:

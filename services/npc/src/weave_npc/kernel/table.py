@@ -4,20 +4,30 @@ from __future__ import annotations
 
 import errno
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from itertools import product
 
 from weave_model.prefix import Family, Prefix
-from weave_netlink import wire
-from weave_netlink.nftables import Kind, Messages, notes
+from weave_netlink import policy_table, wire
+from weave_netlink.nftables import Code, Kind, Messages, big, notes
+from weave_netlink.policy_table import TABLE, TableEvents
 from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.compiler import DROPPED
-from weave_npc.core.enforcement.local_pods import FIXED_SETS
+from weave_npc.core.enforcement.local_pods import FIXED_SETS, FROM, TO, Protected
 from weave_npc.core.enforcement.rules import ACCEPT, Chain, LookupSet, Rule, set_name
-from weave_npc.core.enforcement.table import Change, Holds, Reading, SetContent, SetKind, Table
+from weave_npc.core.enforcement.table import (
+    Change,
+    Holds,
+    Reading,
+    SetContent,
+    SetKind,
+    Table,
+    diff,
+)
 from weave_npc.core.names.lookups import Allowed
-from weave_npc.kernel import base, elements, features
+from weave_npc.kernel import base, elements, fallback, features
 from weave_npc.kernel.expressions import rule_expressions
 
 # Stands for a rule in the kernel that equals none of ours.
@@ -34,37 +44,49 @@ class PolicyTable:
         features.require_nftables()
         self._old_ranges = old_ranges
         self._socket = TransactionSocket()
-        self._messages = Messages(base.TABLE)
+        self.port = self._socket.port
+        self._events = TableEvents()
+        self._messages = Messages(TABLE)
 
     def close(self) -> None:
-        """Closes the socket; the table stays."""
+        """Closes the sockets; the table stays."""
         self._socket.close()
+        self._events.close()
+
+    def fileno(self) -> int:
+        """Readable when `was_changed` has something to read."""
+        return self._events.fileno()
+
+    def was_changed(self) -> bool:
+        """Whether another program may have changed the table since the last call. It never blocks,
+        and a second thread may call it."""
+        return bool(self._events.writers() - {self.port})
+
+    def identity(self) -> int:
+        """Tells this table from a copy. 0: none is in force."""
+        return policy_table.identity(self._socket)
 
     def ensure(self) -> None:
         """Creates or corrects the fixed part of the table. No packet passes without its rules.
 
         Raises NetlinkError with the features that the kernel lacks.
         """
-        messages, chains = self._messages, base.chains(self._old_ranges)
-        there = self._names(Kind.GET_SET, 2)
-        requests = [messages.table()]
-        requests += map(messages.counter, sorted(_FIXED_COUNTERS))
-        for name, kind in FIXED_SETS.items():
-            if name not in there:
-                requests.append(elements.declare(messages, name, kind))
-        if not base.seen_names() <= there:
-            requests += base.seen_sets(messages)
-        requests += (messages.chain(name, chain.hook) for name, chain in chains.items())
-        for name, chain in chains.items():
-            requests.append(messages.flush_chain(name))
-            requests += (messages.rule(name, *rule) for rule in chain.commented())
-        try:
-            self._socket.commit(requests)
-        except NetlinkError as error:
-            if missing := features.lacking(self._socket):
-                subject = f"network policies need a kernel with {', '.join(missing)}"
-                raise NetlinkError(error.errno or 0, subject, "") from error
-            raise
+        self._create([*self._base(self._set_names())])
+
+    def replace(self, desired: Table, protected: Protected) -> None:
+        """Writes a new table in place of whatever has its name, in one transaction."""
+        messages = self._messages
+        empty = Table(sets={name: SetContent(kind) for name, kind in FIXED_SETS.items()})
+        requests = [messages.table(), messages.delete_table(), *self._base(frozenset())]
+        requests += self._requests(diff(empty, desired), frozenset)
+        for side, family in product((TO, FROM), Family):
+            pods = (each for each in protected.get(side, ()) if each.family is family)
+            requests += messages.add_elements(base.late_set(side, family), elements.encode(pods))
+        self._create(requests)
+
+    def fall_back(self, protected: Protected) -> None:
+        """Closes these pods until the table is right again."""
+        policy_table.fall_back(self._socket, fallback.requests(protected))
 
     def remove(self) -> None:
         """Removes the table. Then no policy is enforced. Idempotent."""
@@ -76,11 +98,11 @@ class PolicyTable:
 
     def carry_out(self, change: Change) -> None:
         """Carries out one transaction. If it raises NetlinkError, nothing has changed."""
-        self._socket.commit(list(self._requests(change)))
+        self._socket.commit(list(self._requests(change, self._set_names)))
 
     def read(self, desired: Table) -> Table:
         """The kernel's part of all that policies need, comparable with `desired`."""
-        names = self._names(Kind.GET_SET, 2) - base.seen_names()
+        names = self._set_names() - base.timed_names()
         sets = {
             # Chains and sets that are not desired are removed as a whole.
             name: self._content(name, desired.sets[name]) if name in desired.sets else _UNREAD
@@ -92,7 +114,7 @@ class PolicyTable:
 
     def lookups(self) -> list[Allowed]:
         """The allowed lookups that the table has."""
-        there = self._names(Kind.GET_SET, 2)
+        there = self._set_names()
         return [
             each
             for family in Family
@@ -113,10 +135,38 @@ class PolicyTable:
             found[wire.read_text(attributes[2])] = int.from_bytes(packets, "big")
         return found
 
+    def _base(self, sets: frozenset[str]) -> Iterator[Request]:
+        messages = self._messages
+        yield messages.table()
+        yield from map(messages.counter, sorted(_FIXED_COUNTERS))
+        for name, kind in FIXED_SETS.items():
+            if name not in sets:
+                yield elements.declare(messages, name, kind)
+        if not base.timed_names() <= sets:
+            yield from base.timed_sets(messages)
+        yield from base.writing(messages, base.chains(self._old_ranges))
+
+    def _create(self, requests: list[Request]) -> None:
+        try:
+            self._socket.commit(requests)
+        except NetlinkError as error:
+            if missing := features.lacking(self._socket):
+                subject = f"network policies need a kernel with {', '.join(missing)}"
+                raise NetlinkError(error.errno or 0, subject, "") from error
+            raise
+
     def _has(self, chains: Mapping[str, base.BaseChain]) -> bool:
         found = self._rules()
+        # The hook, and the policy accept.
+        hooks = {
+            wire.read_text(each[3]): each.get(4, b"") + wire.attribute(5, each[5])
+            for each in self._dump(Kind.GET_CHAIN)
+            if 5 in each
+        }
         return all(
             found.get(name, []) == [(rule, notes(comment)) for rule, comment in chain.commented()]
+            and hooks.get(name)
+            == (chain.hook and big(1, chain.hook[0]) + big(2, chain.hook[1]) + big(5, Code.ACCEPT))
             for name, chain in chains.items()
         )
 
@@ -131,14 +181,14 @@ class PolicyTable:
             desired if self._has(answer_rules.chains(desired)) else None,
         )
 
-    def _reading_requests(self, reading: Reading | None) -> Iterator[Request]:
+    def _reading_requests(self, reading: Reading | None, sets: frozenset[str]) -> Iterator[Request]:
         from weave_npc.kernel import answer_rules
 
         if reading is None:
             return answer_rules.removal(self._messages)
-        return answer_rules.writing(self._messages, reading, self._names(Kind.GET_SET, 2))
+        return answer_rules.writing(self._messages, reading, sets)
 
-    def _requests(self, change: Change) -> Iterator[Request]:
+    def _requests(self, change: Change, sets: Callable[[], frozenset[str]]) -> Iterator[Request]:
         messages = self._messages
         yield from map(messages.counter, change.new_counters)
         for name, content in change.new_sets.items():
@@ -151,7 +201,7 @@ class PolicyTable:
             yield messages.flush_chain(name)
             yield from self._rules_of(name, chain)
         if change.new_reading or change.ends_reading:
-            yield from self._reading_requests(change.new_reading)
+            yield from self._reading_requests(change.new_reading, sets())
         for name, content in change.other_blocks.items():
             yield messages.flush_set(name)
             yield from messages.add_elements(name, elements.encode_content(content))
@@ -192,6 +242,9 @@ class PolicyTable:
             found[wire.read_text(attributes[2])].append(rule)
         return found
 
+    def _set_names(self) -> frozenset[str]:
+        return self._names(Kind.GET_SET, 2)
+
     def _names(self, kind: Kind, attribute: int) -> frozenset[str]:
         return frozenset(wire.read_text(each[attribute]) for each in self._dump(kind))
 
@@ -205,5 +258,5 @@ class PolicyTable:
         for message in messages:
             attributes = wire.parse_attributes(message.payload, 4)
             # Older kernels list the objects of all tables.
-            if wire.read_text(attributes[1]) == base.TABLE:
+            if wire.read_text(attributes[1]) == TABLE:
                 yield attributes

@@ -17,13 +17,20 @@ from weave_npc.core.cluster.overlay_addresses import known_as
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.chains import SharedChains, Turnover
 from weave_npc.core.enforcement.compiler import Compiler, Side, judges_own_node
-from weave_npc.core.enforcement.local_pods import FIXED_SETS, Profile, fixed_elements, pod_chains
+from weave_npc.core.enforcement.local_pods import (
+    FIXED_SETS,
+    Profile,
+    Protected,
+    fixed_elements,
+    pod_chains,
+    protected,
+)
 from weave_npc.core.enforcement.members import MemberSets
 from weave_npc.core.enforcement.rules import AskerSet, LookupSet, NamedSet, SetElement, set_name
 from weave_npc.core.enforcement.table import Change, Element, Reading, SetContent, Table
 from weave_npc.core.facts import Namespace, Node, Pod, PodKey
 from weave_npc.core.names.lookups import Asker
-from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef
+from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef, Tier
 
 # They are there while a policy names a domain.
 _FOR_NAMES = tuple(kind(family) for kind in (AskerSet, LookupSet) for family in Family)
@@ -50,6 +57,8 @@ class Enforcement:
         # Addresses whose running connections may have another verdict now.
         self._doubtful: set[Prefix] = set()
         self._reassigned: set[Prefix] = set()
+        # Those of them that a peer has lost, and whose connections may not be judged yet.
+        self._vacant: set[Prefix] = set()
         # Elements of sets that came (True) or went since the last change.
         self._moved: defaultdict[NamedSet, dict[SetElement, bool]] = defaultdict(dict)
         self._has_names = False
@@ -201,6 +210,11 @@ class Enforcement:
         """The addresses of all pods of this node."""
         return frozenset(each for profile in self._profiles.values() for each in profile.addresses)
 
+    @property
+    def protected(self) -> Protected:
+        """Those of them that policies restrict."""
+        return protected(self._profiles.values())
+
     def local_pods(self) -> dict[Prefix, Pod]:
         """The pods of this node by address, also those whose objects are gone."""
         return {
@@ -217,7 +231,10 @@ class Enforcement:
         then new ones can come that it forbids.
         """
         doubtful, self._doubtful = self._doubtful, set()
-        return doubtful
+        # The next owner of an address does not wait for `take_reassigned`.
+        taken = set(filter(self.world.pods_at, self._vacant))
+        self._vacant -= taken
+        return doubtful | taken
 
     def take_reassigned(self) -> set[Prefix]:
         """Addresses that peers of local policies got or lost since the last call.
@@ -225,6 +242,7 @@ class Enforcement:
         A conntrack entry outlives its pod. The next owner must not inherit its verdict.
         """
         reassigned, self._reassigned = self._reassigned, set()
+        self._vacant &= reassigned
         return reassigned
 
     def table(self) -> Table:
@@ -265,7 +283,17 @@ class Enforcement:
             if addresses and any(policy.ref in self.world.naming for policy in with_staged):
                 asker = Asker(addresses, frozenset(n for policy in policies for n in policy.names))
             firsts = ingress[0], egress[0]
-            yield key, Profile(addresses, *firsts, bool(policies), judges, staged, asker)
+            restricted = frozenset(
+                direction
+                for policy in policies
+                for direction in Direction
+                if policy.rules(direction) is not None
+                and (policy.tier is Tier.NETWORK_POLICY or policy.denies(direction))
+            )
+            yield (
+                key,
+                Profile(addresses, *firsts, bool(policies), judges, staged, asker, restricted),
+            )
 
     def _follow_askers(self, before: Iterable[Profile], after: Iterable[Profile]) -> None:
         old, new = ({p.addresses: p.asker for p in each if p.asker} for each in (before, after))
@@ -311,6 +339,7 @@ class Enforcement:
                 had, has = ({*pod.addresses} if pod else set() for pod in (move.before, move.after))
                 self._doubtful |= had & has
                 self._reassigned |= had ^ has
+                self._vacant |= had - has
             for pod in (move.before, move.after):
                 if pod is not None and self._is_local(pod.key):
                     self._stale[pod.key] = None

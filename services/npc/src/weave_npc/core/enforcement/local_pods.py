@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, format_address
@@ -25,6 +26,8 @@ FIXED_SETS = {
     for name in (TO, FROM, TO_NODE, SELF, SELECTED)
     for family in Family
 }
+# The addresses of local pods that policies restrict, by TO, FROM and TO_NODE. No value is empty.
+Protected = Mapping[str, set[Prefix]]
 
 
 class Profile(NamedTuple):
@@ -39,6 +42,19 @@ class Profile(NamedTuple):
     staged: frozenset[Direction]
     # None: its DNS answers are not read.
     asker: Asker | None = None
+    # Directions in which a policy may forbid something.
+    restricted: frozenset[Direction] = frozenset()
+
+
+def protected(profiles: Iterable[Profile]) -> Protected:
+    """What must stay closed while the policies are not in the kernel."""
+    found: defaultdict[str, set[Prefix]] = defaultdict(set)
+    for profile in profiles:
+        for direction in profile.restricted if profile.addresses else ():
+            found[TO if direction is Direction.INGRESS else FROM].update(profile.addresses)
+            if direction is Direction.EGRESS and profile.judges_own_node:
+                found[TO_NODE].update(profile.addresses)
+    return dict(found)
 
 
 def pod_chains(profiles: dict[PodKey, Profile]) -> dict[str, Chain]:

@@ -1,0 +1,112 @@
+"""What npc and the router both know of npc's table (docs/adr/0029)."""
+
+from __future__ import annotations
+
+import errno
+import struct
+from pathlib import Path
+from typing import NamedTuple
+
+from weave_netlink import wire
+from weave_netlink.listener import Listener, Overrun
+from weave_netlink.nftables import SUBSYSTEM, Kind, Messages
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
+from weave_netlink.transactions import TransactionSocket
+from weave_netlink.wire import Request
+
+TABLE = "weave-npc"
+# The chain that stands in for the policies. All other parts of the fallback begin like it.
+FALLBACK = "fallback"
+# Below the run directory. npc writes there, and the router reads.
+FALLBACK_FILE = Path("policies", "fallback-1")
+
+_MESSAGES = Messages(TABLE)
+# The first attribute of each message about the table or one of its parts.
+_NAMED = wire.text(1, TABLE)
+_NFGENMSG_BYTES = 4
+_NFTABLES_GROUP = 1 << 6
+_DORMANT = 1
+_HEAD = struct.Struct("=QI")
+
+
+class Fallback(NamedTuple):
+    """The transaction that closes protected pods, for the time when npc's table is lost."""
+
+    # The `identity` of the table that npc has written, and the netlink port of npc.
+    identity: int
+    port: int
+    requests: list[Request]
+
+    def encode(self) -> bytes:
+        """The content of the file."""
+        frames = (wire.frame(each, 0, 0) for each in self.requests)
+        return _HEAD.pack(self.identity, self.port) + b"".join(frames)
+
+    @classmethod
+    def read(cls, run_dir: Path) -> Fallback | None:
+        """None: policies protect no pod of this node. Raises OSError."""
+        path = run_dir / FALLBACK_FILE
+        try:
+            content = path.read_bytes()
+        except FileNotFoundError:
+            return None
+        requests = [
+            Request(each.kind, each.flags, each.payload, f"{FALLBACK} in {TABLE}")
+            for each in wire.split_messages(content[_HEAD.size :])
+        ]
+        if not requests or not all(map(_is_about_table, requests)):
+            raise OSError(errno.EINVAL, f"{path} has no transaction for the table {TABLE}")
+        table, port = _HEAD.unpack_from(content)
+        return cls(table, port, requests)
+
+
+class TableEvents(Listener):
+    """Changes of the table, in the network namespace of the creating thread."""
+
+    def __init__(self) -> None:
+        super().__init__(NETLINK_NETFILTER, _NFTABLES_GROUP)
+
+    def writers(self) -> set[int]:
+        """The netlink ports that have changed it since the last call. 0: events were lost."""
+        try:
+            # All messages of a datagram are of one transaction.
+            return {wire.HEADER.unpack_from(each)[4] for each in self.datagrams() if _NAMED in each}
+        except Overrun:
+            return {0}
+
+
+def identity(kernel: NetlinkSocket) -> int:
+    """The table's handle. A copy from a saved ruleset has another one. Raises OSError.
+
+    0: the table is missing, dormant or flushed, or a saved ruleset was added to it.
+    """
+    try:
+        message = kernel.get(_MESSAGES.dump(Kind.GET_TABLE))
+    except NetlinkError as error:
+        if error.errno == errno.ENOENT:
+            return 0
+        raise
+    table = wire.parse_attributes(message.payload, _NFGENMSG_BYTES)
+    found = rules(kernel, "forward")
+    if int.from_bytes(table[2], "big") & _DORMANT or not found or len(set(found)) < len(found):
+        return 0
+    return int.from_bytes(table[4], "big")
+
+
+def fall_back(kernel: TransactionSocket, requests: list[Request]) -> None:
+    """Carries out the transaction of a fallback. Raises OSError."""
+    try:
+        kernel.commit(requests)
+    except NetlinkError:
+        # A dormant table takes no new hook.
+        kernel.commit([_MESSAGES.table(), _MESSAGES.delete_table(), *requests])
+
+
+def rules(kernel: NetlinkSocket, chain: str) -> list[bytes]:
+    """The expressions of each rule of a chain. Empty if there is none. Raises OSError."""
+    found = kernel.dump(_MESSAGES.dump(Kind.GET_RULE, wire.text(2, chain)))
+    return [wire.parse_attributes(each.payload, _NFGENMSG_BYTES).get(4, b"") for each in found]
+
+
+def _is_about_table(request: Request) -> bool:
+    return request.kind >> 8 == SUBSYSTEM and request.payload.startswith(_NAMED, _NFGENMSG_BYTES)
