@@ -69,6 +69,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             http = HttpServer(config.http_addr, ready=str, warnings=lambda: jobs.problems)
             await stack.enter_async_context(http)
 
+        # The jobs end before the channels that they use.
+        stack.push_async_callback(supervisor.close)
         jobs.repeat("containers", containers.refresh)
         jobs.repeat("unused addresses", collector.collect, 10)
         jobs.repeat("own names", mesh.publish, 0.1)
