@@ -322,6 +322,7 @@ spec:
               valueFrom: {secretKeyRef: {name: "weave-net-mesh", key: previous, optional: true}}
             - {name: CONN_LIMIT, value: "30"}
             - {name: WEAVE_CLUSTER_ID, value: ""}
+            - {name: WEAVE_METRICS_OF, value: "gossip=127.0.0.1:6786,ipam=127.0.0.1:6787,router=127.0.0.1:6784,cni-shim=127.0.0.1:6788,weave=127.0.0.1:6780,npc=127.0.0.1:6781"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           ports:
@@ -366,6 +367,7 @@ spec:
           env:
             - {name: IPALLOC_INIT, value: coordination}
             - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
+            - {name: WEAVE_METRICS_OF, value: "gossip=127.0.0.1:6786,ipam=127.0.0.1:6787,router=127.0.0.1:6784,cni-shim=127.0.0.1:6788,weave=127.0.0.1:6780,npc=127.0.0.1:6781"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           startupProbe:

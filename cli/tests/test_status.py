@@ -278,6 +278,14 @@ def test_status_shows_policies_when_the_node_enforces_them(node: FakeNode, weave
     assert len(json.loads(weave("report").out)["NPC"]["Problems"]) == 10
 
 
+def test_status_names_the_failing_work_that_gossip_has_gathered(
+    node: FakeNode, weave: Weave
+) -> None:
+    node.answers["gossip", "GetStatus"].failing_work_of_others.append("host: cannot write: full")
+
+    assert "Problem: host: cannot write: full" in weave("status").out
+
+
 def test_status_names_a_stopped_npc_when_the_node_enforces_policies(
     node: FakeNode, weave: Weave
 ) -> None:

@@ -187,16 +187,19 @@ true
       - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
 {{- end }}
 
-{{/* Environment of the services that serve the metrics of all. */}}
+{{/* Environment of the services that serve the metrics of all. gossip also needs the list for the status. */}}
 {{- define "weave-net.metricsEnv" -}}
-{{- if .Values.metrics.enabled }}
-{{- $services := list "gossip=127.0.0.1:6786" "ipam=127.0.0.1:6787" (print "router=127.0.0.1:" (include "weave-net.port" (list . "router"))) "cni-shim=127.0.0.1:6788" }}
+{{- $services := list "gossip=127.0.0.1:6786" "ipam=127.0.0.1:6787" (print "router=127.0.0.1:" (include "weave-net.port" (list . "router"))) "cni-shim=127.0.0.1:6788" "weave=127.0.0.1:6780" }}
 {{- if .Values.networkPolicy.enabled }}
 {{- $services = append $services (print "npc=127.0.0.1:" (include "weave-net.port" (list . "npc"))) }}
 {{- end }}
-- {name: WEAVE_METRICS_ADDR, value: ":{{ include "weave-net.port" (list . "metrics") }}"}
-- {name: WEAVE_METRICS_OF, value: {{ join "," $services | quote }}}
+{{- if or .Values.api.remote.enabled .Values.web.enabled }}
+{{- $services = append $services "remote=127.0.0.1:6791" }}
 {{- end }}
+{{- if .Values.metrics.enabled }}
+- {name: WEAVE_METRICS_ADDR, value: ":{{ include "weave-net.port" (list . "metrics") }}"}
+{{- end }}
+- {name: WEAVE_METRICS_OF, value: {{ join "," $services | quote }}}
 {{- end }}
 
 {{/* Environment of every service. */}}

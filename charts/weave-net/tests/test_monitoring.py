@@ -54,7 +54,7 @@ def test_port_of_the_metrics_includes_all_services() -> None:
         ports = {each.partition("=")[0]: int(each.rpartition(":")[2]) for each in services}
         assert ports == {
             service: found[service]["livenessProbe"]["httpGet"]["port"]
-            for service in ("gossip", "ipam", "router", "npc", "cni-shim")
+            for service in ("gossip", "ipam", "router", "npc", "cni-shim", "weave")
         }
 
 

@@ -38,7 +38,9 @@ class Answers:
 def failures_of(answers: Answers) -> list[tuple[str, str]]:
     """The service and one sentence, for each work that keeps failing."""
     told = {service: getattr(answers, service) for service in _REQUESTS}
-    return [(service, text) for service, each in told.items() if each for text in each.failing_work]
+    own = [(service, text) for service, each in told.items() if each for text in each.failing_work]
+    others = answers.gossip.failing_work_of_others if answers.gossip else ()
+    return own + [line.partition(": ")[::2] for line in others]
 
 
 def ask(node: Node, *services: str, brief: Collection[str] = ()) -> Answers:

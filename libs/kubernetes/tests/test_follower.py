@@ -38,7 +38,7 @@ class Misbehaving(ApiClient):
     async def newest_version(self, path: str) -> str:
         return "1"
 
-    async def watch(self, path: str, version: str) -> AsyncIterator[bytes]:
+    async def watch(self, path: str, version: str, *_: int, **__: object) -> AsyncIterator[bytes]:
         self.watches += 1
         await asyncio.sleep(self._lasts_s)
         for line in self._watched():

@@ -14,6 +14,7 @@ import pytest
 from weave_kubernetes import follower
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing.api_server import FakeApiServer, node
+from weave_runtime.retried import failures
 from weave_runtime.testing.waiting import eventually
 
 NODES = "/api/v1/nodes"
@@ -62,6 +63,20 @@ async def test_mirror_follows_new_and_deleted_objects(server: FakeApiServer) -> 
     await server.delete(f"{NODES}/a")
     await followed.until({"b"})
 
+    await followed.end()
+
+
+@pytest.mark.usefixtures("no_patience")
+async def test_lost_api_server_is_a_failure_until_it_is_back(server: FakeApiServer) -> None:
+    followed = Followed(server)
+    await followed.until(set())
+
+    server.is_away = True
+    server.cut()
+    await eventually(lambda: "cannot follow the API server" in str(failures()))
+    server.is_away = False
+
+    await eventually(lambda: not failures())
     await followed.end()
 
 

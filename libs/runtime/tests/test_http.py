@@ -70,7 +70,6 @@ async def test_head_gives_no_body() -> None:
     ("request_text", "status"),
     [
         (b"GET /other HTTP/1.1\r\nHost: x\r\n\r\n", 404),
-        (b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", 404),
         (b"POST /healthz HTTP/1.1\r\nHost: x\r\n\r\n", 405),
         (b"\xff\xfe\r\n\r\n", 400),
     ],

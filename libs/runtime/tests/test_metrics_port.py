@@ -16,10 +16,11 @@ from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector
 
 from weave_runtime.config import ConfigError, load
-from weave_runtime.gathering import gather
+from weave_runtime.gathering import gather, gather_failures
 from weave_runtime.http import HttpServer
 from weave_runtime.metrics_port import MetricsPort
 from weave_runtime.options import MetricsOptions
+from weave_runtime.retried import Retried
 from weave_runtime.server import Server
 from weave_runtime.testing.waiting import eventually
 
@@ -42,13 +43,14 @@ async def test_page_has_the_metrics_of_each_service_that_answers() -> None:
     async with (
         service(metrics=collector("weave_played", 3)) as gossip,
         service(metrics=collector("weave_own", 1)) as shim,
-        service() as without_metrics,
     ):
+        async with service() as stopped:
+            closed = stopped.port
         text = await gather(
             [
                 ("gossip", f"127.0.0.1:{gossip.port}"),
                 ("cni-shim", f"127.0.0.1:{shim.port}"),
-                ("npc", f"127.0.0.1:{without_metrics.port}"),
+                ("npc", f"127.0.0.1:{closed}"),
             ]
         )
 
@@ -122,3 +124,20 @@ def _accepts(port: int) -> bool:
 def test_service_without_an_address_is_refused(flag: str) -> None:
     with pytest.raises(ConfigError, match="expected service=host:port"):
         load(MetricsOptions, [flag], {})
+
+
+@pytest.mark.usefixtures("no_patience")
+async def test_failing_work_and_a_stopped_service_are_gathered() -> None:
+    Retried("write").failed("disk\nfull", is_lasting=True)
+    async with service() as host:
+        async with service() as stopped:
+            closed = f"127.0.0.1:{stopped.port}"
+        services = [("host", f"127.0.0.1:{host.port}"), ("remote", closed)]
+
+        found, metrics = await gather_failures(services), await gather(services)
+
+    assert found == [
+        "host: cannot write: disk full",
+        f"remote: the service does not answer on {closed}",
+    ]
+    assert 'weave_service_failures{service="host"} 1.0' in metrics

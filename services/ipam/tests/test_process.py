@@ -101,7 +101,7 @@ async def test_full_disk_is_reported_without_loss(ipam: IpamProcess) -> None:
     assert (await allocate(ipam, "a")).addresses != before.addresses
     await ipam.stop()
     with os.fdopen(log) as lines:
-        logged = [line for line in lines if "state cannot be written" in line]
+        logged = [line for line in lines if "cannot store the state" in line]
     assert len(logged) == 1
     assert "state.db" in logged[0]
 

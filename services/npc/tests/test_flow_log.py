@@ -87,4 +87,4 @@ async def test_npc_goes_on_if_the_kernel_reports_no_connections(
     async with serving(enforcement, kernel) as flows:
         await flow_log.send(flows)
 
-    assert "connections are not sent to the collector: Operation not permitted" in caplog.text
+    assert "cannot send connections to the collector: Operation not permitted" in caplog.text

@@ -9,6 +9,7 @@ import pytest
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_router.records import NodeFacts, Records
+from weave_runtime.retried import failures
 from weave_runtime.testing.store import FakeStore
 from weave_runtime.testing.waiting import in_virtual_time
 
@@ -35,6 +36,7 @@ async def test_only_facts_of_the_node_must_survive_a_power_cut(
     writer.cancel()
 
 
+@pytest.mark.usefixtures("no_patience")
 @in_virtual_time
 async def test_changes_are_written_after_a_failure(caplog: pytest.LogCaptureFixture) -> None:
     """A record of a removed pod would otherwise stay, and take the address of another one."""
@@ -46,11 +48,14 @@ async def test_changes_are_written_after_a_failure(caplog: pytest.LogCaptureFixt
     await records.forget(AttachmentKey("weave", ContainerId("c1"), "eth0"))
     await asyncio.sleep(60)
     assert "attachment/weave/c1/eth0" in store.backend.entries
+    (failure,) = failures()
     store.backend.failure = None
     await asyncio.sleep(60)
 
     assert "attachment/weave/c1/eth0" not in store.backend.entries
-    assert caplog.messages == ["could not write state"]
+    assert "No space left on device" in failure
+    assert caplog.messages.count(failure) == 1
+    assert not failures()
     writer.cancel()
 
 

@@ -147,7 +147,7 @@ async def test_sweeper_logs_a_failure_once_and_delays_no_caller(
         for _ in range(3):
             sweeper.release([POD])
             await sweeper.settled([POD])
-        assert [vars(record)["reason"] for record in caplog.records] == ["Operation not permitted"]
+        assert [text.partition(": ")[2] for text in caplog.messages] == ["Operation not permitted"]
 
         tracking.failure = ""
         sweeper.release([POD])
@@ -156,4 +156,4 @@ async def test_sweeper_logs_a_failure_once_and_delays_no_caller(
         sweeper.release([POD])
         await sweeper.settled([POD])
 
-    assert [vars(record)["reason"] for record in caplog.records][1:] == ["Invalid argument"]
+    assert [text.partition(": ")[2] for text in caplog.messages][1:] == ["Invalid argument"]

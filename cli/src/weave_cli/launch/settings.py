@@ -64,6 +64,7 @@ def save(content: Mapping[str, Any], path: Path = FILE) -> None:
 def environment(variables: Mapping[str, str], service: str = "") -> dict[str, str]:
     """The environment of a process. Only gossip and the router get the secret."""
     router = variables.get("WEAVE_HTTP_ADDR", _ROUTER_HTTP)
+    host = variables.get("WEAVE_HOST_HTTP_ADDR", "127.0.0.1:6780")
     others = "gossip=127.0.0.1:6786,ipam=127.0.0.1:6787,cni-shim=127.0.0.1:6788"
     has_secret = service in ("gossip", "router")
     return {
@@ -77,7 +78,8 @@ def environment(variables: Mapping[str, str], service: str = "") -> dict[str, st
         "WEAVE_HOLD_FILE": str(HOLD),
         "WEAVE_HTTP_ADDR": router,
         "WEAVE_PUBLISHED_ONLY": "true",
-        "WEAVE_METRICS_OF": f"{others},router={router}",
+        "WEAVE_METRICS_OF": f"{others},router={router}" + (host and f",host={host}"),
+        "WEAVE_HOST_HTTP_ADDR": host,
         **{name: text for name, text in variables.items() if has_secret or not _is_secret(name)},
     }
 

@@ -18,7 +18,7 @@ from weave_kubernetes.migration import ANNOTATION, LABEL, old_network, old_pods
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
 from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 PERIOD_S = 3.0
@@ -28,8 +28,6 @@ _CALL_S = 60.0
 _NODES = "/api/v1/nodes"
 
 log = logging.getLogger(__name__)
-_failures = log.getChild("failures")
-_failures.addFilter(once_per(60))
 
 
 class _Marks(NamedTuple):
@@ -81,6 +79,7 @@ class Migration:
         mirror = Mirror(self._api, path, _marks, self._take, random.Random())
         following: asyncio.Task[None] | None = None
         pauses = Pauses(PERIOD_S, 2 * PERIOD_S)
+        advancing = Retried("continue the migration")
         try:
             while not self._is_uninstalled():
                 self._changed.clear()
@@ -94,12 +93,14 @@ class Migration:
                         await self._advance(self._own, state)
                 except (ApiAway, ApiRefused, ServiceError) as error:
                     if following:
-                        _failures.warning("the migration waits: %s", error)
+                        advancing.failed(error)
                         self._pause_s += pauses.next_s() - PERIOD_S
                 else:
                     pauses.reset()
+                    advancing.succeeded()
                 await is_set_within(self._changed, self._pause_s)
         finally:
+            advancing.give_up()
             if following:
                 await cancel_until_done(following)
         await asyncio.Event().wait()

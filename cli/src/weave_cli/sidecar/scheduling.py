@@ -9,7 +9,7 @@ from weave_cli.sidecar.migration import uses_old_network
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.taints import NOT_READY, set_not_ready
-from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 RETRY_S = 2.0
@@ -22,8 +22,6 @@ _KEY_VARIABLE = "WEAVE_KUBE_NOT_READY_TAINT"
 _HAND_OVER_S = 5.0
 
 log = logging.getLogger(__name__)
-_failures = log.getChild("failures")
-_failures.addFilter(once_per(60))
 
 
 class Scheduling:
@@ -57,6 +55,7 @@ class Scheduling:
         """Runs until cancelled."""
         await self._changed.wait()
         pauses, recheck_s = Pauses(RETRY_S), _FIRST_RECHECK_S
+        updating = Retried(f"update the taint {self._key}")
         while True:
             self._changed.clear()
             is_wanted = bool(self._is_wanted)
@@ -65,10 +64,11 @@ class Scheduling:
             try:
                 await self._set(self._key, is_wanted=is_wanted)
             except (ApiAway, ApiRefused) as error:
-                _failures.warning("could not update the taint %s: %s", self._key, error)
+                updating.failed(error)
                 pause_s = pauses.next_s()
             else:
                 pauses.reset()
+                updating.succeeded()
             await is_set_within(self._changed, pause_s)
 
     async def hand_over(self, *, is_uninstalled: bool) -> None:

@@ -152,10 +152,18 @@ class ApiClient:
         first = with_query(folder, {"limit": "1"})
         return (await self.get(first, lambda text: page_of(text, bool))).version
 
-    async def watch(self, path: str, version: str, lasts_s: int = 0) -> AsyncIterator[bytes]:
+    async def watch(
+        self,
+        path: str,
+        version: str,
+        lasts_s: int = 0,
+        *,
+        on_open: Callable[[], None] = lambda: None,
+    ) -> AsyncIterator[bytes]:
         """Events after a version, one per line, until the server ends the watch.
 
-        `lasts_s` asks for another duration than the usual one.
+        `lasts_s` asks for another duration than the usual one. `on_open` is called when the server
+        has accepted the watch.
 
         Raises ApiAway if the server does not end it in time: a server that hangs may still keep its
         connections alive.
@@ -175,6 +183,7 @@ class ApiClient:
                     self._note_retry_after(path, response)
                     async with asyncio.timeout(TIMEOUT_S):
                         check(response, await response.read_all(MAX_OBJECT_BYTES))
+                on_open()
                 lines = response.lines(MAX_OBJECT_BYTES)
                 while True:
                     async with asyncio.timeout_at(latest):

@@ -8,7 +8,6 @@ from the server's cache, as those of the kubelet do, and the watch then catches 
 from __future__ import annotations
 
 import asyncio
-import logging
 import random
 from collections.abc import AsyncIterator
 from contextlib import aclosing
@@ -18,11 +17,7 @@ from weave_kubernetes.answers import ApiAway, ApiRefused, Page, WatchEvent
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.pauses import Pauses
 from weave_runtime.http_client import HttpError
-from weave_runtime.logs import once_per
-
-log = logging.getLogger(__name__)
-# A repeated warning appears once a minute.
-log.addFilter(once_per(60))
+from weave_runtime.retried import Retried
 
 # After an outage of the API server all agents reconnect. Random waits spread them over this time.
 FIRST_RETRY_S = 1.0
@@ -82,6 +77,7 @@ class Follower(Generic[T]):
         self._backoff = Pauses(FIRST_RETRY_S, LONGEST_RETRY_S, rng)
         self._must_list = True
         self._was_away = False
+        self._following = Retried("follow the API server")
 
     def has_reached(self, version: str) -> bool:
         """Whether the listener has seen everything that happened up to a version."""
@@ -92,6 +88,10 @@ class Follower(Generic[T]):
 
         `while_defined`: returns if the cluster does not define this kind of objects, or no longer.
         """
+        with self._following:
+            await self._run(while_defined=while_defined)
+
+    async def _run(self, *, while_defined: bool) -> None:
         while True:
             resumes = self._was_away and not self._must_list
             try:
@@ -107,7 +107,8 @@ class Follower(Generic[T]):
                     self._was_away = True
                     self._listener.away()
                 if status != _GONE:
-                    log.warning("%s", error)
+                    # No event arrives during the pause. The first pause is too short to count.
+                    self._following.failed(error, is_lasting=True)
                 elif resumes:
                     # The usual answer of a restarted server. The last pause has spread the nodes.
                     continue
@@ -162,7 +163,11 @@ class Follower(Generic[T]):
 
     def _lines(self) -> AsyncIterator[bytes]:
         """The events after the last one, until the server ends the watch."""
-        return self._api.watch(self._path, self._version)
+        return self._open()
+
+    def _open(self, lasts_s: int = 0) -> AsyncIterator[bytes]:
+        opened = self._following.succeeded
+        return self._api.watch(self._path, self._version, lasts_s, on_open=opened)
 
     def _failed(self, error: ApiAway | ApiRefused) -> None:
         """A request has failed, and will be repeated."""

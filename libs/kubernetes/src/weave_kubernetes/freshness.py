@@ -73,11 +73,7 @@ class CheckedFollower(Follower[T]):
         is_short = True
         while is_short:
             is_short = self._is_in_doubt
-            watch = (
-                self._api.watch(self._path, self._version, SHORT_WATCH_S)
-                if is_short
-                else super()._lines()
-            )
+            watch = self._open(SHORT_WATCH_S if is_short else 0)
             async with aclosing(watch) as lines:  # type: ignore[type-var]
                 while line := await _next_in_time(lines):
                     yield line

@@ -12,9 +12,11 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import grpc
 
+from weave_model.errors import NotReady
 from weave_runtime import telemetry
 from weave_runtime.backoff import FIRST_RETRY_S, LONGEST_RETRY_S, Backoff
-from weave_runtime.status import reason_of
+from weave_runtime.retried import Retried
+from weave_runtime.status import error_of, reason_of
 from weave_runtime.watch import Event, Removed, SnapshotStart, Synced, Upsert
 
 K = TypeVar("K")
@@ -112,32 +114,33 @@ async def follow(
     items: Mapping[K, V] | None = None
     token = b""
     link = _Link(name, sleep)
-    while True:
-        draft = dict(items or {})
-        touched: set[K] = set()
-        is_current = False
-        request.resume_token = token
-        async with aclosing(link.events(call(request), decode)) as events:
-            async for event in events:
-                match event:
-                    case SnapshotStart():
-                        draft, touched = {}, set(items or ())
-                    case Upsert(key, item):
-                        draft[key] = item
-                        touched.add(key)
-                    case Removed(key):
-                        draft.pop(key, None)
-                        touched.add(key)
-                    case Synced(token):
-                        state, touched = _compared(draft, items or {}, touched), set()
-                        if items is None or state.changed or state.removed:
-                            items = state.items
-                            yield state
-                        if not is_current:
-                            on_link(is_current := True)
-        if is_current:
-            on_link(False)
-        await link.pause()
+    with link.following:
+        while True:
+            draft = dict(items or {})
+            touched: set[K] = set()
+            is_current = False
+            request.resume_token = token
+            async with aclosing(link.events(call(request), decode)) as events:
+                async for event in events:
+                    match event:
+                        case SnapshotStart():
+                            draft, touched = {}, set(items or ())
+                        case Upsert(key, item):
+                            draft[key] = item
+                            touched.add(key)
+                        case Removed(key):
+                            draft.pop(key, None)
+                            touched.add(key)
+                        case Synced(token):
+                            state, touched = _compared(draft, items or {}, touched), set()
+                            if items is None or state.changed or state.removed:
+                                items = state.items
+                                yield state
+                            if not is_current:
+                                on_link(is_current := True)
+            if is_current:
+                on_link(False)
+            await link.pause()
 
 
 def _compared(items: dict[K, V], before: Mapping[K, V], touched: set[K]) -> State[K, V]:
@@ -154,6 +157,7 @@ class _Link:
         self._sleep = sleep
         self._backoff = Backoff()
         self._is_lost = False
+        self.following = Retried(f"follow {name}")
 
     async def events(
         self, stream: Stream[M], decode: Callable[[M], Event[K, V] | None]
@@ -167,10 +171,14 @@ class _Link:
                         log.info("watch resumed", extra={"watch": self._name})
                     self._is_lost = False
                     self._backoff.reset()
+                    self.following.succeeded()
                 if event is not None:
                     yield event
         except grpc.aio.AioRpcError as error:
             reason = reason_of(error)
+            # The status shows by itself that a producer starts or is down.
+            if not isinstance(error_of(error), NotReady):
+                self.following.failed(reason)
         finally:
             stream.cancel()
         if not self._is_lost:

@@ -1,4 +1,4 @@
-"""Collects the metrics of all services of a node, so that a scraper needs only one address."""
+"""Collects metrics and failures of the services of a node, so that a reader needs one address."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from weave_runtime.addresses import split_port
 from weave_runtime.http_client import HttpError, fetch
 
 _MAX_BYTES = 4 << 20
+_MAX_FAILURE_LETTERS = 10_000
 _TIMEOUT_S = 2.0
 # Every process has these metrics under the same names.
 _OF_PROCESS = re.compile(
@@ -21,8 +22,8 @@ _SAMPLE = re.compile(r"(\w+) (\S+)\n")
 
 async def gather(services: Sequence[tuple[str, str]]) -> str:
     """The /metrics of these services, and a metric that shows which of them answered."""
-    texts = await asyncio.gather(*(_metrics_of(address) for _, address in services))
-    pages = [(name, text) for (name, _), text in zip(services, texts, strict=True)]
+    texts = await asyncio.gather(*(_page(address, "/metrics") for _, address in services))
+    pages = [(name, text or "") for (name, _), text in zip(services, texts, strict=True)]
     up = [
         "# HELP weave_service_up 1: the metrics of this service could be read.\n",
         "# TYPE weave_service_up gauge\n",
@@ -30,6 +31,16 @@ async def gather(services: Sequence[tuple[str, str]]) -> str:
     ]
     own = (_OF_PROCESS.sub("", text) for _, text in pages)
     return "".join([*own, *_of_processes(pages), *up])
+
+
+async def gather_failures(services: Sequence[tuple[str, str]]) -> list[str]:
+    """The failing work of these services, and those that are down, each as "service: text"."""
+    pages = await asyncio.gather(*(_page(address, "/failures") for _, address in services))
+    found = []
+    for (name, address), page in zip(services, pages, strict=True):
+        text = f"the service does not answer on {address}" if page is None else page
+        found += [f"{name}: {line}" for line in text[:_MAX_FAILURE_LETTERS].splitlines()]
+    return found
 
 
 def _of_processes(pages: Iterable[tuple[str, str]]) -> Iterable[str]:
@@ -50,12 +61,12 @@ def _of_processes(pages: Iterable[tuple[str, str]]) -> Iterable[str]:
     return (line for lines in families.values() for line in lines)
 
 
-async def _metrics_of(address: str) -> str:
-    """The metrics of one service. Empty if it does not answer in time."""
+async def _page(address: str, path: str) -> str | None:
+    """A page of one service. None if it does not answer in time."""
     host, port = split_port(address)
     try:
-        async with asyncio.timeout(_TIMEOUT_S), fetch(host, port, "/metrics") as response:
+        async with asyncio.timeout(_TIMEOUT_S), fetch(host, port, path) as response:
             page = await response.read_all(_MAX_BYTES)
     except (OSError, TimeoutError, HttpError):
-        return ""
-    return page.decode() if response.status == HTTPStatus.OK else ""
+        return None
+    return page.decode(errors="replace") if response.status == HTTPStatus.OK else ""

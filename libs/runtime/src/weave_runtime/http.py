@@ -163,13 +163,13 @@ def _events(page: Page, method: bytes) -> Iterator[h11.Event]:
 
 
 class HttpServer(PageServer):
-    """Serves /healthz, /readyz and /metrics of one service.
+    """Serves /healthz, /readyz, /failures and /metrics of one service.
 
     `ready` returns why the service is not ready, or an empty text. `warnings` are shown below that
     and do not change the status.
 
     `metrics` is called at the first scrape, so that a service imports prometheus_client only then.
-    Without it there is no /metrics.
+    Without it, /metrics has only those of the process.
     """
 
     def __init__(
@@ -195,18 +195,21 @@ class HttpServer(PageServer):
             status = HTTPStatus.SERVICE_UNAVAILABLE if reason else HTTPStatus.OK
             lines = [reason or "ok", *(f"warning: {each}" for each in self._warnings())]
             return Page("".join(f"{line}\n" for line in lines).encode(), status)
-        if path == "/metrics" and self._metrics:
-            self._scrape = self._scrape or _scraper(self._metrics())
+        if path == "/failures":
+            return Page("".join(f"{each}\n" for each in failures()).encode())
+        if path == "/metrics":
+            self._scrape = self._scrape or _scraper(self._metrics() if self._metrics else None)
             return self._scrape()
         return NOT_FOUND
 
 
-def _scraper(collector: Collector) -> Callable[[], Page]:
+def _scraper(collector: Collector | None) -> Callable[[], Page]:
     from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, Gauge, generate_latest
     from prometheus_client.registry import CollectorRegistry
 
     registry = CollectorRegistry()
-    registry.register(collector)
+    if collector is not None:
+        registry.register(collector)
     text = "Writes, repairs and checks that keep failing."
     Gauge("weave_service_failures", text, registry=registry).set_function(lambda: len(failures()))
     return lambda: Page(

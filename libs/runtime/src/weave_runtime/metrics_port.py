@@ -7,7 +7,6 @@ others. Both have no privileges, because every host can reach this port.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
@@ -20,13 +19,12 @@ from weave_model.errors import Conflict
 from weave_runtime.backoff import Backoff
 from weave_runtime.client import connect
 from weave_runtime.http import NOT_FOUND, Page, PageServer
+from weave_runtime.retried import Retried
 
 # The format that prometheus_client writes.
 _FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 # A stand-in releases the port sooner.
 _TRIES_BEFORE_WARNING = 20
-
-log = logging.getLogger(__name__)
 
 
 class MetricsPort:
@@ -38,15 +36,16 @@ class MetricsPort:
 
     async def serve(self) -> None:
         """Serves until it is cancelled. Waits while another process uses the port."""
-        backoff, tries = Backoff(), 0
+        backoff, tries, serving = Backoff(), 0, Retried("serve the metrics")
         while True:
             try:
                 async with self._server():
+                    serving.succeeded()
                     await asyncio.Event().wait()
             except Conflict as error:
                 tries += 1
-                if tries == _TRIES_BEFORE_WARNING:
-                    log.warning("no metrics: %s", error)
+                if tries >= _TRIES_BEFORE_WARNING:
+                    serving.failed(error)
             await asyncio.sleep(backoff.next_s())
 
     async def stand_in(self, socket_path: Path) -> None:

@@ -105,5 +105,5 @@ class MetricsOptions:
         ),
         parse=parse_service,
         chart="metrics.enabled",
-        help="the services whose metrics --metrics-addr serves",
+        help="the services of this node, for --metrics-addr and the status",
     )

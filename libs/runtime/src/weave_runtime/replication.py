@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import grpc
 
 from weave.gossip.v1 import gossip_pb2
-from weave_model.errors import DomainError
+from weave_model.errors import DomainError, NotReady
 from weave_runtime.backoff import Backoff
+from weave_runtime.retried import Retried
 from weave_runtime.status import domain_errors, reason_of
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ class OwnDocument:
         self._topic = topic
         self._published: bytes | None = None
         self._repeat_at = 0.0
+        self._publishing = Retried(f"publish the document {topic}")
 
     async def publish(self, payload: bytes) -> bool:
         """Publishes a payload that has changed, or that gossip got REPEAT_S ago. Returns whether
@@ -50,10 +52,13 @@ class OwnDocument:
         self._published = None
         try:
             await publish(self._gossip, self._topic, payload)
-        except DomainError as error:
-            fields = {"topic": self._topic, "reason": str(error)}
-            log.debug("could not publish a document", extra=fields)
+        except NotReady:
+            # gossip starts or is down, which the status shows by itself.
             return False
+        except DomainError as error:
+            self._publishing.failed(error)
+            return False
+        self._publishing.succeeded()
         self._published, self._repeat_at = payload, now + REPEAT_S
         return True
 

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import Self
 
 from weave_model.errors import DomainError
+from weave_runtime.backoff import LONGEST_RETRY_S
 
 # Longer than the restart of a service. Within five seconds the status must name a fault.
 PATIENCE_S = 2.0
@@ -47,6 +48,11 @@ class Retried:
     def __exit__(self, *_: object) -> None:
         self.give_up()
 
+    @property
+    def retry_s(self) -> float | None:
+        """The timeout for a loop that waits for news. None: the last try has worked."""
+        return LONGEST_RETRY_S if self.failure else None
+
     @contextmanager
     def attempt(self) -> Iterator[None]:
         """One try. An error ends only the block."""
@@ -76,6 +82,13 @@ class Retried:
             log.info("can %s again", self._purpose)
         self.give_up()
 
+    def note(self, reason: str, *, is_lasting: bool = False) -> None:
+        """Notes a try that has failed for this reason. Empty: it has worked."""
+        if reason:
+            self.failed(reason, is_lasting=is_lasting)
+        else:
+            self.succeeded()
+
     def give_up(self) -> None:
         """Ends the failure, because the work is no longer needed."""
         if self.failure:
@@ -89,4 +102,9 @@ def failures() -> list[str]:
     """One sentence for each work of this process that keeps failing. Any thread may call it."""
     latest = time.monotonic() - PATIENCE_S
     texts = (work.failure for work, since in _failing.copy().items() if since <= latest)
-    return [text[:_MAX_LETTERS] for text in dict.fromkeys(texts) if text][:_MAX_FAILURES]
+    return [_line(text) for text in dict.fromkeys(texts) if text][:_MAX_FAILURES]
+
+
+def _line(text: str) -> str:
+    """An error may have line breaks, or a file name that is not UTF-8."""
+    return " ".join(text[:_MAX_LETTERS].split()).encode(errors="replace").decode()

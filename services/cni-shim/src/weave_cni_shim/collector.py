@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from datetime import timedelta
 
 from weave_cni_shim.addresses import AddressSource
@@ -17,7 +18,7 @@ from weave_cni_shim.backends import Ipam, Router
 from weave_cni_shim.core.failure import CniError
 from weave_cni_shim.sources import AddressSources
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
-from weave_model.errors import DomainError
+from weave_model.errors import DomainError, NotReady
 from weave_runtime.retried import Retried
 
 # A sandbox that looked dead is checked again after this time.
@@ -75,15 +76,13 @@ class Collector:
     async def run(self, interval: timedelta) -> None:
         """Removes dead attachments forever."""
         interval_s = interval.total_seconds()
-        check = Retried("look for stale attachments")
+        check = Retried("remove stale attachments")
         while True:
             await asyncio.sleep(min(interval_s, CONFIRM_S) if self._looks_soon else interval_s)
-            with check.attempt():
-                try:
-                    for failure in await self.collect_dead():
-                        log.warning("could not remove a stale attachment: %s", failure)
-                except DomainError as error:
-                    log.debug("could not look for stale attachments: %s", error)
+            # The status shows by itself that ipam or the router is not ready.
+            with check.attempt(), suppress(NotReady):
+                if failures := await self.collect_dead():
+                    raise DomainError("; ".join(failures))
 
     async def _remove(
         self,

@@ -29,6 +29,7 @@ from weave_model.attachment import AttachmentKey
 from weave_model.errors import DomainError, NotReady
 from weave_runtime.backoff import Backoff
 from weave_runtime.files import replace_file, sync_folder
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 SUFFIX = ".del"
@@ -69,7 +70,7 @@ class Spool:
         # Entries whose failure was logged.
         self._waiting: set[Path] = set()
         # Directories whose failure was logged.
-        self._unreadable: set[Path] = set()
+        self._unreadable: dict[Path, str] = {}
         self._pause = Backoff(retry_s, MAX_RETRY_S)
 
     def __len__(self) -> int:
@@ -119,10 +120,11 @@ class Spool:
         if an entry must wait."""
         for folder in self._folders:
             await asyncio.to_thread(_remove_abandoned, folder)
+        work = Retried("remove the network of a deleted pod")
         while True:
             self._has_new.clear()
-            for path in self._entries():
-                await self._apply(path, carry_out)
+            reasons = [await self._apply(path, carry_out) for path in self._entries()]
+            work.note(next(filter(None, [*reasons, *self._unreadable.values()]), ""))
             self._has_tried_all = True
             self._pass.set()
             self._pass = asyncio.Event()
@@ -131,13 +133,14 @@ class Spool:
             if not await is_set_within(self._has_new, self._pause.wait_s):
                 self._pause.next_s()
 
-    async def _apply(self, path: Path, carry_out: Callable[[Call], Awaitable[None]]) -> None:
+    async def _apply(self, path: Path, carry_out: Callable[[Call], Awaitable[None]]) -> str:
+        """Returns why the entry must wait."""
         attachment = {}
         try:
             call = _read(path)
             if call is None:
                 self._remove(path, _set_aside)
-                return
+                return ""
             attachment = {"attachment": str(call.key)}
             await carry_out(call)
         except Exception as error:  # no error may stop the others
@@ -145,10 +148,11 @@ class Spool:
                 self._waiting.add(path)
                 trace = None if isinstance(error, DomainError) else error
                 log.warning("a stored DEL must wait: %s", error, extra=attachment, exc_info=trace)
-            return
+            return str(error) or repr(error)
         self._remove(path, lambda path: path.unlink(missing_ok=True))
         self._waiting.discard(path)
         log.info("carried out a stored DEL", extra=attachment)
+        return ""
 
     def _remove(self, path: Path, way: Callable[[Path], None]) -> None:
         try:
@@ -179,13 +183,13 @@ class Spool:
                 with os.scandir(folder) as entries:
                     names = [entry.name for entry in entries if entry.name.endswith(SUFFIX)]
             except FileNotFoundError:
-                continue
+                names = []
             except OSError as error:
                 if folder not in self._unreadable:
-                    self._unreadable.add(folder)
+                    self._unreadable[folder] = str(error)
                     log.warning("cannot read stored DELs: %s", error)
                 continue
-            self._unreadable.discard(folder)
+            self._unreadable.pop(folder, None)
             found += [folder / name for name in names]
         return sorted(set(found) - self._done, key=lambda path: path.name)
 

@@ -8,7 +8,6 @@ continues: with a full disk this node still needs links, and the documents of ot
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Callable
 from typing import Protocol, TypeVar
@@ -31,8 +30,6 @@ from weave_gossip.core.mesh import Mesh
 from weave_gossip.core.messages import Documents, Hello, Message, Refusal
 from weave_gossip.local_effects import LocalEffects
 from weave_runtime.store import Store, StoreError
-
-log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
@@ -228,9 +225,7 @@ class Driver:
                 await self._store.commit(batch)
                 break
             except StoreError as error:
-                if str(error) != self.store_error:
-                    self.store_error = str(error)
-                    log.warning("cannot write the state, trying again: %s", error)
+                self.store_error = str(error)
                 await asyncio.sleep(COMMIT_RETRY_S)
         self.store_error = ""
         self._commit = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
 from weave_runtime import retried
+from weave_runtime.gathering import gather_failures
 from weave_runtime.store import unreadable
 from weave_runtime.watch import Removed, Upsert
 
@@ -30,6 +31,9 @@ MAX_MESSAGE_BYTES = 64 << 10
 Context = Any
 # Returns those of the given nodes that have left the cluster.
 DeletedNodes = Callable[[Iterable[str], Views], Awaitable[list[str]]]
+
+# Only some nodes have these services, so a client cannot tell that one is down.
+_OTHERS = ("host", "remote", "weave")
 
 
 class GossipService(gossip_pb2_grpc.GossipServicer):
@@ -44,7 +48,9 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         deleted_nodes: DeletedNodes,
         state_dir: Path | None = None,
         shared_address: Callable[[], str] = str,
+        services: Sequence[tuple[str, str]] = (),
     ) -> None:
+        self._others = [each for each in services if each[0] in _OTHERS]
         self._shared_address = shared_address
         self._state_dir = state_dir
         self._driver = driver
@@ -169,6 +175,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
     async def GetStatus(
         self, request: gossip_pb2.GetStatusRequest, context: Context
     ) -> gossip_pb2.GetStatusResponse:
+        of_others = () if request.brief else await gather_failures(self._others)
         settings, failures = self._settings, self._network.failures
         status = self._driver.ask(lambda mesh: mesh.queries.status())
         offset_s = time.time() - self._driver.now()
@@ -216,6 +223,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
             shared_address=self._shared_address(),
             failing_work=retried.failures(),
+            failing_work_of_others=of_others,
             unreadable_records=unreadable.files(self._state_dir),
         )
 

@@ -183,7 +183,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("first view", _complete(driver, views, network, wait=bool(targets)))
         deleted = cluster.deleted if cluster else _no_nodes
         shared = partial(cluster.shared_address, views) if cluster else str
-        gossip = GossipService(driver, views, settings, network, deleted, config.state_dir, shared)
+        gossip = GossipService(
+            driver, views, settings, network, deleted, config.state_dir, shared, config.metrics_of
+        )
         if config.metrics_addr:
             metrics_port = MetricsPort(config.metrics_addr, config.metrics_of)
             supervisor.start("metrics port", metrics_port.serve())

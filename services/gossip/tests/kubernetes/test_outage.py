@@ -80,7 +80,7 @@ class PlayedApi(ApiClient):
         await self._answers()
         return "0"
 
-    async def watch(self, path: str, version: str) -> AsyncIterator[bytes]:
+    async def watch(self, path: str, version: str, *_: int, **__: object) -> AsyncIterator[bytes]:
         await self._answers()
         await self._broken.wait()
         await self._answers()

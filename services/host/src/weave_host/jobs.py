@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable
 
-from weave_model.errors import DomainError
 from weave_runtime.process import Supervisor
+from weave_runtime.retried import Retried
 
 # A server never returns. After this time its last failure counts as solved.
 _SOLVED_S = 30.0
-
-log = logging.getLogger(__name__)
 
 
 class Jobs:
@@ -28,17 +25,20 @@ class Jobs:
         self._supervisor.start(name, self._repeat(name, work, pause_s))
 
     async def _repeat(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float) -> None:
+        job = Retried(f"maintain {name}")
+
+        def solved() -> None:
+            job.succeeded()
+            self._failures.pop(name, "")
+
         while True:
-            timer = asyncio.get_running_loop().call_later(_SOLVED_S, self._failures.pop, name, "")
+            timer = asyncio.get_running_loop().call_later(_SOLVED_S, solved)
             try:
-                await work()
-                self._failures.pop(name, "")
-            except Exception as error:
-                problem = f"{name}: {str(error) or 'no answer'}"
-                if problem != self._failures.get(name):
-                    is_expected = isinstance(error, DomainError | OSError)
-                    log.warning("%s", problem, exc_info=not is_expected)
-                self._failures[name] = problem
+                with job.attempt():
+                    await work()
+                    solved()
             finally:
                 timer.cancel()
+            if job.failure:
+                self._failures[name] = job.failure
             await asyncio.sleep(pause_s)

@@ -15,9 +15,10 @@ from weave_ipam.core.effects import RequestId
 from weave_ipam.core.results import Reclaimed
 from weave_ipam.driver import Owner
 from weave_ipam.gossip_client import Peer
-from weave_model.errors import DomainError
+from weave_model.errors import Aborted, Absent, Conflict, DomainError
 from weave_model.peer import PeerName
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -49,6 +50,7 @@ class Departures:
 
     async def run(self) -> None:
         """Looks for departed peers again and again, until it is cancelled."""
+        taking = Retried("take over the addresses of a deleted node")
         while True:
             await asyncio.sleep(self._period_s * (0.5 + self._rng.random()))
             gone = {
@@ -58,17 +60,23 @@ class Departures:
             }
             gone.update(await self._unmet())
             # Peers that are removed together do not wait for each other.
-            await asyncio.gather(*map(self._take_over, gone))
+            reasons = await asyncio.gather(*map(self._take_over, gone))
+            taking.note(max(reasons, default=""))
 
-    async def _take_over(self, peer: PeerName) -> None:
+    async def _take_over(self, peer: PeerName) -> str:
+        """Returns the reason of a failure."""
         reclaim = functools.partial(_reclaim, self._owner, peer)
         try:
             outcome = await self._owner.call(reclaim, timeout_s=LIMIT_S)
-        except DomainError as error:
+        except (Absent, Aborted, Conflict) as error:
+            # Another peer was faster, or the departed one is back.
             log.info("space of a departed peer not taken over", extra={"reason": str(error)})
-            return
+            return ""
+        except DomainError as error:
+            return str(error)
         assert isinstance(outcome, Reclaimed)
         log.info("rmpeer of %s: %d IPs taken over", peer, outcome.addresses)
+        return ""
 
 
 def _reclaim(owner: Owner, peer: PeerName, id_: RequestId, now: float) -> None:

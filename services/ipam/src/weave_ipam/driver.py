@@ -223,14 +223,10 @@ class Owner:
                 await self._store.commit(entries, until_boot=until_boot)
                 break
             except StoreError as error:
-                if not self.store_failure:
-                    log.error("state cannot be written", extra={"reason": str(error)})  # noqa: TRY400
                 self.store_failure = str(error)
                 self._refuse(effects, readers)
                 await asyncio.sleep(backoff.next_s())
-        if self.store_failure:
-            log.info("state is written again")
-            self.store_failure = ""
+        self.store_failure = ""
 
     def _is_until_boot(self, effects: Iterable[Effect], records: Iterable[Record]) -> bool:
         """Whether the records only concern addresses that no pod has after the next boot."""

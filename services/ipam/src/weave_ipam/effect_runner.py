@@ -44,6 +44,7 @@ from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, RingView
 from weave_runtime.backoff import Backoff
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 from weave_runtime.watch import Table
 
 # The number of actions at the same time. The core asks again for all others.
@@ -58,6 +59,8 @@ SWAP_AGAIN_S = 0.1
 CROWDED_S = 1.0, 30.0
 # The more peers write, the longer an attempt takes. This multiple of its time adds to the pause.
 CROWDED_FACTOR = 10
+# Longer than the pause of the core between two tries to register.
+_EXPIRY_S = 30.0
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -93,6 +96,8 @@ class EffectRunner:
         # It spreads attempts in time. Not for secrets.
         self._rng = random.Random()
         self._crowded = Backoff(*CROWDED_S)
+        self._registering = Retried("register this peer in Coordination")
+        self._expiry: asyncio.TimerHandle | None = None
         self._ring = ring
         self._running: dict[object, asyncio.Task[None]] = {}
 
@@ -109,7 +114,9 @@ class EffectRunner:
             case Quarantine():
                 self._begin(effect, self._quarantine(effect))
             case RemovePeer(peer):
-                self._begin(effect, self._until_done(lambda: self._remove(peer)))
+                self._begin(
+                    effect, self._until_done(f"remove peer {peer}", lambda: self._remove(peer))
+                )
             case ReadFence(peer):
                 self._begin(effect, self._read_fence(peer))
             case WriteFence():
@@ -171,12 +178,14 @@ class EffectRunner:
         except Conflict as refusal:
             log.info("peer stays known", extra={"peer": peer, "reason": str(refusal)})
 
-    async def _until_done(self, attempt: Callable[[], Awaitable[None]]) -> None:
-        while True:
-            try:
-                return await attempt()
-            except DomainError:
-                await asyncio.sleep(RETRY_S)
+    async def _until_done(self, purpose: str, attempt: Callable[[], Awaitable[None]]) -> None:
+        with Retried(purpose) as work:
+            while True:
+                try:
+                    return await attempt()
+                except DomainError as error:
+                    work.failed(error)
+                    await asyncio.sleep(RETRY_S)
 
     async def _read_fence(self, peer: PeerName) -> None:
         returns = b""
@@ -257,14 +266,17 @@ class EffectRunner:
             if own_key in rest:
                 await self._overflow({own_key: rest.pop(own_key)})
         except (DomainError, ValueError) as error:
-            log.warning("this peer could not register in Coordination yet: %s", error)
-            if isinstance(error, _Crowded):
+            if not isinstance(error, _Crowded):
+                self._registration_failed(error)
+            else:
+                log.warning("this peer could not register in Coordination yet: %s", error)
                 pause_s = self._crowded.next_s() + CROWDED_FACTOR * (clock() - begun)
                 await asyncio.sleep(pause_s * self._rng.random())
             self._fence_failed(self._name, error)
         else:
             self._owner.post(lambda now: self._inputs.return_registered(effect.epoch, now, found))
             self._crowded.reset()
+            self._registering.succeeded()
             if rest:
                 self._begin("overflow", self._overflow(rest))
 
@@ -322,6 +334,13 @@ class EffectRunner:
             # Many peers may have started together.
             await asyncio.sleep(SWAP_AGAIN_S * attempt * self._rng.random())
         raise _Crowded(f"{key} is being written by other peers all the time")
+
+    def _registration_failed(self, error: Exception) -> None:
+        """The core does not say when it needs no further try, so the failure expires."""
+        self._registering.failed(error)
+        if self._expiry:
+            self._expiry.cancel()
+        self._expiry = asyncio.get_running_loop().call_later(_EXPIRY_S, self._registering.give_up)
 
     def _fence_failed(self, peer: PeerName, error: Exception) -> None:
         reason = f"fence of {peer} in Coordination: {error}"

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from weave_ipam.gossip_client import Peer
 from weave_model.errors import DomainError
 from weave_model.peer import PeerName
+from weave_runtime.retried import Retried
 
 # Much longer than a document needs to reach the ipam of each peer.
 PERIOD_S = 5.0
@@ -33,6 +34,7 @@ class Leavers:
         self._peers = peers
         self._remove = remove
         self._noticed: set[PeerName] = set()
+        self._removing = Retried("remove a peer that has left")
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
@@ -45,10 +47,12 @@ class Leavers:
         away = {peer.name for peer in self._peers().values() if not peer.reachable}
         found = away if all(map(self._has_left, away)) else set()
         due, self._noticed = found & self._noticed, found
+        reason = ""
         for peer in due:
             try:
                 await self._remove(peer)
             except DomainError as error:
-                log.debug("peer not removed", extra={"peer": peer, "reason": str(error)})
+                reason = str(error)
             else:
                 log.info("removed a peer that has left", extra={"peer": peer})
+        self._removing.note(reason)

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from weave_model.errors import DomainError
+from weave_model.errors import DomainError, NotReady
 from weave_runtime import replication
 from weave_runtime.backoff import Backoff
+from weave_runtime.retried import Retried
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
-
-log = logging.getLogger(__name__)
 
 
 class Publisher:
@@ -42,7 +40,7 @@ class Publisher:
 
     async def run(self) -> None:
         """Publishes forever."""
-        backoff = Backoff()
+        backoff, publishing = Backoff(), Retried("publish the address ring")
         while True:
             await self._has_some.wait()
             self._has_some.clear()
@@ -50,11 +48,14 @@ class Publisher:
                 for topic, key in sorted(self._unpublished):
                     await self._publish(topic, key)
             except DomainError as error:
-                log.debug("publishing failed", extra={"reason": str(error)})
+                # The status shows by itself that gossip starts or is down.
+                if not isinstance(error, NotReady):
+                    publishing.failed(error)
                 self._has_some.set()
                 await asyncio.sleep(backoff.next_s())
             else:
                 backoff.reset()
+                publishing.succeeded()
 
     def _request(self, topic: str, key: str) -> None:
         self._unpublished.add((topic, key))

@@ -15,6 +15,7 @@ from weave_npc.core.names.reader import Reader, Taught
 from weave_npc.kernel.answer_queue import AnswerQueue, Held, Lost, Overflow, Ticket, send_again
 from weave_npc.kernel.answer_rules import LEASE_S
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 
 # Then an answer goes on without its addresses. The writer may first have to end a comparison of
 # large sets, which takes more than a second. Stub resolvers give up after five.
@@ -62,6 +63,7 @@ class AnswerListener:
         # Answers that went on before their addresses were in the kernel, and those sent again.
         self.late = 0
         self.sent_again = 0
+        self._renewing = Retried("read DNS answers")
         self._renew()
 
     async def run(self) -> None:
@@ -75,6 +77,7 @@ class AnswerListener:
                     await asyncio.sleep(_RENEW_S)
                     self._renew()
         finally:
+            self._renewing.give_up()
             self._loop.remove_reader(self._queue.fileno())
             self._read()
             for ticket in list(self._held):
@@ -85,8 +88,9 @@ class AnswerListener:
         try:
             self._queue.renew()
         except OSError as error:
-            log.warning("DNS answers pass unread, because loopback fails: %s", error)
+            self._renewing.failed(f"loopback fails: {error}")
             return
+        self._renewing.succeeded()
         now_s = self._loop.time()
         if now_s - self._renewed_s > LEASE_S - _RENEW_S:
             log.warning("DNS answers may have passed unread, because npc did not run in time")

@@ -27,6 +27,7 @@ from weave_npc.table_thread import TableInKernel
 from weave_npc.writer import Writer
 from weave_runtime.cancelling import in_thread
 from weave_runtime.messages import write_address
+from weave_runtime.retried import Retried
 
 REASON = "WeaveDomainNames"
 # The kernel does not have the TTLs of an earlier run.
@@ -225,9 +226,11 @@ class DomainNames:
 
     async def _sweep(self) -> None:
         """Forgets expired lookups that no connection needs."""
+        sweeping = Retried("close expired domain names")
         while True:
             await asyncio.sleep(_SWEEP_S)
             if not (expired := self.lookups.expired()):
+                sweeping.give_up()
                 continue
             # Afterwards no new connection can begin.
             await self._write()
@@ -236,8 +239,9 @@ class DomainNames:
                 async with aclosing(self._cutter.involving(pods)) as parts:
                     in_use = {each.flow.destination async for part in parts for each in part}
             except (OSError, NotReady) as error:
-                log.warning("expired domain names are kept: %s", error)
+                sweeping.failed(error)
             else:
+                sweeping.succeeded()
                 self.lookups.sweep(expired, in_use)
 
 

@@ -10,8 +10,8 @@ from weave_npc.core.verdicts.observation import End, Observed
 from weave_npc.flows import Flows, Question
 from weave_runtime.exports import FLOW_LOGGER
 from weave_runtime.messages import write_address
+from weave_runtime.retried import Retried
 
-log = logging.getLogger(__name__)
 # Its lines go to the collector only.
 _flows = logging.getLogger(FLOW_LOGGER)
 _flows.propagate = False
@@ -28,7 +28,7 @@ async def send(flows: Flows) -> None:
                 if found.left_out:
                     _flows.info("left out connections", extra={"weave.connections": found.left_out})
     except (DomainError, OSError) as error:
-        log.warning("connections are not sent to the collector: %s", error)
+        Retried("send connections to the collector").failed(error, is_lasting=True)
 
 
 def _text(flow: Observed) -> str:

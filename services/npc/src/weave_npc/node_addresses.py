@@ -35,6 +35,8 @@ from weave_runtime.cancelling import in_thread
 from weave_runtime.client import State, connect, follow
 from weave_runtime.files import replace_file
 from weave_runtime.messages import read_ring, write_address
+from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
 from weave_runtime.watch_messages import event_decoder
 
 T = TypeVar("T")
@@ -83,6 +85,7 @@ class NodeAddresses:
         # The peers with an overlay address: by their names, and by uid and name of their nodes.
         self._known: dict[str, _Peer] = {}
         self._of_node: dict[str, tuple[str, _Peer]] = {}
+        self._storing = Retried("store the overlay addresses of nodes")
 
     def put(self, node: Node) -> None:
         """Takes a new or changed node."""
@@ -134,7 +137,7 @@ class NodeAddresses:
             tasks.create_task(self._mirror(endpoints, self._published))
             tasks.create_task(self._mirror_rings(rings))
             while True:
-                await self._changed.wait()
+                await is_set_within(self._changed, self._storing.retry_s)
                 self._changed.clear()
                 await self._look()
                 await asyncio.sleep(_PAUSE_S)
@@ -156,13 +159,12 @@ class NodeAddresses:
 
     async def _look(self) -> None:
         known = dict(self._believed())
-        if known == self._known:
+        if known != self._known:
+            self._use(known)
+        elif not self._storing.failure:
             return
-        self._use(known)
-        try:
+        with self._storing.attempt():
             await in_thread(lambda: replace_file(self._cache, msgspec.json.encode(known)))
-        except OSError as error:
-            log.warning("the overlay addresses of nodes are not stored: %s", error)
 
     def _believed(self) -> Iterator[tuple[str, _Peer]]:
         rings = {ring.family: ring for ring in self._rings.values() if ring}

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import TYPE_CHECKING
 
 from weave.ipam.v1 import ipam_pb2
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
-from weave_model.errors import DomainError
+from weave_model.errors import DomainError, NotReady
 from weave_model.prefix import Prefix
 from weave_runtime.messages import read_key
+from weave_runtime.retried import Retried
 from weave_runtime.status import domain_errors
 
 if TYPE_CHECKING:
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 5.0
 _RETRY_S = 0.5
-
-log = logging.getLogger(__name__)
 
 
 class NonPods:
@@ -54,10 +52,12 @@ class NonPods:
 
 
 async def _listed(ipam: IpamAsyncStub) -> ipam_pb2.ListResponse:
-    while True:
-        try:
-            with domain_errors():
-                return await ipam.List(ipam_pb2.ListRequest(), timeout=_TIMEOUT_S)
-        except DomainError as error:
-            log.debug("could not list the addresses of this node: %s", error)
-            await asyncio.sleep(_RETRY_S)
+    with Retried("list the addresses of this node") as listing:
+        while True:
+            try:
+                with domain_errors():
+                    return await ipam.List(ipam_pb2.ListRequest(), timeout=_TIMEOUT_S)
+            except DomainError as error:
+                if not isinstance(error, NotReady):
+                    listing.failed(error)
+                await asyncio.sleep(_RETRY_S)

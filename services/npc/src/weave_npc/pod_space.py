@@ -21,6 +21,8 @@ from weave_npc.core.policies.policy import Networks
 from weave_npc.remote_pods import RemotePods
 from weave_runtime.cancelling import in_thread
 from weave_runtime.files import replace_file
+from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
 
 # Another form needs another name.
 CACHE = "pod-space-1.json"
@@ -63,17 +65,16 @@ class PodSpace:
 
     async def run(self) -> None:
         """Follows until it is cancelled."""
+        storing = Retried("store the pod ranges")
         while True:
             self._wanted.clear()
             self.update()
-            if self._blocks != self._stored:
+            if self._blocks != self._stored or storing.failure:
                 self._stored = self._blocks
-                try:
+                with storing.attempt():
                     await in_thread(lambda: save(self._cache, self._stored))
-                except OSError as error:
-                    log.warning("the pod ranges are not stored: %s", error)
             await asyncio.sleep(_PAUSE_S)
-            await self._wanted.wait()
+            await is_set_within(self._wanted, storing.retry_s)
 
     def _of_family(self, family: Family) -> list[Prefix]:
         ring = self._mesh.rings.get(family)

@@ -19,6 +19,7 @@ from weave_model.peer import PeerName
 from weave_npc.core.cluster.source_choice import SMALL
 from weave_npc.core.cluster.world import World
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 from weave_runtime.status import domain_errors
 from weave_runtime.waits import is_set_within
 
@@ -58,15 +59,16 @@ class PublisherAnnotation:
 
     async def run(self) -> None:
         """Keeps the annotation until it is cancelled."""
-        pauses = Pauses(_RETRY_S)
+        pauses, writing = Pauses(_RETRY_S), Retried(f"write the annotation {PUBLISHER}")
         while True:
             try:
                 await self._keep()
             except DomainError as error:
-                log.warning("could not write the annotation %s: %s", PUBLISHER, error)
+                writing.failed(error)
                 await asyncio.sleep(pauses.next_s())
                 continue
             pauses.reset()
+            writing.succeeded()
             # The event of the own patch comes in this time.
             await asyncio.sleep(_RETRY_S)
             self._wanted.clear()

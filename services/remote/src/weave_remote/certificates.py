@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import datetime as dt
 import logging
 import ssl
@@ -12,11 +13,16 @@ from cryptography import x509
 
 from weave_model.errors import NotReady
 from weave_runtime.logs import once_per
+from weave_runtime.pulse import pulse
+from weave_runtime.retried import Retried
 
 # The names in a Secret of the type kubernetes.io/tls.
 CERTIFICATE, KEY, AUTHORITY = "tls.crt", "tls.key", "ca.crt"
 # How long before its end the log warns about the certificate of this node.
 _WARNING_S = 14 * 86400
+# After an install, the kubelet may need two minutes to show a new Secret.
+_FIRST_FILES_S = 180.0
+_CHECK_S = 2.0
 _REVOCATIONS = b"-----BEGIN X509 CRL-----"
 
 log = logging.getLogger(__name__)
@@ -39,6 +45,16 @@ class Certificates:
         except (OSError, ValueError) as error:
             return f"the certificates in {self._folder} cannot be used: {_reason(error)}"
         return ""
+
+    async def keep_checking(self) -> None:
+        """Reports files that stay unusable, until it is cancelled."""
+        loading, now = Retried("load the certificates"), asyncio.get_running_loop().time
+        due = now() + _FIRST_FILES_S
+        while True:
+            problem = self.problem()
+            if self._context or now() >= due:
+                loading.note(problem)
+            await pulse(_CHECK_S)
 
     def warning(self) -> str:
         """Says when the certificate of this node ends, if that is soon or in the past."""

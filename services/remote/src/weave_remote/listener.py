@@ -22,6 +22,7 @@ from weave_remote.core.access import Client, client_name
 from weave_remote.tls import TlsStream
 from weave_runtime.addresses import split_port
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 
 # Beyond this the oldest handshake is cancelled, because any host can begin one. A client needs a
 # few milliseconds for it.
@@ -89,15 +90,17 @@ class Listener:
 
     async def _accept(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
+        accepting = Retried("accept connections")
         while True:
             try:
                 connection, address = await loop.sock_accept(listening)
             except ConnectionError:
                 continue
             except OSError as error:
-                log.warning("cannot accept connections: %s", error.strerror)
+                accepting.failed(error)
                 await asyncio.sleep(_PAUSE_S)
                 continue
+            accepting.succeeded()
             host = _plain(address[0])
             task = self._start(self._handle(connection, host, address[1]))
             task.add_done_callback(functools.partial(self._end, connection))

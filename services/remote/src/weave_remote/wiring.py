@@ -36,6 +36,7 @@ log = logging.getLogger(__name__)
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Serves until the supervisor says stop. Raises DomainError if it cannot start."""
     async with serving(config):
+        supervisor.start("certificates", Certificates(config.certificate_dir).keep_checking())
         await supervisor.stopped()
 
 

@@ -22,6 +22,7 @@ from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.node import Node
 from weave_router.reconciler import Reconciler
 from weave_router.threads import run_in
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 # How often the devices are looked at without a reason. The kernel does not report all programs.
@@ -51,6 +52,7 @@ class FastPathKeeper:
         self._told = ""
         self._is_paused = False
         self._failures = 0
+        self._removing = Retried("remove the fast path")
         self._lock = asyncio.Lock()
         # Until when other CNI plugins may configure the port of each pod.
         self._new_until: dict[str, float] = {}
@@ -132,6 +134,7 @@ class FastPathKeeper:
         except Exception as error:  # noqa: BLE001 - also of the self-test; the status has the reason
             return await self._failed(str(error) or repr(error), was_there=was_there)
         self._failures = 0
+        self._removing.give_up()
         return flow_cache.with_other_mtus(found, mtus, inputs.options.mtu)
 
     async def _failed(self, reason: str, *, was_there: bool) -> Found:
@@ -175,10 +178,8 @@ class FastPathKeeper:
             self._node.on_change()
 
     async def _try_to_remove(self) -> None:
-        try:
+        with self._removing.attempt():
             await self.remove()
-        except KernelRefused as error:
-            log.warning("%s", error)
 
     async def remove(self) -> None:
         """Removes the programs, and restores the settings of connection tracking. Raises

@@ -8,7 +8,6 @@ restore the interface and open its port, although its address and its policies a
 from __future__ import annotations
 
 import asyncio
-import logging
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -34,8 +33,6 @@ _NODE = "node"
 _GATHER_S = 0.05
 # A full disk may have space again.
 _RETRY_S = 1.0
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,9 +115,7 @@ class Records:
                 encoded = {key: _encode(value) for key, value in batch.items()}
                 await self._store.commit(encoded, until_boot=_NODE not in batch)
                 self._is_failing = False
-            except StoreError as error:
-                if not self._is_failing:
-                    log.error("could not write state", extra={"reason": str(error)})  # noqa: TRY400
+            except StoreError:
                 self._is_failing = True
                 # Newer changes replace these.
                 self._pending = batch | self._pending

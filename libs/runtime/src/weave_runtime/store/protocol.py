@@ -9,6 +9,7 @@ from typing import Protocol, Self, TypeAlias
 
 from weave_model.errors import NotReady
 from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.retried import Retried
 
 Batch: TypeAlias = Mapping[str, bytes | None]
 
@@ -72,6 +73,7 @@ class Store:
         self._until_boot = True
         self._writer: asyncio.Task[None] | None = None
         self._is_closed = False
+        self._writing = Retried("store the state")
 
     @classmethod
     async def open(cls, backend: Backend, own: Format) -> Self:
@@ -146,8 +148,10 @@ class Store:
                 await self._backend.write(batch, until_boot=until_boot)
                 self._stamp = {}
                 failure = ""
+                self._writing.succeeded()
             except Exception as error:  # noqa: BLE001 - every caller of the group is told
                 failure = f"{self._backend.name} cannot be written: {error}"
+                self._writing.failed(failure)
             finally:
                 _tell(group, failure)
 

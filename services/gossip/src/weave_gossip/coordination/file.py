@@ -22,6 +22,7 @@ from weave_model.errors import Exhausted
 from weave_runtime.files import replace_file, sync_folder
 from weave_runtime.logs import once_per
 from weave_runtime.pulse import pulse
+from weave_runtime.retried import Retried
 from weave_runtime.watch import Table
 
 log = logging.getLogger(__name__)
@@ -66,7 +67,7 @@ class FileCoordination:
     async def follow(self) -> None:
         """See Coordination."""
         seen: tuple[int, int, int] | None = None
-        first = True
+        first, following = True, Retried("follow Coordination")
         while True:
             try:
                 present = self._identity()
@@ -74,7 +75,9 @@ class FileCoordination:
                     await self._refresh()
                     seen, first = present, False
             except CoordinationAwayError as error:
-                log.warning("%s", error)
+                following.failed(error)
+            else:
+                following.succeeded()
             await pulse(self._poll_s)
 
     async def close(self) -> None:

@@ -30,6 +30,7 @@ from weave_model.errors import Exhausted
 from weave_runtime.addresses import split_durable
 from weave_runtime.logs import once_per
 from weave_runtime.reasons import words_of
+from weave_runtime.retried import Retried
 from weave_runtime.watch import Table
 
 log = logging.getLogger(__name__)
@@ -74,6 +75,7 @@ class RedisCoordination:
         self._resync_s = resync_s
         self._entries: Table[str, Entry] = Table()
         self._serial = asyncio.Lock()
+        self._following = Retried("follow Coordination")
 
     @property
     def entries(self) -> Table[str, Entry]:
@@ -118,7 +120,7 @@ class RedisCoordination:
                     await self._refresh_at_each(changes)
             except (RedisError, OSError, CoordinationAwayError) as error:
                 away = error if isinstance(error, CoordinationAwayError) else self._away(error)
-                log.warning("%s", away)
+                self._following.failed(away)
             await asyncio.sleep(RETRY_S)
 
     async def close(self) -> None:
@@ -146,6 +148,7 @@ class RedisCoordination:
         try:
             while True:
                 await self._refresh()
+                self._following.succeeded()
                 _honour_cancellation()
                 # The timeout of get_message would lose cancellations, see `_honour_cancellation`.
                 publication = publication or asyncio.ensure_future(

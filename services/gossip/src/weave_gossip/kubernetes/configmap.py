@@ -34,6 +34,7 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
 from weave_model.errors import Exhausted, Invalid
+from weave_runtime.retried import Retried
 from weave_runtime.store import StoreError
 from weave_runtime.watch import Table
 
@@ -84,6 +85,7 @@ class ConfigMapCoordination:
         self._last_seen: dict[str, Entry] | None = None
         self._has_changed = asyncio.Event()
         self._sign = UninstallSign(api, namespace, name)
+        self._reading = Retried("read Coordination")
 
     @property
     def entries(self) -> Table[str, Entry]:
@@ -161,8 +163,7 @@ class ConfigMapCoordination:
                 return
             try:
                 await self._kept.save(self._last_seen or {})
-            except StoreError as error:
-                log.warning("could not store the entries of Coordination: %s", error)
+            except StoreError:
                 await asyncio.sleep(KEEP_AGAIN_S)
                 self._has_changed.set()
 
@@ -246,8 +247,9 @@ class ConfigMapCoordination:
         try:
             self._decoded(found)
         except CoordinationAwayError as error:
-            log.warning("%s", error)
+            self._reading.failed(error, is_lasting=True)
             return
+        self._reading.succeeded()
         if found is None:
             self._version = 0
             self._see({})

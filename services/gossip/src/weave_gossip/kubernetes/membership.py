@@ -247,9 +247,9 @@ class Membership:
         }
         try:
             await self._store.commit(entries)
-        except StoreError as error:
+        except StoreError:
             # Only a restart without the API server needs them.
-            log.warning("could not store the nodes: %s", error)
+            asyncio.get_running_loop().call_later(_RETRY_S, self._unstored.set)
 
     async def _kept(self) -> dict[str, NodeFacts]:
         entries = await self._store.load(_KEPT)

@@ -14,6 +14,7 @@ from weave_kubernetes.taints import remove_taint
 from weave_model.footprint import FOOTPRINT
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -57,7 +58,7 @@ class NodeStatus:
     async def run(self) -> None:
         """Runs until cancelled."""
         reported: str | None = None
-        pauses = Pauses(RETRY_S)
+        pauses, reporting = Pauses(RETRY_S), Retried("report the node status")
         while True:
             uid = self._node_uid()
             if uid == reported or await why_not_ready(self._ready_port):
@@ -66,11 +67,12 @@ class NodeStatus:
             try:
                 await self._report()
             except (ApiAway, ApiRefused) as error:
-                log.warning("could not report the node status, trying again: %s", error)
+                reporting.failed(error)
                 await asyncio.sleep(pauses.next_s())
             else:
                 reported = uid
                 pauses.reset()
+                reporting.succeeded()
                 log.info("node status reported", extra={"condition": "NetworkUnavailable=False"})
 
     async def _report(self) -> None:

@@ -18,6 +18,7 @@ from weave_gossip.coordination.backend import Entry
 from weave_gossip.errors import StartError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
+from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 
@@ -77,14 +78,15 @@ class UninstallSign:
 
     async def _read(self) -> Object:
         pauses = Pauses(PAUSE_S)
-        while True:
-            try:
-                return await self._api.request("GET", self._path)
-            except (ApiAway, ApiRefused) as error:
-                if isinstance(error, ApiRefused) and error.status == HTTPStatus.NOT_FOUND:
-                    return {}
-                log.warning("cannot check a request to uninstall, trying again: %s", error)
-                await asyncio.sleep(pauses.next_s())
+        with Retried("check a request to uninstall") as checking:
+            while True:
+                try:
+                    return await self._api.request("GET", self._path)
+                except (ApiAway, ApiRefused) as error:
+                    if isinstance(error, ApiRefused) and error.status == HTTPStatus.NOT_FOUND:
+                        return {}
+                    checking.failed(error)
+                    await asyncio.sleep(pauses.next_s())
 
     async def _warn(self, agents: Object, demand: Entry) -> None:
         text = (

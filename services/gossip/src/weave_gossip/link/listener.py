@@ -14,6 +14,7 @@ from weave_gossip.link.framing import PlainStream
 from weave_gossip.link.gate import Lane, Pass, network_of
 from weave_model.target import format_endpoint
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -122,15 +123,16 @@ class Listener:
     async def _accept(
         self, loop: asyncio.AbstractEventLoop, listening: socket.socket
     ) -> tuple[socket.socket, tuple[str, int]]:
-        while True:
-            try:
-                return await loop.sock_accept(listening)
-            except OSError as error:
-                if error.errno not in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
-                    # The connection was reset before we took it.
-                    continue
-                log.warning("cannot accept connections: %s", error.strerror)
-                await asyncio.sleep(_PAUSE_S)
+        with Retried("accept connections") as accepting:
+            while True:
+                try:
+                    return await loop.sock_accept(listening)
+                except OSError as error:
+                    if error.errno not in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
+                        # The connection was reset before we took it.
+                        continue
+                    accepting.failed(error)
+                    await asyncio.sleep(_PAUSE_S)
 
     def _admit(
         self, loop: asyncio.AbstractEventLoop, connection: socket.socket, host: str, port: int

@@ -22,6 +22,7 @@ from weave_model.prefix import Prefix
 from weave_router.errors import KernelRefused
 from weave_router.kernel.tracking import Tracking
 from weave_router.threads import run_in
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 # Addresses released within this time are swept together, because each sweep reads the whole table.
@@ -50,7 +51,7 @@ class Sweeper:
         self._lock = asyncio.Lock()
         self._has_some = asyncio.Event()
         self._is_urgent = asyncio.Event()
-        self._is_failing = False
+        self._sweeping = Retried("end connections of released addresses")
         self._surveying = asyncio.Lock()
         self._surveyed: object = None
         self._tracked: set[bytes] = set()
@@ -124,13 +125,8 @@ class Sweeper:
         try:
             count = await loop.run_in_executor(self._thread, work)
         except KernelRefused as error:
-            if not self._is_failing:
-                log.warning(
-                    "could not end connections of released addresses; logged once until it works",
-                    extra={"reason": str(error)},
-                )
-            self._is_failing = True
+            self._sweeping.failed(error)
             return
-        self._is_failing = False
+        self._sweeping.succeeded()
         self._tracked -= {each.to_bytes() for each in addresses}
         log.debug("ended connections", extra={"addresses": len(addresses), "connections": count})

@@ -31,6 +31,7 @@ from weave_router.kernel.api import Failed, Kernel
 from weave_router.node.node import Node
 from weave_router.reconciler import EndOfRound, Reconciler
 from weave_router.threads import run_in
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 if TYPE_CHECKING:
@@ -74,6 +75,7 @@ class Egress:
         # Pods whose connections may be outdated.
         self._unswept = set(sets.addresses(EGRESS_SETS, found.sets))
         self._may_sweep = asyncio.Event()
+        self._sweeping = Retried("end connections with a former source address")
         self._has_decided = asyncio.Event()
         # The addresses that the sets may have. The next pod with one of them waits for a round.
         self._in_kernel = set(self._unswept)
@@ -137,6 +139,8 @@ class Egress:
         else:
             # Until then the rules drop packets of connections that began without a masquerade.
             await self._sweep()
+            while self._sweeping.failure:
+                await self._sweep()
             self._reconciler.plan_egress = None
             self._reconciler.request()
             await asyncio.Event().wait()
@@ -238,7 +242,7 @@ class Egress:
 
     async def _sweep(self) -> None:
         """Waits for a decision, and ends the connections whose packets it drops."""
-        await self._may_sweep.wait()
+        await is_set_within(self._may_sweep, self._sweeping.retry_s)
         self._may_sweep.clear()
         addresses, self._unswept, judge = self._unswept, set(), self.report.judge
         if not addresses or judge is None:
@@ -247,9 +251,10 @@ class Egress:
             remove = self._kernel.tracking.remove_if
             ended = await asyncio.to_thread(remove, addresses, judge.is_outdated)
         except KernelRefused as error:
-            log.warning("could not end connections with a former source address: %s", error)
+            self._sweeping.failed(error)
             self._unswept |= addresses
             return
+        self._sweeping.succeeded()
         if ended:
             log.info("ended connections with a former source address", extra={"connections": ended})
 

@@ -35,6 +35,7 @@ from weave_router.problems import Problem
 from weave_router.threads import run_in
 from weave_runtime import replication
 from weave_runtime.messages import read_all, read_interface, write_address, write_key
+from weave_runtime.retried import Retried
 from weave_runtime.status import domain_errors
 
 if TYPE_CHECKING:
@@ -89,6 +90,7 @@ class Multicast:
         self._unread: set[str] = set()
         self._mtu = 0
         self._failures: dict[str, int] = {}
+        self._reading = Retried("read the multicast groups of a pod")
         self._documents: dict[PeerName, groups.Document] | None = None
         self._applied: groups.Plan | None = None
 
@@ -268,7 +270,7 @@ class Multicast:
         if self._is_used:
             self._unread |= records.keys() - self._members.keys()
         failures, self._failures = self._failures, {}
-        most = self._config.group_limit
+        most, reason = self._config.group_limit, ""
         for link in [link for link in self._unread if records[link].phase is Phase.ACTIVE]:
             self._unread.discard(link)
             work = partial(members.read, records[link], self._members.get(link), most, self._mtu)
@@ -277,11 +279,11 @@ class Multicast:
             except (OSError, DomainError) as error:
                 self._unread.add(link)
                 self._failures[link] = failures.get(link, 0) + 1
-                if self._failures[link] == _FAILURES_TO_WARN:
-                    fields = {"pod": str(records[link].key), "reason": str(error)}
-                    log.warning("could not read the multicast groups of a pod", extra=fields)
+                if self._failures[link] >= _FAILURES_TO_WARN:
+                    reason = f"{records[link].key}: {error}"
                 continue
             self._is_used |= any(group not in BROADCASTS for group in found.groups)
+        self._reading.note(reason)
 
     def _smallest_mtu(self) -> int:
         """Of the pods of this node, and of the other nodes."""

@@ -32,6 +32,7 @@ from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime import cluster_ranges, removal
 from weave_runtime.logs import once_per
 from weave_runtime.pulse import pulse
+from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -67,6 +68,8 @@ class RangeKeeper:
         self._told = cluster_ranges.ClusterRanges()
         # A warning about the record. Empty: it fits.
         self._contradiction = ""
+        self._surveying = Retried("read the network settings of the cluster")
+        self._telling = Retried("tell the address ranges to ipam and the router")
 
     async def start(self, used: Ranges, last: Ranges) -> Ranges:
         """Returns the ranges. Waits for the API server only if neither the options nor `used` have
@@ -96,7 +99,8 @@ class RangeKeeper:
         """Compares the ranges with the settings of the cluster, until cancelled."""
         pauses = Pauses(2 * RETRY_S, SURVEY_S + count_nodes())
         while True:
-            await asyncio.sleep(SURVEY_S + count_nodes() if self._is_surveyed else pauses.next_s())
+            is_known = self._is_surveyed and not self._surveying.failure
+            await asyncio.sleep(SURVEY_S + count_nodes() if is_known else pauses.next_s())
             await self._survey()
 
     async def keep_record(self, has_majority: Callable[[], bool] = lambda: False) -> None:
@@ -104,15 +108,15 @@ class RangeKeeper:
 
         `has_majority`: whether the mesh of this node reaches more than half of the Nodes.
         """
+        recording = Retried("record the address ranges in Coordination")
         while not removal.is_marked(self._config.run_dir):
             entries = self._coordination.entries.items
             await self._check_record(entries.get(KEY), has_majority)
-            if UNINSTALL_KEY not in entries and (self._may_replace or KEY not in entries):
-                with suppress(DomainError):
-                    await self._record()
             former = joined(self._config.migration_from).encode()
-            if former and UNINSTALL_KEY not in entries and FORMER_KEY not in entries:
-                with suppress(DomainError):
+            with recording.attempt(), suppress(RevisionConflictError):
+                if UNINSTALL_KEY not in entries and (self._may_replace or KEY not in entries):
+                    await self._record()
+                if former and UNINSTALL_KEY not in entries and FORMER_KEY not in entries:
                     await self._coordination.compare_and_swap(FORMER_KEY, 0, former)
             await pulse(REPAIR_S)
 
@@ -135,7 +139,7 @@ class RangeKeeper:
                     await self._coordination.compare_and_swap(KEY, entry.revision, ours.encode())
                     log.warning("corrected the key %r of Coordination to %s", KEY, ours)
                     warning = ""
-        if warning != self._contradiction:
+        if warning != self._contradiction or self._telling.failure:
             self._contradiction = warning
             self._tell(self._told)
 
@@ -193,8 +197,9 @@ class RangeKeeper:
             survey = await read_survey(self._api, node, self._ranges)
             pods = await read_pods(self._api, node)
         except (ApiAway, ApiRefused) as error:
-            log.warning("cannot read the network settings of the cluster: %s", error)
+            self._surveying.failed(error)
             return
+        self._surveying.succeeded()
         if not survey.service_addresses:
             survey.service_addresses.update(intersect(self._api_addresses, self._ranges))
         old = self._config.migration_from
@@ -221,10 +226,8 @@ class RangeKeeper:
         if self._contradiction:
             warning: cluster_ranges.Mismatch = "cluster-range", self._contradiction
             ranges = replace(ranges, warnings=(*ranges.warnings, warning))
-        try:
+        with self._telling.attempt():
             cluster_ranges.write(self._config.run_dir, ranges)
-        except OSError as error:
-            log.warning("cannot tell the address ranges to ipam and the router: %s", error)
 
 
 def _recorded(entry: Entry) -> Ranges:
