@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from weave_model.host_ports import HostPort, forwards
 from weave_model.prefix import Prefix
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.old_network import OldNetwork
@@ -34,6 +35,7 @@ ROUTED = prefixes("192.168.0.0/16 172.20.0.0/16 fd77::/48")
 OLD = OldNetwork(prefixes("10.244.0.0/16 fd44::/56"), frozenset({"flannel.1"}), ("eth0",))
 GATEWAYS = of_link("vethwepl1", "192.0.2.0/24 2001:db8::/64")
 SUBNETS = of_link("vethwepl2", "10.40.1.0/24 fd00:40::/64") | of_link("vethwepl3", "10.40.1.0/24")
+HOST_PORTS = HostPort("tcp", "", 8080, 80), HostPort("sctp", "192.0.2.1", 9, 99)
 OPTIONS = {
     "default": RulesetOptions(),
     "wireguard": RulesetOptions(encryption=Encryption(DEVICES, refuses_clear=True), fast_path=True),
@@ -62,6 +64,7 @@ OPTIONS = {
         gateways=GATEWAYS,
         subnets=SUBNETS,
         lan_devices=frozenset({"br0", "eth1"}),
+        forwards=frozenset(forwards(HOST_PORTS, ["10.32.0.5", "fd00:32::5"])),
     ),
 }
 

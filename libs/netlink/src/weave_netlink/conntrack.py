@@ -33,7 +33,7 @@ _NFGENMSG = struct.Struct("=BBH")
 _ATTRIBUTES = wire.HEADER.size + _NFGENMSG.size
 # The attribute of a source by the length of its address. That of the destination is the next.
 SOURCES = {4: 1, 16: 3}
-_PROTOCOL, SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
+_PROTOCOL, SOURCE_PORT, DESTINATION_PORT = 1, 2, 3
 _TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
 # struct nf_ct_tcp_flags: the value and the mask of IP_CT_TCP_FLAG_BE_LIBERAL.
 _LIBERAL = b"\x08\x08"
@@ -302,7 +302,7 @@ def _direction(payload: bytes) -> Direction | None:
                 ends[source + 1],
                 ports.get(_PROTOCOL, b"\0")[0],
                 _port(ports.get(SOURCE_PORT)),
-                _port(ports.get(_DESTINATION_PORT)),
+                _port(ports.get(DESTINATION_PORT)),
             )
     return None
 

@@ -61,9 +61,12 @@ def mentioned(datagram: bytes) -> set[bytes]:
     return {found for pattern in _ENDS for found in pattern.findall(datagram)}
 
 
-def port_pattern(ports: Iterable[int]) -> re.Pattern[bytes]:
-    """Matches where a connection may lead to one of these ports: its replies come from there."""
-    return re.compile(b"|".join(re.escape(wire.u16_big_endian(SOURCE_PORT, p)) for p in ports))
+def port_pattern(ports: Iterable[int], field: int = SOURCE_PORT) -> re.Pattern[bytes]:
+    """Matches where a connection may lead to one of these ports: its replies come from there.
+
+    With the field of the destination port, it matches the port before any translation.
+    """
+    return re.compile(b"|".join(re.escape(wire.u16_big_endian(field, p)) for p in ports))
 
 
 def summaries(datagram: bytes) -> Iterator[tuple[bytes, bytes, int, int, int, slice]]:

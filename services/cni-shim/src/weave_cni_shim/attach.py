@@ -28,6 +28,7 @@ from weave_cni_shim.errors import AlreadyAttached
 from weave_cni_shim.turns import Turn, Turns
 from weave_model.attachment import AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, DomainError, TimedOut
+from weave_model.host_ports import HostPort
 from weave_model.subnets import is_of_attach
 from weave_runtime import telemetry
 from weave_runtime.cancelling import uninterrupted
@@ -57,6 +58,7 @@ class AttachRequest:
     routes: tuple[Route, ...] | None = None
     mtu: int = 0
     mac: bytes = b""
+    host_ports: tuple[HostPort, ...] = ()
 
 
 class Attacher:
@@ -144,6 +146,7 @@ class Attacher:
             routes=wanted.routes if given.routes is None else given.routes,
             mtu=wanted.mtu,
             mac=wanted.mac,
+            host_ports=wanted.host_ports,
             subnets=tuple(a.subnet for a in given.addresses if is_of_attach(key.network)),
         )
         if self._npc.must_admit:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
+
 from weave.router.v1 import router_pb2
 from weave_cni_shim.core.address import InterfaceAddress
 from weave_cni_shim.core.port import Port
@@ -25,4 +27,5 @@ def port_to_proto(port: Port) -> router_pb2.Attachment:
         workload=write_workload(port.workload),
         generation=port.generation,
         netns_path=port.netns,
+        host_ports=(router_pb2.HostPort(**asdict(each)) for each in port.host_ports),
     )

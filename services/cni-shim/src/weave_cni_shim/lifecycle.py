@@ -70,6 +70,7 @@ class Lifecycle:
             routes=options.routes,
             mtu=options.mtu or self._mtu,
             mac=options.mac,
+            host_ports=options.host_ports,
         )
         for wrong, right in options.misspelt.items():
             log.warning(

@@ -10,6 +10,7 @@ from weave_cni_shim.core.add_options import AddOptions, parse_add_options, parse
 from weave_cni_shim.core.config import NetworkConfig
 from weave_cni_shim.core.failure import CniError, Code
 from weave_model.attachment import Route, Workload
+from weave_model.host_ports import HostPort
 from weave_model.prefix import Prefix
 
 
@@ -201,3 +202,21 @@ def test_add_options_pass_dns_on_unchanged() -> None:
     dns = {"nameservers": ["10.96.0.10"], "future": 1}
 
     assert options(dns=dns).dns == dns
+
+
+def test_host_ports_are_read_as_containerd_writes_them() -> None:
+    mapping = {"HostPort": 53, "ContainerPort": 5353, "Protocol": "UDP", "HostIP": "fd00::1"}
+
+    read = options(keepHostPorts=True, runtimeConfig={"portMappings": [mapping]})
+
+    assert (read.host_ports, read.lost_ports) == ((HostPort("udp", "fd00::1", 53, 5353),), ())
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"hostPort": 65536}, {"containerPort": "80"}, {"protocol": "icmp"}, {"hostIP": "a"}]
+)
+def test_host_port_that_no_rule_can_have_is_refused(wrong: dict[str, object]) -> None:
+    mapping = {"hostPort": 80, "containerPort": 80} | wrong
+
+    with pytest.raises(CniError, match="portMappings"):
+        options(keepHostPorts=True, runtimeConfig={"portMappings": [mapping]})

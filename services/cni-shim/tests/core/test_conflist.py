@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from weave_cni_shim.core.conflist import CHAINABLE, render
+from weave_cni_shim.core.other_entries import with_those_of
 
 
 def rendered(*, mtu: int = 0, chain: Sequence[str] = ()) -> Any:
@@ -35,7 +36,7 @@ def test_s53_plugins_declare_their_capabilities() -> None:
     }
 
     assert declared == {
-        "weave-net": {"ips": True, "mac": True},
+        "weave-net": {"ips": True, "mac": True, "portMappings": True},
         "portmap": {"portMappings": True},
         "bandwidth": {"bandwidth": True},
     }
@@ -57,3 +58,13 @@ def test_conflist_offers_the_versions_of_the_whole_chain() -> None:
 
     assert versions("0.4.0", "1.0.0") == ("1.0.0", ["0.4.0", "1.0.0"])
     assert versions("0.4.0") == ("0.4.0", ["0.4.0"])
+
+
+def test_router_stands_in_only_for_our_own_portmap() -> None:
+    ours, edited = rendered(chain=["portmap"]), rendered()
+    edited["plugins"].append({"type": "portmap", "conditionsV4": ["-s", "192.0.2.0/24"]})
+
+    merged = with_those_of(edited, ours, with_keys=True)
+
+    kept = ["keepHostPorts" in each["plugins"][0] for each in (ours, edited, merged)]
+    assert kept == [True, False, False]

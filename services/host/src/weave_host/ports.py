@@ -13,10 +13,11 @@ from pathlib import Path
 from weave.host.v1.state_pb2 import Port
 from weave_host import programs
 from weave_host.core.addresses import bare, family
-from weave_host.core.ports import ANY, Forward, commands
+from weave_host.core.ports import commands
 from weave_host.network import Item, engine_of
 from weave_model.attachment import DOCKER
 from weave_model.errors import Conflict, Invalid
+from weave_model.host_ports import ANY, Forward
 
 # A reload of the host's firewall may remove the table.
 _REPEAT_S = 10.0

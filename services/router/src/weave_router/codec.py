@@ -4,6 +4,7 @@ with impossible values."""
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import asdict
 from ipaddress import ip_address
 from typing import TypeVar
 
@@ -12,6 +13,7 @@ from google.protobuf.message import DecodeError, Message
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2, router_pb2, state_pb2
 from weave_model.errors import Invalid
+from weave_model.host_ports import HostPort
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_netlink.wireguard import KEY_BYTES
@@ -71,6 +73,10 @@ def read_attachment(message: router_pb2.Attachment, subnets: Sequence[str] = ())
             generation=message.generation,
             netns_path=message.netns_path,
             subnets=tuple(map(Prefix.parse, subnets)),
+            host_ports=tuple(
+                HostPort(p.protocol, p.host_address, p.host_port, p.port)
+                for p in message.host_ports
+            ),
         )
     )
 
@@ -87,6 +93,7 @@ def write_attachment(attachment: Attachment) -> router_pb2.Attachment:
         workload=write_workload(attachment.workload),
         generation=attachment.generation,
         netns_path=attachment.netns_path,
+        host_ports=(router_pb2.HostPort(**asdict(each)) for each in attachment.host_ports),
     )
 
 

@@ -96,6 +96,8 @@ class Reconciler:
         self._begin_round = begin_round
         # Gives the share of the option `egress` in a round. None: the node has no such share.
         self.plan_egress: Callable[[Inputs], tuple[EgressShare, EndOfRound]] | None = None
+        # Called after a round that has read the kernel, with whether it has loaded the rules.
+        self.on_read: Callable[[Inputs, bool], None] = lambda *_: None
         # A round is running.
         self.is_busy = False
         self.rounds = 0
@@ -244,6 +246,7 @@ class Reconciler:
             await self._arrange_gateway(inputs)
             removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
             self._look_again(found, removals)
+            self.on_read(inputs, any(isinstance(each, LoadRuleset) for each in shared))
         elif self._known is None:
             # The kernel may hold something else.
             self.request()

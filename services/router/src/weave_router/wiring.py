@@ -32,6 +32,7 @@ from weave_router.crowding import Crowding
 from weave_router.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
 from weave_router.driver import Echo
 from weave_router.errors import KernelRefused
+from weave_router.host_ports import HostPorts
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
 from weave_router.kernel.probes.direct_echo import DatagramEcho, SynEcho
@@ -139,6 +140,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("limits", limit_watch.run())
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
+        host_ports = HostPorts(router.node, kernel.tracking, records)
+        router.reconciler.on_read = host_ports.follow
+        supervisor.start("host ports", host_ports.run())
         supervisor.start("reconcile", router.reconciler.run())
         supervisor.start("host", router.host.follow())
         supervisor.start("fast path", router.fast_path.run())

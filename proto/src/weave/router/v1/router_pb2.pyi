@@ -196,6 +196,7 @@ class Attachment(_message.Message):
     GENERATION_FIELD_NUMBER: _builtins.int
     NETNS_PATH_FIELD_NUMBER: _builtins.int
     NO_ROUTES_FIELD_NUMBER: _builtins.int
+    HOST_PORTS_FIELD_NUMBER: _builtins.int
     mtu: _builtins.int
     """0: the MTU of the overlay."""
     mac: _builtins.str
@@ -220,6 +221,10 @@ class Attachment(_message.Message):
 
     @_builtins.property
     def workload(self) -> _types_pb2.Workload: ...
+    @_builtins.property
+    def host_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___HostPort]:
+        """The router forwards these ports while no rule of the plugin portmap does."""
+
     def __init__(
         self,
         *,
@@ -232,14 +237,47 @@ class Attachment(_message.Message):
         generation: _builtins.int = ...,
         netns_path: _builtins.str = ...,
         no_routes: _builtins.bool = ...,
+        host_ports: _abc.Iterable[Global___HostPort] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "generation", b"generation", "key", b"key", "mac", b"mac", "mtu", b"mtu", "netns_path", b"netns_path", "no_routes", b"no_routes", "routes", b"routes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "generation", b"generation", "host_ports", b"host_ports", "key", b"key", "mac", b"mac", "mtu", b"mtu", "netns_path", b"netns_path", "no_routes", b"no_routes", "routes", b"routes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Attachment: _TypeAlias = Attachment  # noqa: Y015
+
+@_typing.final
+class HostPort(_message.Message):
+    """A port of the node that leads to an attachment."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    HOST_ADDRESS_FIELD_NUMBER: _builtins.int
+    HOST_PORT_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    protocol: _builtins.str
+    """"tcp", "udp" or "sctp"."""
+    host_address: _builtins.str
+    """Empty: all addresses of the node. "0.0.0.0" or "::": all of that family."""
+    host_port: _builtins.int
+    port: _builtins.int
+    def __init__(
+        self,
+        *,
+        protocol: _builtins.str = ...,
+        host_address: _builtins.str = ...,
+        host_port: _builtins.int = ...,
+        port: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_address", b"host_address", "host_port", b"host_port", "port", b"port", "protocol", b"protocol"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HostPort: _TypeAlias = HostPort  # noqa: Y015
 
 @_typing.final
 class PrepareRequest(_message.Message):

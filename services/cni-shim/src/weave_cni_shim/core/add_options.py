@@ -13,8 +13,10 @@ from weave_cni_shim.core.config import (
     read_mapping,
     read_text,
 )
+from weave_cni_shim.core.conflist import KEEPS_HOST_PORTS
 from weave_cni_shim.core.failure import CniError, Code
 from weave_model.attachment import Route, Workload
+from weave_model.host_ports import HostPort
 from weave_model.prefix import Prefix, parse_address
 
 MAC_BYTES = 6
@@ -52,6 +54,8 @@ class AddOptions:
     # None: default routes. Empty: no routes.
     routes: tuple[Route, ...] | None = None
     dns: Mapping[str, Any] = field(default_factory=dict)
+    # Ports of the host that portmap forwards, and the router when those rules are gone.
+    host_ports: tuple[HostPort, ...] = ()
     # Ports of the host that no plugin of the chain forwards to the pod.
     lost_ports: tuple[int, ...] = ()
     # Fields in the wrong case, and their right names. Plugins in Go would read them.
@@ -69,6 +73,7 @@ def parse_add_options(config: NetworkConfig, cni_args: str, *, is_ipam: bool) ->
     ipam = read_mapping(config.raw, "ipam") if config.ipam_type == OWN_IPAM else {}
     for key in sorted(ipam.keys() - _KNOWN_IPAM_FIELDS):
         raise CniError(Code.UNSUPPORTED_FIELD, f"field ipam.{key}={ipam[key]!r} is not supported")
+    mappings, keeps = _port_mappings(config.raw), config.raw.get(KEEPS_HOST_PORTS) is True
     return AddOptions(
         workload=Workload(
             arguments.get("K8S_POD_NAMESPACE", ""),
@@ -82,7 +87,8 @@ def parse_add_options(config: NetworkConfig, cni_args: str, *, is_ipam: bool) ->
         gateways=tuple(_address("ipam.gateway", word) for word in _words(ipam, "gateway")),
         routes=_routes(ipam) if "routes" in ipam else None,
         dns=read_mapping(config.raw, "dns"),
-        lost_ports=_lost_ports(config.raw),
+        host_ports=tuple(map(_host_port, mappings)) if keeps else (),
+        lost_ports=() if keeps else tuple(each["hostport"] for each in mappings),
         misspelt={
             key: name for key in config.raw if (name := _FIELDS.get(key.lower(), key)) != key
         },
@@ -174,11 +180,21 @@ def _requested(raw: Mapping[str, Any], arguments: Mapping[str, str]) -> tuple[Pr
         raise CniError(Code.INVALID_ENVIRONMENT, f"CNI_ARGS: IP: {error}") from error
 
 
-def _lost_ports(raw: Mapping[str, Any]) -> tuple[int, ...]:
-    """Host ports that we are asked to forward. Runtimes ask us only if the chain has no portmap."""
-    mappings = read_list(read_mapping(raw, "runtimeConfig"), "portMappings")
-    ports = (each.get("hostPort") for each in mappings if isinstance(each, dict))
-    return tuple(port for port in ports if isinstance(port, int) and port > 0)
+def _port_mappings(raw: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """With keys in lower case: containerd writes `HostPort`, and the conventions `hostPort`."""
+    listed = read_list(read_mapping(raw, "runtimeConfig"), "portMappings")
+    mappings = ({k.lower(): v for k, v in m.items()} for m in listed if isinstance(m, dict))
+    return [m for m in mappings if isinstance(m.get("hostport"), int) and m["hostport"] > 0]
+
+
+def _host_port(mapping: Mapping[str, Any]) -> HostPort:
+    protocol, host = str(mapping.get("protocol") or "tcp"), str(mapping.get("hostip") or "")
+    try:
+        return HostPort(
+            protocol.lower(), host, mapping["hostport"], mapping.get("containerport", 0)
+        )
+    except ValueError as error:
+        raise CniError(Code.INVALID_CONFIG, f"field portMappings: {error}") from error
 
 
 def _routes(ipam: Mapping[str, Any]) -> tuple[Route, ...]:

@@ -21,6 +21,8 @@ _CHAINED: dict[str, dict[str, object]] = {
 CHAINABLE = tuple(_CHAINED)
 # The key that lists our reference plugins. It tells them from those that an operator has added.
 WRITTEN_BY_US = "weaveNetChain"
+# In our own entry: portmap follows with our settings, so the router may stand in for its rules.
+KEEPS_HOST_PORTS = "keepHostPorts"
 
 
 def render(
@@ -35,12 +37,11 @@ def render(
     `versions`: the versions from OFFERED that all plugins of the chain support, oldest first. There
     is at least one. `types`: the executables of the plugins, if they have other names.
     """
-    capabilities = {"ips": True, "mac": True}
-    if "portmap" not in chain:
-        # Runtimes pass only what a plugin declares. With this, a request for a host port
-        # causes at least a warning.
-        capabilities["portMappings"] = True
+    # Runtimes pass only what a plugin declares. Without portmap, a host port causes a warning.
+    capabilities = {"ips": True, "mac": True, "portMappings": True}
     own: dict[str, object] = {"type": FOOTPRINT.executable, "capabilities": capabilities}
+    if "portmap" in chain:
+        own[KEEPS_HOST_PORTS] = True
     if mtu:
         own["mtu"] = mtu
     chained = [_CHAINED[name] | {"type": (types or {}).get(name, name)} for name in chain]

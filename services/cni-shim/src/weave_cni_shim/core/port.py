@@ -8,6 +8,7 @@ from typing import Any
 
 from weave_cni_shim.core.address import InterfaceAddress
 from weave_model.attachment import AttachmentKey, Route, Workload
+from weave_model.host_ports import HostPort
 from weave_model.prefix import Prefix
 
 
@@ -40,6 +41,7 @@ class Port:
     mac: bytes = b""
     # They give the addresses their prefix lengths. Pods have none.
     subnets: tuple[Prefix, ...] = ()
+    host_ports: tuple[HostPort, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -222,7 +222,9 @@ class Attacher:
         if self._node.separated:
             # A route of the host may be in the place of this pod's route.
             self._node.on_change()
-        elif networks_behind(record.attachment.workload, self._node.settings.gateway_pods):
+        elif record.attachment.host_ports or networks_behind(
+            record.attachment.workload, self._node.settings.gateway_pods
+        ):
             # Such a pod has rules of its own.
             self._node.on_change()
         if self._on_attached is not None:
@@ -283,7 +285,7 @@ class Attacher:
         # Not before the link is gone: until then the pod could open new connections.
         self.sweeper.release(record.attachment.addresses)
         self._forget(record)
-        if subnets_of(record.key.network):
+        if subnets_of(record.key.network) or record.attachment.host_ports:
             self._node.on_change()
         if self.egress:
             self.egress.release(record)

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Protocol
 
+from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.rules.connections import Connection, Masquerade
 from weave_router.core.rules.shares import Census, Pods, Stage
@@ -34,6 +35,13 @@ class Tracking(Protocol):
         """Removes connections that are not masqueraded but would be now. Returns their number.
 
         Raises KernelRefused, after it has tried all.
+        """
+        ...
+
+    def remove_misled(self, present: Collection[Forward], former: Collection[Forward]) -> int:
+        """Removes UDP flows to these host ports that lead elsewhere than the rules do now.
+
+        Returns their number. Raises KernelRefused, after it has tried all.
         """
         ...
 

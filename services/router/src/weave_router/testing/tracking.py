@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
+from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.rules.connections import (
     Connection,
@@ -14,6 +15,7 @@ from weave_router.core.rules.connections import (
     involves,
     is_between_pods,
     is_forbidden,
+    is_misled,
 )
 from weave_router.core.rules.shares import Census, Holder, Pods, Stage
 from weave_router.errors import KernelRefused
@@ -49,6 +51,11 @@ class FakeTracking:
         """See `Tracking`."""
         own = self.own_addresses()
         return self._remove(lambda each: masquerade.lacks(each, own))
+
+    def remove_misled(self, present: Collection[Forward], former: Collection[Forward]) -> int:
+        """See `Tracking`."""
+        own = self.own_addresses()
+        return self._remove(lambda each: is_misled(each, present, former, own))
 
     def remove_excess(self, pods: Pods, excess: Census) -> Counter[Stage]:
         """See `Tracking`."""

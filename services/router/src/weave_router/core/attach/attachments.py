@@ -18,6 +18,7 @@ from typing import Any
 
 from weave_model.attachment import AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, Conflict, Invalid
+from weave_model.host_ports import Forward, HostPort, forwards
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.attach.identity import SandboxIdentity
@@ -63,6 +64,7 @@ class Attachment:
     netns_path: str = ""
     # They give the addresses their prefix lengths. The store does not keep them.
     subnets: tuple[Prefix, ...] = ()
+    host_ports: tuple[HostPort, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.addresses:
@@ -82,6 +84,12 @@ class Attachment:
     def hardware_address(self) -> bytes:
         """The requested hardware address, or the one derived from the first address."""
         return self.mac or naming.pod_mac(self.addresses[0])
+
+    @property
+    def forwards(self) -> frozenset[Forward]:
+        """Its host ports in each family."""
+        addresses = [str(each) for each in self.addresses] if self.host_ports else []
+        return frozenset(forwards(self.host_ports, addresses))
 
     def has_family(self, family: Family) -> bool:
         """Whether it has an address of this family."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from weave_model.host_ports import Forward
 from weave_model.prefix import Family, Prefix
 from weave_model.subnets import subnets_of
 from weave_router.core import naming
@@ -38,6 +39,7 @@ class Port:
     behind: tuple[Prefix, ...] = ()
     # They isolate the pod.
     subnets: tuple[Prefix, ...] = ()
+    forwards: frozenset[Forward] = frozenset()
 
 
 def port(record: Record, gateways: Iterable[Gateway] = ()) -> Port:
@@ -52,6 +54,7 @@ def port(record: Record, gateways: Iterable[Gateway] = ()) -> Port:
         open=record.phase is Phase.ACTIVE,
         behind=tuple(networks_behind(attachment.workload, gateways)),
         subnets=subnets_of(record.key.network),
+        forwards=attachment.forwards,
     )
 
 

@@ -79,6 +79,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                 subnets=subnets,
                 lan_devices=options.lan_devices,
                 egress=egress.addition,
+                forwards=frozenset(each for p in alive if p.open for each in p.forwards),
             )
         ),
         sets={**sets.elements(inputs, found, memo), **egress.sets},

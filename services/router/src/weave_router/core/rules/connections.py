@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterable
 from dataclasses import dataclass, field
 
-from weave_model.prefix import Prefix
+from weave_model.host_ports import ANY, Forward
+from weave_model.prefix import Prefix, format_address
 from weave_router.core.rules.closed_ports import UDP, VXLAN_PORTS, Place, is_closed
 
 _TCP = 6
@@ -27,6 +28,8 @@ class Connection:
     protocol: int = field(default=0, kw_only=True)
     # The port that receives the request after translation. 0: the protocol has no ports.
     reply_source_port: int = field(default=0, kw_only=True)
+    # The same before translation.
+    destination_port: int = field(default=0, kw_only=True, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +78,27 @@ def involves(connection: Connection, addresses: Container[Prefix]) -> bool:
         or connection.reply_source in addresses
         or connection.reply_destination in addresses
     )
+
+
+def is_misled(
+    flow: Connection, present: Iterable[Forward], former: Iterable[Forward], own: Container[Prefix]
+) -> bool:
+    """Whether a UDP flow to a host port misses its pod, or still goes to a former one.
+
+    Rules see only the first packet, so a client that never pauses would stay on the wrong way.
+    `own`: all addresses of the host.
+    """
+    if flow.protocol != UDP or flow.destination not in own:
+        return False
+    family = flow.destination.family
+    hosts = ANY[family], format_address(family, flow.destination.address)
+
+    def targets(forwards: Iterable[Forward]) -> set[tuple[Prefix, int]]:
+        meant = (f for f in forwards if (f.protocol, f.host_port) == ("udp", flow.destination_port))
+        return {(Prefix.parse(f.address), f.port) for f in meant if f.host_address in hosts}
+
+    reached, right = (flow.reply_source, flow.reply_source_port), targets(present)
+    return reached not in right if right else reached in targets(former)
 
 
 def is_between_pods(connection: Connection, universes: Collection[Prefix]) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.rules.addition import Addition
 from weave_router.core.rules.old_network import OldNetwork
@@ -29,3 +30,5 @@ class RulesetOptions:
     # Devices that lead to other machines. Any other bridge is a network inside this host.
     lan_devices: frozenset[str] = frozenset()
     egress: Addition = field(default_factory=Addition)
+    # The host ports of pods.
+    forwards: frozenset[Forward] = frozenset()

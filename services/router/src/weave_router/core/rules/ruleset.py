@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from weave_model import host_ports
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import state as kernel_state
 from weave_router.core.rules import (
@@ -51,6 +52,8 @@ MARK_PRIORITY = -90
 # The first chain that translates a connection decides, so ours comes after those of the host. The
 # number only orders chains of type nat. A chain cannot change its priority without a new name.
 _LAST_NAT = 1_000_000
+# Also after kube-proxy, so that a Service at the same address and port keeps its precedence.
+_AFTER_PORTMAP = -99
 # Identifies our rule in a foreign chain.
 FOREIGN_COMMENT = "weave-net: forward overlay packets"
 # Two addresses per family for each peer that a mesh can have. This takes 1 MiB of kernel memory.
@@ -99,6 +102,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         *other_networks.chains(options),
         *old_network.chains(options.old),
         *options.egress.chains,
+        *(Chain(*each) for each in host_ports.chains(options.forwards, _AFTER_PORTMAP)),
         _last_nat(options),
         *(_marking(encryption) if options.mark_forwarded else ()),
     ]

@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
+from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack, conntrack_search
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
@@ -19,6 +20,7 @@ from weave_router.core.rules.connections import (
     involves,
     is_between_pods,
     is_forbidden,
+    is_misled,
 )
 from weave_router.core.rules.shares import Census, Holder, Pods, Stage
 from weave_router.errors import KernelRefused
@@ -82,6 +84,20 @@ class TrackedConnections:
             return any(masquerade.lacks(_between(*pair), own) for pair in ends)
 
         return self._remove(matters, lambda connection: masquerade.lacks(connection, own))
+
+    def remove_misled(self, present: Collection[Forward], former: Collection[Forward]) -> int:
+        """See `Tracking`."""
+        ports = {each.host_port for each in (*present, *former) if each.protocol == "udp"}
+        if not ports:
+            return 0
+        pattern, own = (
+            conntrack_search.port_pattern(ports, conntrack.DESTINATION_PORT),
+            self._own_addresses(),
+        )
+        return self._remove(
+            lambda data: pattern.search(data) is not None,
+            lambda connection: is_misled(connection, present, former, own),
+        )
 
     def loosen(self, universes: Collection[Prefix]) -> int:
         """See `Tracking`."""
@@ -169,7 +185,15 @@ class TrackedConnections:
                 ends = there.source, there.destination, back.source, back.destination
                 hosts = (Prefix.from_bytes(raw, len(raw) * 8) for raw in ends)
                 port = back.source_port
-                yield entry, Connection(*hosts, protocol=back.protocol, reply_source_port=port)
+                yield (
+                    entry,
+                    Connection(
+                        *hosts,
+                        protocol=back.protocol,
+                        reply_source_port=port,
+                        destination_port=there.destination_port,
+                    ),
+                )
 
 
 def _shares(pods: Pods) -> Callable[[bytes], Iterator[tuple[tuple[Holder, Stage], slice]]]:

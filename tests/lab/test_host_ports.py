@@ -1,0 +1,152 @@
+"""Host ports outlive the rules of portmap, and those of a former pod do not."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import shutil
+from dataclasses import replace
+
+import pytest
+
+from tests.kernel import packets
+from tests.kernel.namespaces import Netns
+from tests.waiting import wait_until
+from weave_lab import Lab, LabSpec
+from weave_lab.cni import Sandbox
+
+pytestmark = pytest.mark.lab
+
+LIMIT_S = 20
+PORTS = [
+    {"hostPort": 8080, "containerPort": 80, "protocol": "tcp"},
+    {"hostPort": 5353, "containerPort": 53, "protocol": "udp"},
+    {"hostPort": 5454, "containerPort": 53, "protocol": "udp", "hostIP": "127.0.0.1"},
+]
+SAVE = "iptables-save > /run/v4; ip6tables-save > /run/v6"
+RESTORE = "iptables-restore < /run/v4; ip6tables-restore < /run/v6"
+
+
+@pytest.fixture(scope="module")
+def lab():
+    ranges, chain = "10.32.0.0/12,fd00:32::/48", {"WEAVE_CHAIN": "portmap"}
+    with Lab.create(LabSpec("t-hostports", 1, ranges, chain)) as made:
+        shutil.copy("/usr/lib/cni/portmap", made.node("n1").layout.bin_dir)
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def node(lab):
+    return lab.node("n1")
+
+
+@pytest.fixture
+def client(lab):
+    return Netns(lab.layout.wire_netns)
+
+
+def run(node, script):
+    done = node.exec(["sh", "-ec", script])
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@contextlib.contextmanager
+def pod(node, *, tells_router=True, **of_portmap):
+    name, given = secrets.token_hex(8), {"runtimeConfig": {"portMappings": PORTS}}
+    own, portmap = node.network().plugins
+    plugins = own | (given if tells_router else {}), portmap | given | of_portmap
+    network = replace(node.network(), plugins=plugins)
+    sandbox = Sandbox(name, name, f"/run/netns/{name}")
+    run(node, f"ip netns add {name}")
+    result, _ = node.runtime().add(network, sandbox)
+    try:
+        yield Netns(f"../../proc/{node.holder.pid}/root{sandbox.netns}")
+    finally:
+        node.runtime().delete(network, sandbox, result)
+        run(node, f"ip netns del {name}")
+        wait_until(lambda: "published" not in own_rules(node), LIMIT_S)
+
+
+def own_rules(node):
+    return node.exec(["nft", "list table inet weave"]).stdout
+
+
+def addresses(node):
+    return node.address, node.layout.address6
+
+
+def seen_as(client, server, address, host_port=5353, port=53):
+    """The source that the server sees, if its answer arrives. The client keeps its port."""
+    family = packets.family_of(address)
+    with (
+        packets.udp_socket(server, port, family) as far,
+        packets.udp_socket(client, 40000, family) as near,
+    ):
+        near.sendto(b"?", (address, host_port))
+        if (got := packets.received(far)) is None:
+            return None
+        far.sendto(b"!", got[1])
+        return packets.received(near) and got[1][0]
+
+
+def wait_for_answers(node, client, server, port=53):
+    wait_until(
+        lambda: all(seen_as(client, server, each, port=port) for each in addresses(node)),
+        LIMIT_S,
+        state=lambda: node.log("router")[-2000:],
+    )
+
+
+@pytest.mark.parametrize("tells_router", [True, False], ids=["new pod", "pod of 0.2.0"])
+def test_host_port_returns_after_a_flush_while_the_router_was_down(node, client, tells_router):
+    host = Netns(node.layout.netns)
+    with pod(node, tells_router=tells_router) as server:
+        wait_until(lambda: own_rules(node).count("dnat ip to") == 3, LIMIT_S)
+        wait_until(lambda: own_rules(node).count("dnat ip6 to") == 2, LIMIT_S)
+        node.stop("router")
+        run(node, "nft flush ruleset; conntrack -F")
+        run(node, "nft 'table inet w { chain c { ct state new accept; }; }'")
+        assert not any(seen_as(client, server, each) for each in addresses(node))
+
+        node.start("router")
+
+        wait_for_answers(node, client, server)
+        assert all(seen_as(client, server, each).endswith("254") for each in addresses(node))
+        assert all(seen_as(c, server, each) for c in (host, server) for each in addresses(node))
+        assert seen_as(host, server, "127.0.0.1", 5454)
+        assert not seen_as(client, server, node.address, 5454)
+        node.wait_ready()
+        why = node.exec(["weave", "why", "10.99.0.254", node.address, "8080"]).stdout
+        assert "to port 80 of" in why
+
+
+def test_saved_rule_of_a_former_pod_takes_no_port(node, client):
+    with pod(node):
+        run(node, SAVE)
+
+    run(node, RESTORE)
+    wait_for_answers(node, client, Netns(node.layout.netns), port=5353)
+
+    with pod(node) as server:
+        run(node, f"{RESTORE}; conntrack -F")
+        wait_for_answers(node, client, server)
+
+
+def test_conditions_of_an_operator_stay_in_force(node, client):
+    with pod(node, tells_router=False, conditionsV4=["-s", "192.0.2.0/24"]) as server:
+        wait_until(lambda: "dnat ip6 to" in own_rules(node), LIMIT_S)
+
+        assert not seen_as(client, server, node.address)
+
+
+def test_rules_of_the_nftables_backend_are_removed_only_for_the_pod_cidr(node):
+    """Debian's portmap is older than this backend. The rules are those of version 1.9.1."""
+    rule = 'tcp dport 81 dnat to {}:80 comment "gone"; '
+    rules = rule.format("10.32.9.9") + rule.format("10.88.0.2")
+
+    run(node, f"nft 'table ip cni_hostport {{ chain hostports {{ {rules} }}; }}'")
+
+    wait_until(lambda: "10.32.9.9" not in run(node, "nft list table ip cni_hostport"), LIMIT_S)
+    assert "10.88.0.2" in run(node, "nft list table ip cni_hostport")
