@@ -39,6 +39,8 @@ class KernelEvents:
     ) -> None:
         # Called when an address, a device or a route of the host has changed.
         self.on_uplinks: Callable[[], None] = lambda: None
+        # Called after each event that concerns the router.
+        self.on_any: Callable[[], None] = lambda: None
         self._node = node
         self._kernel = kernel
         self._reconciler = reconciler
@@ -97,6 +99,7 @@ class KernelEvents:
         if concern:
             # Routes disappear without an event when their device goes down.
             self._reconciler.doubt()
+            self.on_any()
         self._host.look_again(concern)
         if Concern.UPLINKS in concern:
             self.on_uplinks()

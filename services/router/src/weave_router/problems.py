@@ -27,6 +27,7 @@ Kind = Literal[
     "mesh-blocked",
     "migration",
     "multicast",
+    "network-manager",
     "not-encrypted",
     "not-probed",
     "outside-blocked",

@@ -23,6 +23,7 @@ from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.kernel_options import KernelOptions
+from weave_router.checks.manager_check import ManagerCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
 from weave_router.core.paths.path_choice import Reach
@@ -140,9 +141,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("limits", limit_watch.run())
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
-        host_ports = HostPorts(router.node, kernel.tracking, records)
-        router.reconciler.on_read = host_ports.follow
-        supervisor.start("host ports", host_ports.run())
+        _watch_other_programs(supervisor, router, kernel, records)
         supervisor.start("reconcile", router.reconciler.run())
         supervisor.start("host", router.host.follow())
         supervisor.start("fast path", router.fast_path.run())
@@ -178,6 +177,17 @@ def _open_kernel(config: Config) -> LinuxKernel:
             f"cannot reach the kernel's network: {error}; the router needs CAP_NET_ADMIN and "
             "libnftables (Debian package libnftables1)"
         ) from error
+
+
+def _watch_other_programs(
+    supervisor: Supervisor, router: Router, kernel: LinuxKernel, records: Records
+) -> None:
+    host_ports = HostPorts(router.node, kernel.tracking, records)
+    router.reconciler.on_read = host_ports.follow
+    supervisor.start("host ports", host_ports.run())
+    managers = ManagerCheck(router.node)
+    router.events.on_any = managers.request
+    supervisor.start("network managers", managers.run())
 
 
 def _metrics(router: Router, crowding: Crowding) -> Collector:

@@ -31,6 +31,7 @@ GATEWAY_MAC = bytes.fromhex("0eeeeeeeee01")
 # kernel removes a device's routes with its last IPv4 address.
 GATEWAY_IPV4 = Prefix.parse("169.254.1.1/32")
 GATEWAY_IPV6 = Prefix.parse("fe80::1/128")
+_LINK_LOCAL = Prefix.parse("169.254.0.0/16"), Prefix.parse("fe80::/10")
 
 # Linux: IFALIASZ is 256 with the terminating zero.
 MAX_ALIAS_LENGTH = 255
@@ -85,6 +86,11 @@ def wireguard_round(name: str) -> int | None:
 def is_own_device(name: str) -> bool:
     """Is it a device of the router, other than the link of a pod?"""
     return name in _OWN_DEVICES or wireguard_round(name) is not None
+
+
+def is_link_local(address: Prefix) -> bool:
+    """Whether a network manager can give a device this address without asking a server."""
+    return any(each.contains(address) for each in _LINK_LOCAL)
 
 
 def tunnel_alias(peer: PeerName) -> str:

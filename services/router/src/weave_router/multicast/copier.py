@@ -40,7 +40,8 @@ def own_addresses() -> tuple[Prefix, ...]:
         if device is None:
             return ()
         found = map(addresses.decode, netlink.dump(addresses.dump()))
-        return tuple(sorted(a.address for a in found if a and a.index == device.index))
+        held = (a.address for a in found if a and a.index == device.index)
+        return tuple(sorted(each for each in held if not naming.is_link_local(each)))
 
 
 def arrange(

@@ -45,6 +45,9 @@ _TO_MESH_PORTS = f"th dport {closed_ports.ALL_PORTS[0]}-{closed_ports.ALL_PORTS[
 # Before all other chains that translate addresses: the kernel stops at the first that does.
 _FIRST = -199
 _NOT_EXPOSED = "the host is not exposed to the pod network"
+# The clients of DHCP and DHCPv6. Servers and relays have other ports.
+_TO_DHCP_CLIENT = "udp dport { 68, 546 }"
+_NO_SERVER = "a pod must not configure a node"
 _FORGED = "a forwarded packet must not pass for one of the tunnel"
 
 
@@ -54,6 +57,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
         Chain("mesh_in", _mesh_in(options)),
         Chain("mesh_fwd", _mesh_fwd()),
+        Chain("configuring", _configuring(options.encryption)),
         Chain("loopback", _loopback()),
         Chain("redirects", _redirects()),
         Chain("guard_in", _guard_in(options), hook("filter", "input", -300)),
@@ -81,6 +85,8 @@ def _guard_in(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         f"{_TO_MESH_PORTS} jump mesh_in",
+        f"{_TO_DHCP_CLIENT} jump configuring",
+        "icmpv6 type nd-router-advert jump configuring",
         # Some hosts let packets from outside reach the loopback device (route_localnet).
         f"iifgroup {naming.POD_GROUP} ip daddr 127.0.0.0/8 goto loopback",
         # All neighbours there are permanent. Each sender of these would add another entry.
@@ -100,6 +106,14 @@ def _unexposed_in(encryption: Encryption) -> list[str]:
         drop(f"iifname {TUNNELS}", _NOT_EXPOSED),
         *when(encryption.devices, drop(f"iifname {encryption.names}", _NOT_EXPOSED)),
     ]
+
+
+def _configuring(encryption: Encryption) -> list[str]:
+    """By device, because the LAN and its DHCP server may be inside the universe."""
+    ours = f"iifgroup {{ {naming.POD_GROUP}, {naming.TUNNEL_GROUP} }}"
+    origins = [ours, f'iifname "{multicast.DEVICE}"', "ip saddr @direct4"]
+    origins += when(encryption.devices, f"iifname {encryption.names}")
+    return [drop(origin, _NO_SERVER) for origin in origins]
 
 
 def _loopback() -> list[str]:
@@ -224,6 +238,7 @@ def _new_out(options: RulesetOptions) -> list[str]:
     outside the universe. Masqueraded, such packets would come from a peer."""
     return [
         *old_network.new_out(options.old),
+        *(f"{_TO_DHCP_CLIENT} {HEADER[f]} daddr @peers{f} jump configuring" for f in Family),
         # Masqueraded, packets of any container would come from this node. The tunnel's own packets
         # come here, too, if another table sets a tracking zone.
         *(

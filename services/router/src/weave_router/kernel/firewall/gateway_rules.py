@@ -1,4 +1,5 @@
 """Rules that turn a neighbour request for the gateway into its answer, and send it back.
+Others keep the node's DHCP client and a pod apart.
 
 They have the form in which the kernel lists them, so they can be compared with what is there. The
 numbers are those of linux/netfilter/nf_tables.h.
@@ -36,14 +37,33 @@ _SOURCE, _DESTINATION = (_Field(_NETWORK, offset, 16, _PSEUDO_HEADER) for offset
 _TYPE, _FLAGS = _Field(_TRANSPORT, 0, 2, _ICMP), _Field(_TRANSPORT, 4, 4, _ICMP)
 _SOLICITED = _Field(_TRANSPORT, 8, 16)
 _OPTION_HEAD, _OPTION = _Field(_TRANSPORT, 24, 2), _Field(_TRANSPORT, 24, 8, _ICMP)
+# RFC 2131 section 2. The node's client names the hardware address of its end of the link.
+_UDP, _SERVER_PORT, _CLIENT_PORT = b"\x11", (67).to_bytes(2), (68).to_bytes(2)
+_TO_PORT, _CLIENT_MAC = _Field(_TRANSPORT, 2, 2), _Field(_TRANSPORT, 36, 6)
+_PROTOCOL, _IP_HEADER_BYTES = _Field(_NETWORK, 9, 1), 20
 
 
 def of_link() -> list[bytes]:
     """The rules that each packet of a pod meets."""
+    offer = _has(_TO_PORT, _CLIENT_PORT) + _has(_CLIENT_MAC, GATEWAY_MAC)
     return [
         _meta(_META_PROTOCOL) + _equals(b"\x08\x06") + decide(Code.GOTO, "answer4"),
         _meta(_META_L4PROTO) + _equals(b"\x3a") + decide(Code.GOTO, "answer6"),
+        _meta(_META_L4PROTO) + _equals(_UDP) + offer + decide(Code.DROP),
     ]
+
+
+def to_link() -> list[bytes]:
+    """The rules that each packet to a pod meets.
+
+    dhcpcd reads a device before any rule does. But a pod that sees no request lacks the random
+    number that an answer must have. Some kernels find no transport header at this hook.
+    """
+    port, mac = (
+        _Field(_NETWORK, _IP_HEADER_BYTES + f.offset, f.length) for f in (_TO_PORT, _CLIENT_MAC)
+    )
+    request = _has(port, _SERVER_PORT) + _has(_PROTOCOL, _UDP) + _has(mac, GATEWAY_MAC)
+    return [request + decide(Code.DROP)]
 
 
 def shared() -> dict[str, list[bytes]]:

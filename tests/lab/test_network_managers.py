@@ -1,0 +1,64 @@
+"""The status names a network manager on our devices, and the file that it gives ends that."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.kernel.namespaces import Netns
+from tests.kernel.test_node_configuration import managed
+from tests.tiers import all_at_night
+from tests.waiting import wait_until
+from weave_lab import Lab, LabSpec
+from weave_router.checks.manager_check import FILES
+
+pytestmark = pytest.mark.lab
+
+MANUAL = Path(__file__).parents[2] / "docs" / "firewalls.md"
+
+
+@pytest.fixture(scope="module")
+def node():
+    with Lab.up(LabSpec("t-managers", 1, "10.32.0.0/12,fd00:32::/48")) as lab:
+        lab.node("n1").add_pod("a")
+        yield lab.node("n1")
+
+
+def wait_for_status(node, holds):
+    def status():
+        return node.exec(["weave", "status"]).stdout
+
+    wait_until(lambda: holds(status()), 20, state=status)
+
+
+def test_learnt_routes_are_removed_and_other_additions_named(node):
+    host, link = Netns(node.layout.netns), node.pod("a").record.result["interfaces"][0]["name"]
+    named = "address {} 2001:db8::1/128", "route {} 192.0.2.0/24"
+    learnt = "route {} 198.51.100.0/24 proto dhcp", "route {} 2001:db8:1::/64 via fe80::2 proto ra"
+
+    for each in (*named, *learnt):
+        host.run("ip", *each.format("add").split(), "dev", link)
+
+    text = f"added address 2001:db8::1/128 on {link}, route 192.0.2.0/24 on {link}:"
+    wait_for_status(node, lambda status: text in status)
+    assert not host.run("sh", "-c", "ip route show proto dhcp; ip -6 route show proto ra")
+    for each in named:
+        host.run("ip", *each.format("del").split(), "dev", link)
+    wait_for_status(node, lambda status: "has added" not in status)
+
+
+@pytest.mark.parametrize("manager", all_at_night(FILES, each_push=["systemd-networkd"]))
+def test_manager_is_named_until_it_has_the_file(node, manager):
+    (path, lines), daemon = FILES[manager], manager.removeprefix("systemd-")
+    text = "\n".join(lines) + "\n"
+    assert f"# {path}\n{text}" in MANUAL.read_text()
+    with managed(Netns(node.layout.netns), daemon) as programs:
+        wait_for_status(node, lambda status: f"probably {manager}," in status and path in status)
+
+        programs.write(path, text + programs.run(f"cat {path} || true"))
+        programs.restart(daemon)
+
+        pod = node.add_pod(daemon.lower())
+        assert pod.exec(["ping", "-c5", "-i0.4", "-w5", node.pod("a").address]).returncode == 0
+        wait_for_status(node, lambda status: "network manager" not in status)
