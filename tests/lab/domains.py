@@ -172,12 +172,12 @@ class Site:
         self.node.delete_pod(pod.name)
         request(self.node, "DELETE", f"{PODS}/{pod.name}")
 
-    def allow(self, app, names, *, method="POST", is_staged=False):
+    def allow(self, app, names, *, method="POST", is_staged=False, protocols=("tcp",)):
         """Pods of an app reach DNS and these names, and nothing else."""
         pods = {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": app}}}
         everything = [{"networks": ["0.0.0.0/0", "::/0"]}]
         to_dns = [{each: {"destinationPort": {"number": 53}}} for each in ("udp", "tcp")]
-        to_web = [{"tcp": {"destinationPort": {"number": PORT}}}]
+        to_web = [{each: {"destinationPort": {"number": PORT}}} for each in protocols]
         spec = {
             "tier": "Admin",
             "priority": 1,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from weave_lab import Lab, LabSpec, Pod
@@ -34,9 +34,9 @@ class Cluster:
         done = self.lab.node("n1").exec(command, stdin=json.dumps(item))
         assert done.returncode == 0, done.stderr
 
-    def add_pod(self, node: str, name: str, app: str) -> Pod:
+    def add_pod(self, node: str, name: str, app: str, ports: Sequence[Any] = ()) -> Pod:
         self.request("POST", PODS, pod_object(node, name, app))
-        return self.lab.node(node).add_pod(name, f"uid-{name}")
+        return self.lab.node(node).add_pod(name, f"uid-{name}", ports)
 
     def put_policy(self, name: str, spec: dict[str, Any]) -> None:
         metadata = {"namespace": "default", "name": name}

@@ -1,0 +1,174 @@
+"""What happens to the node n1. A new disturbance is one entry."""
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from tests.disturbances.programs import DHCP_EVERYWHERE
+from tests.disturbances.promises import N1
+from tests.lab.egress_lab import FIRST, RANGES
+
+
+class Breaks(IntEnum):
+    """The held TCP connections that the kernel may lose. Their clients connect again."""
+
+    NONE = 0
+    # Without NAT rules, a packet reaches a host that does not know the connection and resets it.
+    TRANSLATED = 1
+    ALL = 2
+
+
+@dataclass(frozen=True)
+class Disturbance:
+    """`begin` and `end` are shell scripts for the node, or functions that take the site."""
+
+    begin: object
+    # None: it is over at once.
+    end: object = None
+    # A pattern for the line of `weave status` that names it. Empty: no message is an excuse.
+    cause: str = ""
+    breaks: Breaks = Breaks.NONE
+    # The services that it ends.
+    ends: tuple[str, ...] = ()
+    # Its harm may come late, so the clients are watched for the whole five seconds.
+    is_slow: bool = False
+    # Empty: it applies to all variants of the lab.
+    variant: str = ""
+
+
+def _loss_of(*names):
+    def kill(site):
+        for name in names:
+            site.node.kill(name)
+
+    def start(site):
+        for step in (site.node.launch, site.node.start):
+            for name in names:
+                step(name)
+
+    # Without cni-shim, no pod starts, but all repairs work.
+    sockets = "|".join(f"/{name}/api.sock" for name in names if name != "cni-shim")
+    return Disturbance(kill, start, cause=sockets, ends=names)
+
+
+def _restart_of(manager, files=()):
+    def restart(site):
+        for path, text in files:
+            site.programs.write(path, text)
+        site.programs.start(manager)
+        site.programs.restart(manager)
+
+    def stop(site):
+        site.programs.stop(manager)
+
+    # The status names a manager as long as it runs, so that message would excuse any fault.
+    return Disturbance(restart, stop, is_slow=True)
+
+
+def _restart_npc(site):
+    if site.node.service_process("npc"):
+        site.node.stop("npc")
+        site.node.start("npc")
+
+
+def _lose_api_server(site):
+    refusal = f"ip saddr {N1[0]} tcp dport 6443 reject with tcp reset"
+    site.wire.run(
+        "nft", f"table ip away {{ chain c {{ type filter hook input priority 0; {refusal}; }}; }}"
+    )
+    site.wire.run("ss", "--kill", "--tcp", f"sport = 6443 and dst {N1[0]}")
+
+
+# Both firewalls are set up as docs/firewalls.md and docs/multicast.md say.
+def _reload_firewalld(site):
+    sources = "".join(f'<source address="{each}"/>' for each in RANGES.split(","))
+    ports = '<port port="6783" protocol="tcp"/><port port="6783-6787" protocol="udp"/>'
+    site.programs.write(
+        "/etc/firewalld/zones/trusted.xml", f'<zone target="ACCEPT">{sources}</zone>'
+    )
+    site.programs.write("/etc/firewalld/zones/public.xml", f"<zone>{ports}<forward/></zone>")
+    site.programs.start("firewalld")
+    site.programs.run("firewall-cmd --reload")
+
+
+_RELOAD_UFW = """
+grep -q 6783 /etc/ufw/user.rules || { ufw allow 6783/tcp; ufw allow 6783:6787/udp; }
+ufw --force enable
+ufw reload
+"""
+_RESTORE_IPTABLES = r"""
+empty='*filter\n:INPUT ACCEPT\n:FORWARD DROP\n:OUTPUT ACCEPT\nCOMMIT\n*nat\nCOMMIT\n'
+(printf "$empty"; cat /etc/older.v4) | iptables-restore
+(printf "$empty"; cat /etc/older.v6) | ip6tables-restore
+"""
+# It fails for the settings outside `net`, which are read-only here.
+_HARDEN = """
+cat >/etc/sysctl.d/90-hardening.conf <<END
+net.ipv4.ip_forward = 0
+net.ipv6.conf.all.forwarding = 0
+net.ipv4.conf.*.rp_filter = 1
+net.ipv4.conf.*.send_redirects = 0
+END
+sysctl --system | grep 'eth0.rp_filter = 1'
+"""
+# The kernel forgets routes and IPv6 addresses, which ifup adds again.
+_FLAP = f"""
+ip link set eth0 down
+sleep 0.5
+ip link set eth0 up
+for address in {N1[1]} {FIRST[1]}; do ip address replace $address/64 dev eth0 nodad; done
+ip route replace default via 10.99.0.254
+ip route replace default via fd99::254
+"""
+
+
+def _to_tables(verb, pattern):
+    """Another disturbance may have removed them before."""
+    script = f"nft list tables | grep -E '{pattern}' | sed 's/^/{verb} /' | nft -f -"
+    return Disturbance(script, breaks=Breaks.TRANSLATED)
+
+
+DISTURBANCES = {
+    "nftables": Disturbance("nft -f /etc/nftables.conf", breaks=Breaks.TRANSLATED),
+    "ten-flushes": Disturbance(
+        "for _ in $(seq 10); do sleep 0.1; nft flush ruleset; done", breaks=Breaks.TRANSLATED
+    ),
+    "older-ruleset": Disturbance("nft -f /etc/older.nft", breaks=Breaks.TRANSLATED),
+    "npc-table-deleted": _to_tables("delete", "weave-npc$"),
+    "npc-table-flushed": _to_tables("flush", "weave-npc$"),
+    "router-tables-deleted": _to_tables("delete", "weave(-groups)?$"),
+    "router-tables-flushed": _to_tables("flush", "weave(-groups)?$"),
+    "firewalld": Disturbance(
+        _reload_firewalld,
+        lambda site: site.programs.stop("firewalld"),
+        "refuse.*firewalld|firewalld.* refuse",
+    ),
+    "ufw": Disturbance(_RELOAD_UFW, "ufw disable"),
+    "iptables-restore": Disturbance(
+        _RESTORE_IPTABLES, "iptables -P FORWARD ACCEPT; ip6tables -P FORWARD ACCEPT"
+    ),
+    "conntrack": Disturbance("conntrack -F", breaks=Breaks.ALL),
+    "networkd": _restart_of("networkd", [("/etc/systemd/network/99-all.network", DHCP_EVERYWHERE)]),
+    "NetworkManager": _restart_of("NetworkManager"),
+    "dhcpcd": _restart_of("dhcpcd"),
+    "sysctl": Disturbance(_HARDEN),
+    "link-flap": Disturbance(_FLAP),
+    "devices-deleted": Disturbance("ip link del vxlan-6784 || :; ip link del weave-groups || :"),
+    "routes-flushed": Disturbance(
+        "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64"
+    ),
+    "neighbours-flushed": Disturbance("ip neighbour flush nud permanent nud reachable nud stale"),
+    **{f"no-{name}": _loss_of(name) for name in ("gossip", "ipam", "router", "cni-shim", "npc")},
+    "no-agent": _loss_of("gossip", "ipam", "router", "cni-shim", "npc"),
+    "no-sleeve": Disturbance(
+        lambda site: site.kill_sleeve(),
+        lambda site: site.start_sleeve(),
+        "sleeve",
+        variant="encryption",
+    ),
+    "no-api-server": Disturbance(
+        _lose_api_server,
+        lambda site: site.wire.run("nft", "delete table ip away"),
+        "API server|:6443",
+    ),
+    "npc-restart": Disturbance(_restart_npc),
+}
