@@ -168,7 +168,7 @@ soak-wireguard: system build ## A short encrypted soak run with the WireGuard of
 	$(BIN)/python -m tests.outside.coredns
 	@# In real time, the idle services of three nodes alone would use up the emulated processor.
 	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 XDG_CACHE_HOME=$(or $(XDG_CACHE_HOME),$(HOME)/.cache) \
-		$(BIN)/python -m tests.soak --encryption --short $(ARGS)
+		$(BIN)/python -m tests.soak --encryption kernel --short $(ARGS)
 
 bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
 	scripts/install-debian-packages browser

@@ -25,7 +25,7 @@ VARIANTS = {
     "plain": {},
     "encryption": {
         "WEAVE_PASSWORD": "Xq7-table-of-disturbances-9fKw2LmZ",
-        **encrypted_lab.WITH_SLEEVE,
+        **encrypted_lab.ONLY_SLEEVE,
     },
     "fast-path": FAST_PATH,
 }

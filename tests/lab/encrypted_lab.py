@@ -24,6 +24,8 @@ PATIENCE_S = 400
 _SHORTEST_PAUSE_S = 0.05
 _SLEEVE_SOCKET = "sleeve/router.sock"
 WITH_SLEEVE = {"WEAVE_SLEEVE_SOCKET": f"/run/weave/{_SLEEVE_SOCKET}"}
+# Also where the kernel has WireGuard.
+ONLY_SLEEVE = WITH_SLEEVE | {"PYTHONPATH": str(Path(__file__).with_name("without_wireguard"))}
 _PACKET_LOOPS = Path(__file__).parents[2] / "services/sleeve/packets/build/sleeve.so"
 
 Status = router_pb2.GetStatusResponse

@@ -77,8 +77,10 @@ def main():
     parser.add_argument("--pod-source", choices=("api", "mesh"), default="api")
     parser.add_argument(
         "--encryption",
-        action="store_true",
-        help="with key rotations and a capture; uses sleeve if the kernel has no WireGuard",
+        nargs="?",
+        const="sleeve",
+        choices=("sleeve", "kernel"),
+        help="with key rotations and a capture; uses sleeve unless you choose the kernel",
     )
     parser.add_argument(
         "--short",
@@ -91,7 +93,7 @@ def main():
     samples, source = [], options.pod_source
     name, variables = f"soak-{source}", {"WEAVE_POD_SOURCE": source}
     with (
-        churning(name, options.seed, variables, is_encrypted=options.encryption) as churn,
+        churning(name, options.seed, variables, encrypted_by=options.encryption) as churn,
         (FOLDER / "samples.jsonl").open("w") as file,
     ):
         try:

@@ -37,11 +37,11 @@ VARIABLES = ON | {
 
 
 @contextmanager
-def churning(name, seed, variables, *, is_encrypted=False):
-    variables = VARIABLES | (encryption.variables() if is_encrypted else {}) | variables
+def churning(name, seed, variables, *, encrypted_by=None):
+    variables = VARIABLES | (encryption.variables(encrypted_by) if encrypted_by else {}) | variables
     with (
         Lab.create(LabSpec(name, 3, environment=variables, host="kubernetes")) as lab,
-        encryption.encrypting(lab) if is_encrypted else nullcontext() as encrypting,
+        encryption.encrypting(lab) if encrypted_by else nullcontext() as encrypting,
         _started(lab),
         outbound.with_sites(Cluster(lab)) as leaving,
         ThreadPoolExecutor() as pool,

@@ -1,4 +1,4 @@
-"""Encryption in a soak run: the kernel's WireGuard or else sleeve, key rotations, and a capture."""
+"""Encryption in a soak run: the kernel's WireGuard or sleeve, key rotations, and a capture."""
 
 from contextlib import ExitStack, contextmanager
 
@@ -13,9 +13,10 @@ from weave_router.core import naming
 from weave_router.kernel.host.wireguard import WireguardDevices
 
 
-def variables():
-    in_user_space = not WireguardDevices.is_possible()
-    return {"WEAVE_ENCRYPTION": "on", **(encrypted_lab.WITH_SLEEVE if in_user_space else {})}
+def variables(means):
+    """`means` is "sleeve" or "kernel"."""
+    assert means == "sleeve" or WireguardDevices.is_possible(), "this kernel has no WireGuard"
+    return {"WEAVE_ENCRYPTION": "on", **(encrypted_lab.ONLY_SLEEVE if means == "sleeve" else {})}
 
 
 @contextmanager
@@ -34,7 +35,7 @@ def encrypting(lab):
 
 class Encryption:
     def __init__(self, lab, capture):
-        self.has_sleeve = not WireguardDevices.is_possible()
+        self.has_sleeve = "WEAVE_SLEEVE_SOCKET" in lab.spec.environment
         self.capture = capture
         # By node.
         self.sleeves = {}
@@ -75,6 +76,9 @@ class Encryption:
         rounds = {each.key_round for each in statuses}
         if len(rounds) > 1 or not all(map(encrypted_lab.is_encrypted, statuses)):
             return "\n".join(map(str, statuses))
+        for node in self._nodes if self.has_sleeve else ():
+            in_kernel = host(node).run("ip", "link", "show", "type", "wireguard")
+            assert not in_kernel, f"{node.name} does not use sleeve: {in_kernel}"
         self.capture.counts["key rotations"] = rounds.pop()
         return ""
 

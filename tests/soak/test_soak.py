@@ -78,6 +78,6 @@ def test_address_of_a_node_as_source_fails_the_run():
 def test_plaintext_fails_an_encrypted_run():
     with (
         pytest.raises(AssertionError, match=f"plaintext: .*{MARK.hex()}"),
-        churning("t-soak", 1, {"WEAVE_ENCRYPTION": "off"}, is_encrypted=True),
+        churning("t-soak", 1, {"WEAVE_ENCRYPTION": "off"}, encrypted_by="sleeve"),
     ):
         pass
