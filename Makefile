@@ -27,7 +27,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -124,6 +124,10 @@ test-system: system build front-end ## Tests of the kernel, labs, simulations, t
 test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP, `direct` and a large cluster
 	$(if $(FROM),scripts/install-debian-packages upgrade)
 	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) -n $(WORKERS) --dist loadgroup -rfEP $(if $(NIGHTLY),,-m 'not nightly') tests/upgrade $(ARGS)
+
+test-disturbances: system build ## Seeded pairs of disturbances of a host, against all promises; needs root; SEED=1 PAIRS=200 VARIANT=plain|encryption|fast-path; CASES='ufw no-npc+nftables' runs these instead
+	TABLE_SEED=$(or $(SEED),1) TABLE_PAIRS=$(if $(CASES),0,$(or $(PAIRS),200)) TABLE_VARIANT=$(VARIANT) TABLE_CASES='$(CASES)' \
+		$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/disturbances $(ARGS)
 
 test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
