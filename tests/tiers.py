@@ -33,9 +33,9 @@ def pytest_addoption(parser):
     group = parser.getgroup("tiers")
     group.addoption("--tier", choices=TARGETS, help="run only the tests of this tier")
     group.addoption(
-        "--rerun-privileged",
+        "--second-tries",
         action="store_true",
-        help="repeat a failed test once if it uses the real kernel",
+        help="repeat a failed test once if it has the marker `second_try`",
     )
 
 
@@ -49,8 +49,8 @@ def pytest_collection_modifyitems(config, items):
             config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
     # Otherwise one worker begins a long module when the others are nearly done.
     items.sort(key=lambda item: not item.get_closest_marker("long"))
-    if config.getoption("--rerun-privileged"):
-        for item in filter(privileged_marker, items):
+    if config.getoption("--second-tries"):
+        for item in filter(_may_run_twice, items):
             item.add_marker(pytest.mark.flaky(reruns=1))
 
 
@@ -69,6 +69,11 @@ def pytest_terminal_summary(terminalreporter, config):
         terminalreporter.write_line(report.longreprtext)
     for reason, count in sorted(config.stash.get(_LEFT_OUT, {}).items()):
         terminalreporter.write_line(f"left out: {count} {reason}")
+
+
+def _may_run_twice(item):
+    """The marker of a module does not count: a new test of forbidden traffic would inherit it."""
+    return any(marker.name == "second_try" for marker in item.own_markers)
 
 
 def _why_left_out(item, wanted):

@@ -1,4 +1,4 @@
-"""Each test has one tier, and only tests of the real kernel get a second try."""
+"""Each test has one tier, and only a test that asks for it gets a second try."""
 
 import os
 
@@ -10,7 +10,7 @@ MARKERS = {
     "plain": [],
     "smoke": ["lab", "smoke"],
     "kernel": ["kernel"],
-    "lab": ["lab"],
+    "lab": ["lab", "second_try"],
     "sim": ["sim"],
     "slow": ["slow"],
     "nightly": ["kernel", "nightly"],
@@ -24,12 +24,12 @@ def run(pytester, monkeypatch):
     def run(*arguments, uid=0, passes=True):
         monkeypatch.setattr(os, "geteuid", lambda: uid)
         monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        lines = ["import pytest"]
+        lines = ["import pytest", "pytestmark = pytest.mark.second_try"]
         for name, markers in MARKERS.items():
             lines += [f"@pytest.mark.{marker}" for marker in markers]
             lines.append(f"def test_{name}(): assert {passes}")
         pytester.makepyfile(test_it="\n".join(lines))
-        pytester.makeini("[pytest]\nmarkers =\n " + "\n ".join(MARKERS))
+        pytester.makeini("[pytest]\nmarkers =\n " + "\n ".join([*MARKERS, "second_try"]))
         done = pytester.runpytest_inprocess("-p", "rerunfailures", *arguments, plugins=[tiers])
         reports = done.reprec.getreports("pytest_runtest_logreport")
         names = [each.nodeid.split("::test_")[1] for each in reports if each.when == "call"]
@@ -68,11 +68,10 @@ def test_long_tests_start_first(pytester, monkeypatch):
     done.stdout.fnmatch_lines(["*::test_b PASSED*", "*::test_a PASSED*"])
 
 
-def test_only_tests_of_the_real_kernel_run_again_and_are_named(run):
-    names, lines = run("--tier", "system", "--rerun-privileged", passes=False)
+def test_only_a_test_with_its_own_marker_runs_again_and_is_named(run):
+    names, lines = run("--tier", "system", "--second-tries", passes=False)
 
-    assert names == ["kernel", "kernel", "lab", "lab", "sim", "slow"]
+    assert names == ["kernel", "lab", "lab", "sim", "slow"]
     assert [line for line in lines if line.startswith("rerun: ")] == [
-        "rerun: test_it.py::test_kernel",
         "rerun: test_it.py::test_lab",
     ]
