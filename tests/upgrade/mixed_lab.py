@@ -61,8 +61,6 @@ class MixedLab:
         for node in nodes:
             node.stop()
             node.stop("npc")
-            if is_restart and release.name.startswith("8b88488"):
-                _flush_expiring_sets(node)
         for node in nodes:
             for service in self.services:
                 if service is NPC and is_restart and release.is_early:
@@ -182,15 +180,6 @@ def mixed_lab(name, scenario):
         # pytest shows them after a failure.
         stack.callback(lambda: print(*made.logs(), sep="\n"))
         yield made
-
-
-def _flush_expiring_sets(node):
-    """The router of 8b88488 does not start while they have elements (docs/formats.md)."""
-    # The MLD reports of new pods would fill one of them again.
-    check([*node.enter(), "nft", "flush chain inet weave reports"])
-    listed = json.loads(check([*node.enter(), "nft", "-j", "list table inet weave"]))["nftables"]
-    sets = [each["set"] for each in listed if "timeout" in each.get("set", {}).get("flags", ())]
-    check([*node.enter(), "nft", "; ".join(f"flush set inet weave {s['name']}" for s in sets)])
 
 
 def _variables(scenario):

@@ -78,7 +78,9 @@ def test_former_interpreter_finds_only_former_code(former):
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
 def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
     groups = [("n1", "n2", "n3")] if IS_FIRST else [("n1",), ("n2",), ("n3",)]
-    steps = [Step(release, nodes) for release in (WORKING_TREE, former) for nodes in groups]
+    # No migration leads back to the first release.
+    targets = [WORKING_TREE] if IS_FIRST else [WORKING_TREE, former]
+    steps = [Step(release, nodes) for release in targets for nodes in groups]
     with mixed_lab(f"up-{os.getpid()}-{scenario}", scenario) as cluster:
         set_up(cluster, former)
         with Traffic(list(flows(cluster))) as traffic:
@@ -171,9 +173,6 @@ def wait_for_flow_cache(cluster, node):
 
 def check_state(step, before, after):
     keys = sorted(before.keys() | after.keys())
-    if IS_FIRST and step.release is not WORKING_TREE:
-        # No migration leads back. This router finds its pods in the kernel, and forgets the rest.
-        keys = [key for key in keys if not key.startswith(("attachment", "exposed"))]
     changes = [
         f"{key} was {before.get(key)}, and is {after.get(key)}"
         for key in keys
@@ -210,8 +209,8 @@ def tolerated_loss(scenario, step, flow):
     is_back = step.release is not WORKING_TREE
     if IS_FIRST:
         # ARP is switched on each link, and the kernel drops its neighbours for that. Today's router
-        # restores them at once. The former one loads its rules first.
-        return math.inf if is_back and len(flow.nodes) == 2 else 2
+        # restores them at once.
+        return 2
     if len(flow.nodes) == 1 or flow.nodes.isdisjoint(step.nodes):
         return 0
     if scenario.path == "tcp":
