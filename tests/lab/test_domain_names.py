@@ -217,6 +217,16 @@ def test_only_names_of_the_cluster_open_its_pods(site, job):
     assert opens(job, site.name("default.svc.cluster.local", addresses=[pod]))
 
 
+@pytest.mark.xfail(strict=True, reason="each start of npc renews all addresses for five minutes")
+def test_address_closes_after_its_ttl_although_npc_restarts(site, job):
+    asked, [address] = site.name(ttl_s=3)
+    look_up(job, asked)
+
+    site.restart_npc()
+
+    wait_until(lambda: is_closed(job, address), 10)
+
+
 def test_download_outlives_its_ttl_and_npc_but_not_its_policy(site):
     site.allow("loader", ["*.example.org", "*.example.net"])
     pod = site.add_pod("loader")
