@@ -192,17 +192,13 @@ def test_busy_proxy_keeps_its_connections_while_closed_ones_fill_the_table(made,
                 assert dropped(made) == before
 
             assert holder.communicate("\n")[0] == "100\n"
-        # See docs/operations.md: a removal can meet a new connection with the same ports.
-        failed = sum(map(int, re.findall(r"responses: (\d+)", reports)))
-        assert failed < requests / 1000, reports
+        assert "responses: " not in reports, reports
         assert "Socket errors" not in reports
         assert re.search(f"default/proxy{family}.*nf_conntrack_max", problems(proxy.node))
 
 
 @FAMILIES
-def test_dns_server_keeps_answering_while_its_queries_fill_the_table(
-    made, source, family, tmp_path
-):
+def test_dns_server_answers_all_queries_while_they_fill_the_table(made, source, family, tmp_path):
     """Each forwarded query has its own port, and each fourth answer is two fragments."""
     resolver, outside = made.add_pod("n2", f"dns{family}", "web"), wire(made.lab)
     common = ["dnsmasq", "-k", "-C/dev/null", "--no-resolv", "--no-hosts", "--pid-file="]
@@ -222,8 +218,7 @@ def test_dns_server_keeps_answering_while_its_queries_fill_the_table(
 
         report = source.exec(f"{ask} -n1 -Q 700".split(), timeout_s=240).stdout
 
-        # See docs/operations.md: a removal can meet a new query with the same ports.
-        assert int(re.findall(r"NOERROR (\d+)", report)[0]) >= 7995, report
+        assert "NOERROR 8000 (100.00%)" in report, report
         assert dropped(made) == before
         assert f"default/dns{family}" in problems(resolver.node)
 

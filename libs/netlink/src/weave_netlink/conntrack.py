@@ -220,7 +220,7 @@ def set_labels(groups: Iterable[Group], mask: bytes, labels: bytes) -> list[Requ
 
 
 def get(update: Request) -> Request:
-    """Asks for the entry that a request of `set_labels` is about."""
+    """Asks for the entry that a request of `set_labels` or `remove` is about."""
     return update._replace(kind=_GET)
 
 

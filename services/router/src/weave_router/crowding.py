@@ -8,17 +8,16 @@ busy pod. So the router reads the table only when it is nearly full.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from weave_model.prefix import Prefix
 from weave_router.core.rules import limits, shares
-from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Kernel
 from weave_router.limit_report import LimitReport
 from weave_router.node.node import Node
 from weave_runtime.pulse import pulse
+from weave_runtime.retried import Retried
 
 # Two pods fill a tenth of a table of usual size in about 2 s.
 _CHECK_S = 1.0
@@ -32,8 +31,6 @@ _HELD_BACK = (
     f"{_RAISE}, or change WEAVE_CONNTRACK_LIMIT"
 )
 _LARGEST = f"has the most entries in the conntrack table, which is nearly full: {_RAISE}"
-
-log = logging.getLogger(__name__)
 
 
 class Crowding:
@@ -53,7 +50,7 @@ class Crowding:
 
     async def run(self) -> None:
         """Checks the table every second forever."""
-        check = self._node.problems.self_check("check the load of connection tracking")
+        check = Retried("keep room in the conntrack table")
         while True:
             await pulse(_CHECK_S)
             with check.attempt():
@@ -68,11 +65,7 @@ class Crowding:
         if time.monotonic() < self._rests_until and used < self._left + _GROWTH * capacity:
             return
         loop = asyncio.get_running_loop()
-        try:
-            relief = await loop.run_in_executor(self._thread, self._relieve, self._pods(), capacity)
-        except KernelRefused as error:
-            log.warning("connection tracking stays nearly full", extra={"reason": str(error)})
-            return
+        relief = await loop.run_in_executor(self._thread, self._relieve, self._pods(), capacity)
         self._left, _ = self._kernel.tracking.load()
         is_behind = relief.removed and shares.is_critical(self._left, capacity, self._limit)
         self._full_rounds = self._full_rounds + 1 if is_behind else 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import functools
 import threading
 from collections import Counter
@@ -12,7 +13,7 @@ from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack, conntrack_search
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
-from weave_netlink.wire import Request
+from weave_netlink.wire import HEADER, Request
 from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import (
     Connection,
@@ -124,20 +125,22 @@ class TrackedConnections:
         return found
 
     def remove_excess(self, pods: Pods, excess: Census) -> Counter[Stage]:
-        """See `Tracking`. Entries go while the table is read, before they reach another stage."""
+        """See `Tracking`. Entries go while the table is read, before they reach another stage.
+
+        A new connection can take over an entry, even with its id. The kernel has no removal with a
+        condition, so each entry is read again directly before it goes.
+        """
         left, removed, shares = dict(excess), Counter[Stage](), _shares(pods)
-        failure = None
         with self._turn():
             for datagram in self._datagrams():
-                requests = []
                 for share, place in shares(datagram):
-                    if left.get(share) and (entry := conntrack.decode(datagram[place])):
+                    if not left.get(share) or not (entry := conntrack.decode(datagram[place])):
+                        continue
+                    stage, removal = share[1], conntrack.remove(entry, "tracked connection")
+                    if all(now <= stage for (_, now), _ in shares(self._read_again(removal))):
+                        self._remover.execute_all([removal])
                         left[share] -= 1
-                        removed[share[1]] += 1
-                        requests.append(conntrack.remove(entry, "tracked connection"))
-                failure = next(iter(self._remover.execute(requests)), failure)
-        if failure:
-            raise KernelRefused(f"connections cannot be removed: {failure.error}")
+                        removed[stage] += 1
         return removed
 
     def load(self) -> tuple[int, int]:
@@ -172,6 +175,16 @@ class TrackedConnections:
                 yield
             except OSError as error:
                 raise KernelRefused(f"no access to connection tracking: {error}") from error
+
+    def _read_again(self, removal: Request) -> bytes:
+        """The entry as the datagram of a dump. Empty: it has ended."""
+        try:
+            *header, payload = self._remover.get(conntrack.get(removal))
+        except OSError as error:
+            if error.errno == errno.ENOENT:
+                return b""
+            raise
+        return HEADER.pack(HEADER.size + len(payload), *header) + payload
 
     def _datagrams(self) -> Iterator[bytes]:
         return self._socket.datagrams(conntrack.dump(), lambda _: True)
