@@ -22,8 +22,10 @@ from weave_router.core.planner.inputs import Peer
 from weave_router.core.rules.connections import Connection
 from weave_router.core.settings import Drift
 from weave_router.core.state import Link, Route
+from weave_router.errors import KernelRefused
 from weave_router.kernel.event_source import Concern
 from weave_router.testing.sandboxes import FakeEvents
+from weave_runtime.retried import failures
 from weave_runtime.testing.clock import IdleClock
 from weave_runtime.testing.waiting import eventually
 
@@ -249,3 +251,30 @@ async def test_round_repeats_operations_that_the_kernel_refused(world: World) ->
     async with world.router() as router:
         await eventually(lambda: not router.not_ready())
     assert len(refused) == 1
+
+
+@pytest.mark.usefixtures("no_patience")
+async def test_failing_repair_of_a_sandbox_is_reported_until_it_works(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise KernelRefused("no memory")
+
+    for name in ("CONFIRM_S", "PATHS_INTERVAL_S"):
+        monkeypatch.setattr(sandbox_guard, name, 0.02)
+    async with world.router() as router:
+        await attach(router)
+        sandbox = world.kernel.sandboxes.by_path[SANDBOX]
+        with monkeypatch.context() as patch:
+            patch.setattr(world.kernel, "repair", refuse)
+            sandbox["eth0"] = replace(sandbox["eth0"], addresses=frozenset())
+            (await sandbox_source(world)).happen()
+
+            await eventually(
+                lambda: failures() == [f"cannot repair the sandbox of {KEY}: no memory"]
+            )
+
+        retries = asyncio.create_task(router.sandboxes.follow_paths())
+        await eventually(lambda: not failures())
+        retries.cancel()
+        assert sandbox["eth0"].addresses == {POD}

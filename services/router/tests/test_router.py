@@ -122,7 +122,7 @@ async def test_router_keeps_pods_when_sandboxes_cannot_be_entered(
             assert await router.check.standing([record]) == {KEY: Standing.WITHOUT_LINK}
             with pytest.raises(NotReady, match="Too many open files"):
                 await router.attacher.prepare(WANTED)
-    assert "cannot watch a sandbox: Too many open files" in caplog.text
+    assert f"cannot watch the sandbox of {KEY}: Too many open files" in caplog.text
 
 
 async def test_pod_without_its_interface_is_not_dead(world: World) -> None:

@@ -11,7 +11,6 @@ whether the sandbox's path still leads there.
 from __future__ import annotations
 
 import asyncio
-import logging
 from concurrent.futures import Executor
 from dataclasses import dataclass
 from functools import partial
@@ -28,6 +27,7 @@ from weave_router.node.node import Node
 from weave_router.settled import Settled
 from weave_router.threads import run_in
 from weave_runtime.pulse import pulse
+from weave_runtime.retried import Retried
 
 # The steps of one change are read together.
 SETTLE_S = 0.2
@@ -40,14 +40,12 @@ CONFIRM_S = 0.3
 PATHS_INTERVAL_S = 2.0
 
 
-log = logging.getLogger(__name__)
-
-
 @dataclass(slots=True)
 class _Watched:
     events: Settled
     path: str
     inode: tuple[int, int]
+    repair: Retried
 
 
 class SandboxGuard:
@@ -68,12 +66,12 @@ class SandboxGuard:
         # The differences found by the last check.
         self._suspected: dict[AttachmentKey, list[Difference]] = {}
         # Attachments whose sandbox could not be entered.
-        self._shut: set[AttachmentKey] = set()
+        self._shut: dict[AttachmentKey, Retried] = {}
 
     async def watch(self, record: Record) -> None:
         """Starts to watch an attachment's sandbox. Idempotent. Ignores a sandbox that is gone.
 
-        If the sandbox cannot be entered now, each resync tries again.
+        If the sandbox cannot be entered now, `follow_paths` tries again.
         """
         path, identity = record.attachment.netns_path, record.identity
         if identity is None or record.key in self._watched:
@@ -83,13 +81,14 @@ class SandboxGuard:
                 self._executor, partial(self._kernel.sandbox_events, path, identity)
             )
         except NoEntry as error:
-            if record.key not in self._shut:
-                log.warning("cannot watch a sandbox: %s", error, extra={"key": str(record.key)})
-            self._shut.add(record.key)
+            if not self._is_closed and self._node.attachments.get(record.key):
+                work = Retried(f"watch the sandbox of {record.key}")
+                self._shut.setdefault(record.key, work).failed(error)
             return
         except DomainError:
+            self._stop_entering(record.key)
             return
-        self._shut.discard(record.key)
+        self._stop_entering(record.key)
         is_gone = self._is_closed or self._node.attachments.get(record.key) is None
         if record.key in self._watched or is_gone:
             source.close()
@@ -101,24 +100,28 @@ class SandboxGuard:
             reads_on=False,
             longest_s=BUSY_INTERVAL_S,
         )
-        self._watched[record.key] = _Watched(events, path, (identity.device, identity.inode))
+        repair = Retried(f"repair the sandbox of {record.key}")
+        self._watched[record.key] = _Watched(
+            events, path, (identity.device, identity.inode), repair
+        )
         # Something may have changed before the listener existed.
         self._ask_later(record.key)
 
     def release(self, key: AttachmentKey) -> None:
         """Stops watching. Idempotent."""
-        self._shut.discard(key)
+        self._stop_entering(key)
         watched = self._watched.pop(key, None)
         if watched is None:
             return
         watched.events.close()
+        watched.repair.give_up()
         self._suspected.pop(key, None)
         self._node.data_path.drift.forget(str(key))
 
     def close(self) -> None:
         """Stops all watches permanently."""
         self._is_closed = True
-        for key in list(self._watched):
+        for key in [*self._watched, *self._shut]:
             self.release(key)
 
     async def run(self) -> None:
@@ -144,11 +147,14 @@ class SandboxGuard:
             for key, watched in list(self._watched.items()):
                 if self._kernel.sandbox_inode(watched.path) != watched.inode:
                     self.release(key)
-                elif rounds % rounds_per_resync == 0:
+                elif watched.repair.failure or rounds % rounds_per_resync == 0:
                     self._ask(key)
-            if rounds % rounds_per_resync == 0:
-                for record in filter(None, map(self._node.attachments.get, list(self._shut))):
-                    await self.watch(record)
+            for record in filter(None, map(self._node.attachments.get, list(self._shut))):
+                await self.watch(record)
+
+    def _stop_entering(self, key: AttachmentKey) -> None:
+        if work := self._shut.pop(key, None):
+            work.give_up()
 
     def _ask(self, key: AttachmentKey) -> None:
         self._due[key] = None
@@ -158,14 +164,17 @@ class SandboxGuard:
         asyncio.get_running_loop().call_later(CONFIRM_S, self._ask, key)
 
     async def _look_safely(self, record: Record) -> None:
-        try:
-            await self.look(record)
-        except Exception as error:
-            fields, is_bug = {"key": str(record.key)}, not isinstance(error, DomainError)
-            log.warning("cannot check a sandbox: %s", error, extra=fields, exc_info=is_bug)
+        if watched := self._watched.get(record.key):
+            with watched.repair.attempt():
+                await self.look(record)
+            if self._watched.get(record.key) is not watched:
+                watched.repair.give_up()
 
     async def look(self, record: Record) -> None:
-        """Checks one sandbox. Repairs what is missing in two checks in a row."""
+        """Checks one sandbox. Repairs what is missing in two checks in a row.
+
+        Raises DomainError.
+        """
         if record.phase is Phase.PREPARING or self._node.lacks():
             return
         path = record.attachment.netns_path
@@ -173,34 +182,21 @@ class SandboxGuard:
         found = await run_in(self._executor, inspect)
         if found is None:
             return
-        try:
-            record = await self.repairs.follow(record, found)
-        except DomainError as error:
-            log.warning(
-                "cannot adapt to a change in a sandbox",
-                extra={"key": str(record.key), "reason": str(error)},
-            )
+        record = await self.repairs.follow(record, found)
         differences = sandbox.differences(sandbox.of(record), found)
         if differences and self._suspected.get(record.key) != differences:
             self._suspected[record.key] = differences
             self._ask_later(record.key)
             return
-        self._suspected.pop(record.key, None)
         is_repaired = False
-        if differences and self._node.settings.repairs_drift:
-            is_repaired = await self._repair(record)
-        texts = {
-            f"{record.key}: {d.kind} is {d.found} instead of {d.expected}": is_repaired
-            for d in differences
-        }
-        if self._node.attachments.get(record.key) is not None:
-            self._node.data_path.drift.note(str(record.key), texts)
-
-    async def _repair(self, record: Record) -> bool:
         try:
-            return await self.repairs.repair(record)
-        except DomainError as error:
-            log.warning(
-                "cannot repair a sandbox", extra={"key": str(record.key), "reason": str(error)}
-            )
-            return False
+            if differences and self._node.settings.repairs_drift:
+                is_repaired = await self.repairs.repair(record)
+            self._suspected.pop(record.key, None)
+        finally:
+            texts = {
+                f"{record.key}: {d.kind} is {d.found} instead of {d.expected}": is_repaired
+                for d in differences
+            }
+            if self._node.attachments.get(record.key) is not None:
+                self._node.data_path.drift.note(str(record.key), texts)
