@@ -83,6 +83,26 @@ def test_containers_reach_each_other_by_name(hosts):
     wait_until(lambda: not lookup(n2, "shop"))
 
 
+def test_container_gets_its_lost_routes_back(hosts):
+    n1, n2 = hosts
+    client = start(n1, "client")
+    start(n2, "web", "-p 8080:80")
+    wait_until(
+        lambda: "mtu lock" in client.exec(["ip", "-6", "route", "show", "table", "0"]).stdout
+    )
+
+    for loss in (
+        "ip route flush table all type unicast; ip -6 route flush table all type unicast",
+        "ip link set eth0 down",
+        "ip link delete eth0",
+    ):
+        assert client.exec(["sh", "-ec", loss]).returncode == 0
+
+        for address in resolved(n2, "web"):
+            wait_for_hello(client, address)
+        wait_for_hello(client, n2.address, 8080)
+
+
 def test_requested_address_works_again_at_once_and_in_a_block_of_another_host(hosts):
     n1, n2 = hosts
     # Each host has one half of the range.

@@ -243,6 +243,7 @@ class Attacher:
                 raise Absent(f"the interface of {key} is not in {path}")
             moved = replace(record.attachment, netns_path=path, workload=workload)
             record = replace(record, attachment=moved, identity=known)
+            record = replace(record, routes=sandbox.followed(record, found).routes)
             # The move has removed the neighbour entries.
             pod = pod_link(record, record.routes)
             pod = replace(pod, sandbox=replace(pod.sandbox, ranges=tuple(self._node.universes)))

@@ -64,10 +64,14 @@ class SandboxRepairs:
                 return False
             path, known = record.attachment.netns_path, record.identity
             pod = pod_link(record, record.routes)
+            if sandbox.has_routes_of_docker(record.attachment):
+                pod = replace(pod, sandbox=replace(pod.sandbox, ranges=tuple(self._node.universes)))
             if await run_in(self._executor, partial(self._kernel.has_link, record.link)):
                 await run_in(self._executor, partial(self._kernel.repair, pod, path, known))
                 return True
             made = await run_in(self._executor, partial(self._kernel.attach, pod, path, known))
+            if pod.sandbox.ranges:
+                await run_in(self._executor, partial(self._kernel.repair, pod, path, known))
             if made.is_separate and not record.is_separate:
                 record = replace(record, is_separate=True)
                 self._node.attachments.adopt(record)
@@ -85,6 +89,8 @@ class SandboxRepairs:
                 return record
             self._node.attachments.adopt(followed)
             self._records.put(followed)
+            if replace(followed, routes=record.routes) == record:
+                return followed
             failed = await self._ports.change(record, followed)
             log.info(
                 "adapted the host to a change in a sandbox",

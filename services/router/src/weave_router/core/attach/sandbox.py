@@ -111,6 +111,11 @@ def kind_of(key: AttachmentKey) -> Kind:
     return Kind.CONTAINER if is_container else Kind.POD
 
 
+def has_routes_of_docker(attachment: Attachment) -> bool:
+    """Whether Docker sets the routes, so that the router must find them in the sandbox."""
+    return attachment.no_routes and kind_of(attachment.key) is not Kind.POD
+
+
 def default_routes(attachment: Attachment) -> tuple[Route, ...]:
     """Default routes through the gateway, one for each of the attachment's families."""
     return tuple(
@@ -188,6 +193,7 @@ def followed(record: Record, found: SandboxFound) -> Record:
     needs_table = found.needs_table and not found.is_port and not attachment.no_routes
     return replace(
         record,
+        routes=_with_routes_of_docker(record, found),
         mac=mac,
         mtu=max(found.mtu, lowest),
         is_separate=record.is_separate or needs_table,
@@ -264,6 +270,22 @@ def differences(wanted: Sandbox, found: SandboxFound | None) -> list[Difference]
         Difference("neighbour", f"{gateway} at {mac}", "missing") for gateway in missing.neighbours
     ]
     return result
+
+
+def _with_routes_of_docker(record: Record, found: SandboxFound) -> tuple[Route, ...]:
+    """Docker sets its routes before the container runs. Later it only moves the default route."""
+    if not has_routes_of_docker(record.attachment):
+        return record.routes
+    # The router's own route for groups is not among the destinations.
+    unknown = found.destinations - {route.destination for route in record.routes}
+    added = (
+        route
+        for route in found.routes
+        if route.gateway is not None
+        and route.destination in unknown
+        and not (record.routes and route.destination.length)
+    )
+    return (*record.routes, *sorted(added, key=lambda route: route.destination))
 
 
 def _to_gateways(routes: Iterable[Route]) -> tuple[Route, ...]:

@@ -92,7 +92,9 @@ def repair(host: FoundLink, wanted: Sandbox) -> None:
     ]
     requests += [_neighbour(index, gateway, wanted) for gateway in missing.neighbours]
     # The routes come last, because the kernel drops them while a device is down.
-    requests += [_route(index, route, is_separate=wanted.is_separate) for route in missing.routes]
+    # Docker fails if a route that it adds exists with the same metric.
+    is_separate = wanted.is_separate or bool(wanted.ranges)
+    requests += [_route(index, route, is_separate=is_separate) for route in missing.routes]
     with NetlinkSocket() as socket:
         failures = socket.execute(requests)
         if not found.is_elsewhere and not found.is_port:
