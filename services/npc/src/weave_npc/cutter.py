@@ -107,6 +107,7 @@ class Cutter:
         """Returns whether all wanted connections are judged."""
         addresses, self._doubtful = self._doubtful, set()
         loop = asyncio.get_running_loop()
+        self._forget_cuts(addresses)
         cut_before, allowed = self.cut, 0
         is_early, marked = False, set[Prefix]()
         try:
@@ -132,6 +133,15 @@ class Cutter:
             log.info("connections judged again", extra=told)
         return True
 
+    def _forget_cuts(self, judged: set[Prefix]) -> None:
+        """`_sort` notes those again that still exist."""
+        kept = self._enforcement.local - judged
+        self._enforcement.cut_off = {
+            destination: left
+            for destination, sources in self._enforcement.cut_off.items()
+            if destination not in judged and (left := sources & kept)
+        }
+
     def _sort(self, found: Iterable[Alike]) -> tuple[list[Alike], list[Alike]]:
         """Those to cut, and those that may continue again."""
         world, local = self._enforcement.world, self._enforcement.local_pods()
@@ -139,6 +149,8 @@ class Cutter:
         healed: list[Alike] = []
         for alike in found:
             is_allowed = decide(world, alike.flow, local).allowed
+            if not is_allowed and (flow := alike.flow).source in local:
+                self._enforcement.cut_off.setdefault(flow.destination, set()).add(flow.source)
             if is_allowed is alike.is_cut:
                 (healed if is_allowed else cut).append(alike)
         return cut, healed

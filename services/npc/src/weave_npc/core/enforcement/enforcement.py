@@ -56,6 +56,9 @@ class Enforcement:
         self._gone: set[PodKey] = set()
         # Addresses whose running connections may have another verdict now.
         self._doubtful: set[Prefix] = set()
+        # The destinations of cut connections, with their local sources. Only a lookup of these
+        # is worth a walk through all connections.
+        self.cut_off: dict[Prefix, set[Prefix]] = {}
         self._reassigned: set[Prefix] = set()
         # Those of them that a peer has lost, and whose connections may not be judged yet.
         self._vacant: set[Prefix] = set()
@@ -174,7 +177,7 @@ class Enforcement:
         came, went = Turnover(), Turnover()
         if self._wants_lookups or self._stale or self._has_names is not bool(self.world.naming):
             self._wants_lookups = False
-            self._note(self._sets.move_lookups())
+            self._follow_lookups()
         before = {key: self._profiles.pop(key) for key in self._stale if key in self._profiles}
         for key, profile in self._compiled(came):
             self._profiles[key] = profile
@@ -307,7 +310,13 @@ class Enforcement:
             if old.get(addresses) != asker:
                 lookups.put_asker(asker)
         self._note(self._sets.move_askers(had, lookups.askers))
-        self._note(self._sets.move_lookups())
+        self._follow_lookups()
+
+    def _follow_lookups(self) -> None:
+        elements = list(self._sets.move_lookups())
+        self._note(elements)
+        came = (each for _, each, is_in in elements if is_in and isinstance(each, Prefix))
+        self._doubtful.update(filter(self.cut_off.__contains__, came))
 
     def _follow_naming(self, came: Turnover, went: Turnover) -> None:
         if self._has_names is bool(self.world.naming):
