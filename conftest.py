@@ -1,5 +1,6 @@
 """Rules for all tests: privileges, machines and seeds."""
 
+import logging
 import os
 import random
 
@@ -33,6 +34,16 @@ def _no_former_failures() -> None:
 def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Work counts as failing from its second failed try."""
     monkeypatch.setattr(retried, "PATIENCE_S", 0)
+
+
+def _is_of_this_test(record: logging.LogRecord) -> bool:
+    """gRPC has one queue for all event loops. A late event for the closed loop of an earlier test
+    is logged as an error in whichever test runs next."""
+    is_closed = record.exc_info and str(record.exc_info[1]) == "Event loop is closed"
+    return not (is_closed and "PollerCompletionQueue" in record.getMessage())
+
+
+logging.getLogger("asyncio").addFilter(_is_of_this_test)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
