@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -13,10 +14,10 @@ from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
 from weave_cli.answers import ask
-from weave_cli.verify import command, kernel_reader
+from weave_cli.verify import command, firewall, kernel_reader
 from weave_cli.verify.beliefs import Beliefs
 from weave_cli.verify.firewall import ranges
-from weave_cli.verify.seen import Element, Hop, Seen
+from weave_cli.verify.seen import Element, Hop, Seen, Table
 from weave_cli.verify.ways import probe
 from weave_client import Node
 from weave_client.testing.answers import N2, key
@@ -224,3 +225,13 @@ def test_ranges_of_a_set_with_adjacent_blocks() -> None:
         Prefix.parse("10.0.0.0/15"),
         Prefix.parse("255.0.0.0/8"),
     ]
+
+
+def test_pod_that_the_table_of_policies_lacks_is_a_difference():
+    workload = SimpleNamespace(attachment=SimpleNamespace(workload=SimpleNamespace(name="web")))
+    pod = SimpleNamespace(item=workload, addresses=[Prefix.parse("10.32.0.2")], at=str)
+    sets = {"from4": [], "to4": [Element(pod.addresses[0].to_bytes(), "to-web")]}
+
+    found = list(_policies([pod], Table({"to-web": 1}, sets=sets)))
+
+    assert found == ["no network policies apply to packets from 10.32.0.2/32"]

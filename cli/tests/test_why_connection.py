@@ -112,18 +112,27 @@ def test_why_quotes_a_foreign_rule_with_its_comment(
     assert 'by the rule `drop comment "closed"`.\nChange the firewall that has this chain' in out
 
 
-def test_why_begins_no_connection_that_a_policy_denies(pods: FakeNode, weave: Weave) -> None:
+@pytest.mark.parametrize(
+    ("reply", "failure", "words"),
+    [
+        (SILENT, "", "The connection fails: egress denied."),
+        (ACCEPTED, "", "The connection works, although a network policy denies it."),
+        (SILENT, "no memory", "egress denied, but the kernel may lack this policy: no memory"),
+    ],
+)
+def test_why_believes_a_policy_only_as_far_as_the_kernel_agrees(pods, weave, reply, failure, words):
     pods.answers["cni", "GetStatus"].enforces_policy = True
-    pods.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)
-    denied = npc_pb2.ExplainResponse.Direction(allowed=False, text="egress denied")
+    pods.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=not failure, reason=failure)
+    denied = npc_pb2.ExplainResponse.Direction(name="egress", allowed=False, text="egress denied")
     pods.answers["npc", "Explain"] = npc_pb2.ExplainResponse(
         source_address=WEB, destination_address=REMOTE, directions=[denied]
     )
+    traced(pods, reply)
 
     done = weave("why", "shop/web", REMOTE, "80")
 
-    assert "The connection fails: egress denied." in done.out
-    assert "TraceConnection" not in {rpc for _, rpc, _ in pods.requests}
+    assert words in done.out
+    assert ("The connection fails" in done.out) is words.startswith("The connection fails")
 
 
 @pytest.mark.parametrize(

@@ -122,14 +122,24 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[st
         found = [step for step in found if step.part != connection.PART]
     is_stopped = any(step.is_blocking for step in found)
     lines = [str(case), "", *map(_line, found), "", *(connection.lines(case) if is_live else ())]
-    if case.is_proven and not is_stopped:
+    is_leak = case.is_proven and bool(case.denied) and _is_one_destination(case)
+    if is_leak:
+        lines.append("The connection works, although a network policy denies it.")
+        lines.append("A node does not enforce its policies: run `weave status` on both nodes.")
+    elif case.is_proven and not is_stopped:
         lines.append("No fault was found: the connection works.")
     else:
         lines += conclusion(found)
         lines += () if is_stopped or is_live else _hint(case)
     if case.is_offline:
         lines.append("The router of this node is down: start it, and read its log.")
-    return "\n".join(map(printable, lines)), int(is_stopped)
+    return "\n".join(map(printable, lines)), int(is_stopped or is_leak)
+
+
+def _is_one_destination(case: Case) -> bool:
+    """A Service may lead the next connection to a pod with other policies."""
+    asked = case.translation
+    return asked is None or (not asked.problem and asked.end.address == case.destination.address)
 
 
 def steps(case: Case, question: str) -> Iterator[Step]:

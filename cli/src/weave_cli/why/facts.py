@@ -170,6 +170,12 @@ class Case:
         return self.trace is not None and self.trace.is_proof
 
     @property
+    def denied(self) -> set[str]:
+        """The directions in which policies deny the connection."""
+        directions = self.policies.directions if self.policies else ()
+        return {each.name for each in directions if not each.allowed}
+
+    @property
     def is_here(self) -> bool:
         """Whether this node can examine one of the ends."""
         here = {Place.POD, Place.NODE, Place.UNUSED, Place.UNOWNED}

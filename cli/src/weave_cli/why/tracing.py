@@ -29,16 +29,14 @@ def attempt(node: Node, case: Case) -> Trace | None:
     """Begins a connection at the source. None: it would say nothing."""
     if not _is_possible(case):
         return None
-    # The decision of a policy is known. Another blocked connection would be noise.
-    directions = case.policies.directions if case.policies else ()
-    denied = {each.name for each in directions if not each.allowed}
-    # Only a connection shows which source the policies behind a Service see.
-    if denied and not (denied == {"ingress"} and masquerade.is_possible(case)):
-        return None
     request = _request(case)
     # An empty datagram does not tell a program that it is only a test.
     request.withheld = case.protocol == "UDP"
-    return _connect(node, request)
+    trace = _connect(node, request)
+    # Only a connection shows which source the policies behind a Service see.
+    shows_source = case.denied == {"ingress"} and masquerade.is_possible(case)
+    # A failure adds nothing to the decision of a policy.
+    return trace if trace.is_proof or shows_source or not case.denied else None
 
 
 def lost_size(node: Node, case: Case) -> int:

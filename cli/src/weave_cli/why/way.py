@@ -46,6 +46,8 @@ def policies(case: Case) -> Iterator[Step]:
             yield masquerade.step(case, each.text, is_allowed=each.allowed)
         elif each.allowed:
             yield passes("policies", each.text)
+        elif doubt := _unenforced(case, each.name):
+            yield unclear("policies", f"{each.text}, but the kernel may lack this policy: {doubt}")
         elif _may_be_service(case):
             # Policies see the address behind a Service.
             advice = f"If {case.destination} is a Service, ask for a pod behind it"
@@ -54,6 +56,16 @@ def policies(case: Case) -> Iterator[Step]:
             nearest = f"The nearest rule is {each.nearest}" if each.nearest else ""
             advice = nearest or "Add a policy that allows the connection"
             yield stops("policies", each.text, remedies.of_policy(each.text, advice))
+
+
+def _unenforced(case: Case, direction: str) -> str:
+    """Why the node that decides about a direction cannot vouch for its table. Empty: it can."""
+    end, npc = case.source if direction == "egress" else case.destination, case.answers.npc
+    if end.place is Place.REMOTE_POD:
+        return (
+            f"the router of {case.node_of(end)} does not answer" if case.is_far_router_down else ""
+        )
+    return npc.reason if npc and not npc.ready else ""
 
 
 def this_node(case: Case) -> Iterator[Step]:
