@@ -153,3 +153,24 @@ async def test_connection_follows_the_owner_of_its_address(enforcement, monkeypa
         enforcement.put_pod(replace(client, key=PodKey("shop", "next")))
         enforcement.take_change()
         await eventually(lambda: not connections.is_cut)
+
+
+@pytest.mark.parametrize("is_next_known_first", [False, True])
+def test_next_owner_of_an_address_is_judged_without_a_delay(enforcement, is_next_known_first):
+    spec = {"podSelector": {}, "ingress": [{"from": [{"podSelector": {}}]}]}
+    policy = parse_network_policy({"metadata": {"namespace": "shop", "name": "own"}, "spec": spec})
+    client = Pod(PodKey("shop", "web"), addresses=(RUNNING.flow.source,))
+    enforcement.put_policy(policy.policy)
+    enforcement.put_pod(client)
+    events = [
+        lambda: enforcement.remove_pod(client.key),
+        lambda: enforcement.put_pod(replace(client, key=PodKey("strangers", "next"))),
+    ]
+
+    for event in reversed(events) if is_next_known_first else events:
+        enforcement.take_change()
+        enforcement.take_doubtful()
+        enforcement.take_reassigned()
+        event()
+
+    assert RUNNING.flow.source in enforcement.take_doubtful()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -67,13 +68,14 @@ async def test_open_connections_have_names_service_and_policy(
 
 
 @in_virtual_time
-async def test_open_connection_that_policies_forbid_now_is_blocked(
+async def test_open_connection_that_policies_forbid_is_blocked_only_once_it_is_cut(
     enforcement: Enforcement, kernel: Kernel
 ) -> None:
-    kernel.open = [alike(FAR, DB, 5432)]
+    kernel.open = [alike(FAR, DB, 5432, 2), replace(alike(FAR, DB, 5432), is_cut=True)]
     async with serving(enforcement, kernel) as flows:
-        [flow] = (await flows.present(Question())).flows
+        passing, flow = (await flows.present(Question())).flows
 
+    assert (passing.state, passing.reasons) == (State.OPEN, (DENIED,))
     assert (flow.state, flow.reasons) == (State.BLOCKED, (DENIED,))
 
 
@@ -132,7 +134,7 @@ async def test_follower_gets_new_and_blocked_connections_together(
 
 
 @in_virtual_time
-async def test_new_connection_that_the_other_node_denies_is_blocked(
+async def test_new_connection_that_the_other_node_should_deny_is_new_here(
     enforcement: Enforcement, kernel: Kernel
 ) -> None:
     raw = {"metadata": {"namespace": "shop", "name": "far"}, "spec": FAR_ONLY_HTTP}
@@ -143,7 +145,7 @@ async def test_new_connection_that_the_other_node_denies_is_blocked(
         allowed, denied = (await found).flows
 
     assert (allowed.state, allowed.direction) == (State.NEW, "egress")
-    assert (denied.state, denied.direction) == (State.BLOCKED, "egress")
+    assert (denied.state, denied.direction) == (State.NEW, "egress")
     expected = "ingress denied: NetworkPolicy shop/far selects the destination"
     assert denied.reasons[0].startswith(expected)
 

@@ -150,7 +150,7 @@ def _counted(connections: Iterable[Alike]) -> Counter[Seen]:
 
 
 def _seen(connections: Alike) -> Seen:
-    return Seen(connections.flow, connections.service)
+    return Seen(connections.flow, connections.service, connections.is_cut)
 
 
 def _blocked(observer: Observer, drops: Iterable[Blocked], question: Question) -> list[Observed]:

@@ -9,7 +9,7 @@
 
 The first two also end TCP connections that the kernel has lost track of. The node itself always
 reaches its pods. Established connections pass first, unless they are marked as cut, because each
-earlier rule costs time for each packet. The chains with hooks stay as long as the table is in force.
+earlier rule costs time for each packet. The chains with hooks stay as long as the table does.
 Without them packets would pass.
 """
 

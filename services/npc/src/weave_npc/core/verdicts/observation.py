@@ -37,6 +37,8 @@ class Seen(NamedTuple):
 
     flow: Flow
     service: Place | None = None
+    # This node drops their packets.
+    is_cut: bool = False
 
 
 class Amount(NamedTuple):
@@ -90,14 +92,15 @@ class Observer:
         self._service_name = service_name
 
     def accepted(self, seen: Seen, state: State, amount: Amount, time_s: float = 0) -> Observed:
-        """Connections that connection tracking knows. Changed policies may forbid them now."""
+        """Connections that connection tracking knows. The state is the kernel's, whatever policies
+        say."""
         decision = decide(self._world, seen.flow, self._deciding(seen.flow))
         reasons = tuple(
             judgement_text(each)
             for each in decision.judgements
             if each.policies and each.allowed is decision.allowed
         )
-        now = state if decision.allowed else State.BLOCKED
+        now = State.BLOCKED if seen.is_cut else state
         return self._observed(seen, now, amount, reasons, time_s)
 
     def blocked(self, flow: Flow, reason: str, time_s: float, domain: str = "") -> Observed:
@@ -117,7 +120,7 @@ class Observer:
     def _observed(
         self, seen: Seen, state: State, amount: Amount, reasons: tuple[str, ...], time_s: float
     ) -> Observed:
-        flow, service = seen
+        flow, service, _ = seen
         if flow.source not in self._local:
             direction = "ingress"
         else:
