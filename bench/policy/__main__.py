@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench.figures import Row, command_line, exit_status, markdown
 from bench.plugin import BenchError
-from bench.policy import cut, events, followed, leaks, memory, packets, whole_node
+from bench.policy import cut, events, followed, leaks, memory, packets, repair, whole_node
 from weave_lab import LabError
 
 ROUNDS = 5
@@ -34,6 +34,7 @@ def measures_with(changes: int) -> dict[str, Callable[[Path], list[Row]]]:
         "memory": memory.rows,
         "packets": partial(packets.rows, rounds=ROUNDS, tell=tell),
         "cut": cut.rows,
+        "repair": repair.rows,
         "leaks": partial(leaks.rows, tell=tell, changes=changes),
         "flows": followed.rows,
         "node": partial(whole_node.rows, tell=tell),
