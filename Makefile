@@ -19,7 +19,7 @@ compiled = scripts/install-debian-packages cores && $(BIN)/python scripts/compil
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
-E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py policies.py services.py multicast.py laptop.py account.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
+E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py policies.py services.py flushes.py multicast.py laptop.py account.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
 
 # The tools of `make docs` have a folder of their own, so that no other target installs them.
 DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))

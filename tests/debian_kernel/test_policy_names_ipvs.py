@@ -1,17 +1,22 @@
-"""Answers of a DNS Service behind IPVS count, and nftables' own `queue` holds them."""
+"""Policies for a DNS Service behind IPVS: its answers count, and its pod is the destination."""
 
 import asyncio
 import contextlib
 import socket
 from dataclasses import replace
 
+import pytest
+
 from services.npc.tests.core.test_answers import GOOD, SERVER
 from services.npc.tests.core.test_names_in_the_table import PODS, READING, enforcing, policy
 from tests.kernel.namespaces import join, netns
 from weave_npc.answer_listener import AnswerListener
+from weave_npc.core.enforcement.compiler import DROPPED
+from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod
 from weave_npc.core.names.reader import Reader
-from weave_npc.core.policies.policy import Action, Rule
+from weave_npc.core.policies.network_policy import parse_network_policy
+from weave_npc.core.policies.policy import Action, Direction, Rule
 from weave_npc.kernel import answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.table import PolicyTable
@@ -19,7 +24,8 @@ from weave_npc.kernel.table import PolicyTable
 SERVICE, BACKEND, CLIENT = "10.96.0.10", "10.33.0.1", "10.32.0.1"
 
 
-def test_answer_through_ipvs_opens_its_address():
+@contextlib.contextmanager
+def behind_ipvs():
     with netns("node") as node, netns("pod") as pod, netns("dns") as dns:
         for space, device, address in ((pod, "pod", CLIENT), (dns, "dns", BACKEND)):
             join(node, space, device, "eth0")
@@ -38,12 +44,38 @@ def test_answer_through_ipvs_opens_its_address():
         ):
             far.bind((BACKEND, 53))
             near.connect((SERVICE, 53))
+            yield node, table, near, far
 
-            found = node.call(lambda: asyncio.run(look_up(table, near, far)))
 
-            assert found == GOOD
-            assert [each.lookup.address for each in table.lookups()] == [SERVER]
-            assert node.call(answer_rules.has_own_queue)
+def test_answer_through_ipvs_opens_its_address():
+    with behind_ipvs() as (node, table, near, far):
+        found = node.call(lambda: asyncio.run(look_up(table, near, far)))
+
+        assert found == GOOD
+        assert [each.lookup.address for each in table.lookups()] == [SERVER]
+        assert node.call(answer_rules.has_own_queue)
+
+
+@pytest.mark.parametrize("allowed", [BACKEND, SERVICE])
+def test_strict_egress_judges_the_pod_behind_a_service(allowed):
+    enforcement, key = Enforcement(strict_node_egress=True), next(iter(PODS))
+    spec = {"podSelector": {}, "egress": [{"to": [{"ipBlock": {"cidr": f"{allowed}/32"}}]}]}
+    raw = {"metadata": {"namespace": key.namespace, "name": "dns"}, "spec": spec}
+    enforcement.put_policy(parse_network_policy(raw).policy)
+    enforcement.put_pod(Pod(key))
+    enforcement.admit(key, PODS[key])
+    with behind_ipvs() as (_, table, near, far):
+        table.ensure()
+        table.carry_out(enforcement.take_change())
+
+        near.send(b"?")
+
+        assert table.counters()[DROPPED[Direction.EGRESS]] == (allowed != BACKEND)
+        if allowed == BACKEND:
+            for each in (near, far):
+                each.settimeout(20)
+            far.sendto(b"!", far.recvfrom(1)[1])
+            assert near.recv(1) == b"!"
 
 
 async def look_up(table, near, far):

@@ -185,6 +185,14 @@ def egress():
     return {"document": codec.write(document).hex(), "receipt": codec.write_receipt(9).hex()}
 
 
+def fallback():
+    """What npc leaves for the router, for one protected pod."""
+    from weave_netlink.policy_table import Fallback
+    from weave_npc.kernel.fallback import requests
+
+    return Fallback(7, 9, requests({"to": {Prefix.parse("10.32.0.2")}})).encode().hex()
+
+
 def host():
     """The names and the state of a plain host."""
     from weave.host.v1.state_pb2 import Container
@@ -226,6 +234,8 @@ def record():
     if importlib.util.find_spec("weave_npc.non_pods"):
         module = runpy.run_path(str(Path(__file__).with_name("added_formats.py")))
         sample |= {part: module[part]() for part in ("fields", "lookups")}
+    if importlib.util.find_spec("weave_router.policy_fallback"):
+        sample["fallback"] = fallback()
     if (ROOT / "services/sleeve/packets/held.h").exists():
         module = runpy.run_path(str(Path(__file__).with_name("definitions.py")))
         sample["definitions"] = module["definitions"]()

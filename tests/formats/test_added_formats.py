@@ -1,4 +1,4 @@
-"""The parts `fields` and `lookups` of the samples are read whole, and written alike."""
+"""The parts `fields`, `lookups` and `fallback` of the samples are read whole, and written alike."""
 
 import contextlib
 import zlib
@@ -13,8 +13,11 @@ from weave_gossip.codec.facts import FactsCodec
 from weave_host import codec
 from weave_model.attachment import AttachmentKey
 from weave_model.subnets import origin_of
+from weave_netlink import policy_table
+from weave_netlink.transactions import TransactionSocket
 from weave_npc import pod_documents
 from weave_npc.kernel.table import PolicyTable
+from weave_runtime.files import replace_file
 
 
 def unpacked(fields):
@@ -59,3 +62,15 @@ def test_lookups_are_adopted(sample):
         node.run("nft", sample["lookups"])
 
         assert set(table.lookups()) == given.LOOKUPS
+
+
+@pytest.mark.kernel
+@each_sample("fallback")
+def test_fallback_closes_its_pod(sample, tmp_path):
+    replace_file(tmp_path / policy_table.FALLBACK_FILE, bytes.fromhex(sample["fallback"]))
+    found = policy_table.Fallback.read(tmp_path)
+    with netns("fallback") as node, node.call(TransactionSocket) as kernel:
+        policy_table.fall_back(kernel, found.requests)
+
+        assert (found.identity, found.port) == (7, 9)
+        assert "10.32.0.2" in node.run("nft", "list set inet weave-npc fallback-to4")

@@ -7,6 +7,7 @@ traffic.py download ADDRESS...  prints those whose large page does not arrive un
 traffic.py connect ADDRESS      prints it if no connection opens within a second
 traffic.py count ADDRESS        an echo request a millisecond until standard input ends; prints JSON
 traffic.py open ADDRESS         a new connection a millisecond; prints when the first one opened
+traffic.py hold ADDRESS         the same until standard input ends; prints how many still work then
 """
 
 from __future__ import annotations
@@ -160,6 +161,34 @@ def wait_open(address: str) -> None:
             return
 
 
+def hold(address):
+    stopped = threading.Event()
+    threading.Thread(target=_wait_for_end, args=(stopped,), daemon=True).start()
+    print("trying", flush=True)
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    tried, won = collections.deque(), []
+    while not stopped.wait(_PERIOD_S):
+        client = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        client.connect_ex((address, PORT))
+        tried.append(client)
+        if len(tried) > _PENDING // 10:
+            client = tried.popleft()
+            try:
+                client.getpeername()
+                won.append(client)
+            except OSError:
+                client.close()
+    for client in won:
+        with contextlib.suppress(OSError):
+            client.send(b"GET / HTTP/1.0\r\n\r\n")
+    time.sleep(_LATE_S)
+    alive = 0
+    for client in won:
+        with contextlib.suppress(OSError):
+            alive += bool(client.recv(1))
+    print(json.dumps({"won": len(won), "alive": alive}))
+
+
 def _wait_for_end(stopped: threading.Event) -> None:
     sys.stdin.buffer.read()
     stopped.set()
@@ -193,5 +222,7 @@ if __name__ == "__main__":
             count(address)
         case ["open", address]:
             wait_open(address)
+        case ["hold", address]:
+            hold(address)
         case _:
             sys.exit(__doc__)

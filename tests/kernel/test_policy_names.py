@@ -80,6 +80,24 @@ def test_kernel_lists_the_table_as_it_was_written(node, table, enforcement):
     assert "invalid" not in node.run("nft", "list", "ruleset")
 
 
+def test_saved_ruleset_loads(node, table, enforcement, tmp_path, request):
+    if not node.call(answer_rules.has_own_queue):
+        reason = "nft lists the target NFQUEUE as the statement `queue`, which this kernel lacks"
+        request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
+    rng = random.Random(1)
+    for now_s in range(25):
+        for _ in range(8):
+            random_event(enforcement, rng, now_s)
+        table.carry_out(enforcement.take_change())
+    saved = tmp_path / "saved.nft"
+    saved.write_text("flush ruleset\n" + node.run("nft", "list", "ruleset"))
+
+    node.run("nft", "-f", str(saved))
+    table.replace(enforcement.table(), enforcement.protected)
+
+    wait_until(lambda: not difference(table, enforcement))
+
+
 @pytest.mark.parametrize(
     "damage",
     [

@@ -108,3 +108,17 @@ async def test_dry_run_names_pairs_and_running_connections_that_would_be_denied(
         request.delete = True
         answer = await NpcService(made).DryRun(request, None)
         assert (answer.denied_pairs, answer.allowed_pairs) == (0, 2)
+
+
+@pytest.mark.xfail(strict=True, reason="each node takes the other pod's datagram for an answer")
+async def test_isolated_pods_of_two_nodes_exchange_no_datagrams(rig):
+    far = "10.2.0.1"
+    await rig.put_pod("far", "db", far, nodeName="n2")
+    await rig.put_policy("closed", CLOSED)
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+
+        rig.host.opens(DB, far, 4000)
+        await made.writer.verify()
+
+        assert not rig.host.opens(far, DB, 4000)
