@@ -72,7 +72,7 @@ trustedSubnets: []
 reserveMtu: true
 
 networkPolicy:
-  # Enforces NetworkPolicy, and ClusterNetworkPolicy (v1alpha2) if the cluster defines it.
+  # Enforces NetworkPolicy, and ClusterNetworkPolicy (v1beta1 or v1alpha2) if the cluster defines it.
   enabled: true
   # What happens to a new pod while the API server is unreachable: `retry` (the kubelet tries again), `isolate` or `open`.
   unknownPods: retry

@@ -21,6 +21,7 @@ POLICIES = {
     "namespaces": "list watch",
     "networkpolicies": "list watch",
     "clusternetworkpolicies": "list watch",
+    "customresourcedefinitions clusternetworkpolicies.policy.networking.k8s.io": "list watch",
     "adminnetworkpolicies baselineadminnetworkpolicies": "list",
     "events": "create",
 }

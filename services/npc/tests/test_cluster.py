@@ -14,12 +14,12 @@ from weave_kubernetes import follower
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_kubernetes.testing.fixtures import server
-from weave_npc import cluster
 from weave_npc.admission import Admission
-from weave_npc.cluster import CLUSTER_POLICIES, NAMESPACES, NODES, Cluster
+from weave_npc.cluster import NAMESPACES, NODES, Cluster
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import PodKey
+from weave_runtime.retried import failures
 from weave_runtime.store import open_store
 from weave_runtime.testing.waiting import eventually
 
@@ -27,7 +27,9 @@ __all__ = ["server"]
 
 DB = PodKey("shop", "db")
 PATH = f"{NAMESPACES}/shop/pods/db"
-DEFINITION = CLUSTER_POLICIES.rpartition("/")[0]
+GROUP = "/apis/policy.networking.k8s.io"
+DEFINITION = f"{GROUP}/v1beta1"
+CLUSTER_POLICIES = f"{DEFINITION}/clusternetworkpolicies"
 
 
 def pod(phase: str = "Running", **spec: Any) -> dict[str, Any]:
@@ -53,7 +55,6 @@ async def known(
     server: FakeApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Known]:
     monkeypatch.setattr(follower, "FIRST_RETRY_S", 0.01)
-    monkeypatch.setattr(cluster, "DEFINITION_LOOK_S", 0.01)
     enforcement = Enforcement()
     async with await open_store("", tmp_path / "state", owner="npc") as store:
         made = Known(server.client(), Admission(enforcement, store, "n1", "boot"), enforcement)
@@ -138,3 +139,62 @@ async def test_cluster_policies_end_with_their_definition(
     server.is_away = False
 
     await eventually(lambda: not known.world.policies)
+
+
+@pytest.fixture(params=["with the right", "without the right"])
+def definitions(
+    request: pytest.FixtureRequest, server: FakeApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if request.param == "without the right":
+        server.forbidden.add("customresourcedefinitions")
+        monkeypatch.setattr("weave_npc.cluster_policies.POLL_S", 0.01)
+
+
+async def serve(server: FakeApiServer, version: str) -> None:
+    policy = {"spec": {"subject": {"namespaces": {}}}}
+    await server.put(f"{GROUP}/{version}/clusternetworkpolicies/closed", policy)
+    await server.put(f"{GROUP}/{version}", {})
+
+
+async def watched(server: FakeApiServer, version: str) -> None:
+    await eventually(lambda: f"{version}/clusternetworkpolicies?watch" in " ".join(server.requests))
+
+
+@pytest.mark.usefixtures("definitions")
+@pytest.mark.parametrize("version", ["v1alpha2", "v1beta1"])
+async def test_cluster_policy_counts_when_its_definition_is_new(
+    server: FakeApiServer, known: Known, version: str
+) -> None:
+    await serve(server, version)
+
+    await eventually(lambda: known.world.policies)
+
+
+async def test_newest_served_version_is_watched(server: FakeApiServer, known: Known) -> None:
+    await serve(server, "v1alpha2")
+    await watched(server, "v1alpha2")
+
+    await serve(server, "v1beta1")
+
+    await watched(server, "v1beta1")
+
+
+@pytest.mark.usefixtures("definitions", "no_patience")
+@pytest.mark.parametrize(("old", "new"), [("v1alpha2", "v1beta1"), ("v1beta1", "v1alpha2")])
+async def test_cluster_policy_stays_while_the_served_versions_change(
+    server: FakeApiServer, known: Known, monkeypatch: pytest.MonkeyPatch, old: str, new: str
+) -> None:
+    removed: list[object] = []
+    monkeypatch.setattr(Enforcement, "remove_policy", lambda _, ref: removed.append(ref))
+    await serve(server, old)
+    await watched(server, old)
+
+    await serve(server, "v2")
+    await server.delete(f"{GROUP}/{old}")
+    server.cut()
+    await eventually(lambda: "cannot follow ClusterNetworkPolicy" in str(failures()))
+    await serve(server, new)
+    await watched(server, new)
+
+    assert removed == []
+    await eventually(lambda: not failures())

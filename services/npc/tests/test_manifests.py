@@ -18,7 +18,7 @@ NETWORK: dict[str, Any] = {
     "spec": {"podSelector": {}},
 }
 CLUSTER: dict[str, Any] = {
-    "apiVersion": "policy.networking.k8s.io/v1alpha2",
+    "apiVersion": "policy.networking.k8s.io/v1beta1",
     "kind": "ClusterNetworkPolicy",
     "metadata": {"name": "all"},
     "spec": {

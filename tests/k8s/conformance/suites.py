@@ -98,7 +98,7 @@ def cyclonus(cluster: Cluster, folder: Path, mode: Mode) -> Result:
 
 
 def define_cluster_policies(cluster: Cluster) -> None:
-    """The cluster knows ClusterNetworkPolicy. npc looks for its definition when it starts."""
+    """The cluster knows ClusterNetworkPolicy."""
     cluster.kubectl("apply", "--server-side", "-f", str(cluster_policy_definition()))
 
 

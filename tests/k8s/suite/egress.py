@@ -134,8 +134,6 @@ def test_7_names_of_pods_and_headless_services_count_and_cluster_ips_do_not(clus
 def test_promises_hold_under_churn_and_with_killed_agents_and_gateways(cluster, visits, tmp_path):
     cluster.kubectl("apply", "-f", "-", stdin=FILES["policy.yaml"].replace("shop", "builds"))
     first, second, third = cluster.nodes
-    for node in cluster.nodes:
-        wait(f"npc of {node.name} has found the CRD", partial(reads_answers, cluster, node), 100)
     assert holder(cluster) == second
     with capturing(tmp_path) as packets, churning(cluster, tmp_path) as replaced:
         for module in ("weave_router", "weave_gossip", "weave_ipam", "weave_cni_shim"):
@@ -180,7 +178,7 @@ def local(commands):
 
 
 def wait_until_printed(cluster, command, expected):
-    """Addresses of pods and sites may differ. npc looks for a new CRD once a minute."""
+    """Addresses of pods and sites may differ."""
 
     def general(text):
         return re.sub(r"\b(10|198|203)(\.\d+){3}", "ADDRESS", text).split()
@@ -263,11 +261,6 @@ def kill_and_wait(cluster, module):
     wait_ready(cluster)
     for node in cluster.nodes:
         wait(f"npc of {node.name} serves", partial(has_all_rules, cluster, node))
-
-
-def reads_answers(cluster, node):
-    """Each npc looks for a new CRD at its own time, once a minute."""
-    return "NameServers:" in weave(cluster, node, "status")
 
 
 def has_all_rules(cluster, node):

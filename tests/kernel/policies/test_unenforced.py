@@ -27,7 +27,8 @@ async def define(api, version, kind):
 @pytest.mark.parametrize(
     ("version", "kind", "words"),
     [
-        ("v1beta1", "ClusterNetworkPolicy", "v1beta1 is not enforced"),
+        ("v2", "ClusterNetworkPolicy", "v2 is not enforced"),
+        ("v1beta1", "ClusterNetworkPolicy", "unknown field 'transit'"),
         ("v1alpha1", "AdminNetworkPolicy", "v1alpha1 is not enforced"),
         ("v1alpha1", "BaselineAdminNetworkPolicy", "v1alpha1 is not enforced"),
         ("v1alpha2", "ClusterNetworkPolicy", "unknown field 'transit'"),

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import aclosing
 from typing import Generic, Protocol, TypeVar
 
@@ -83,24 +83,24 @@ class Follower(Generic[T]):
         """Whether the listener has seen everything that happened up to a version."""
         return bool(self._version) and int(self._version) >= int(version)
 
-    async def run(self, *, while_defined: bool = False) -> None:
+    async def run(self, *, until: Collection[int] = ()) -> None:
         """Follows until cancelled. Continues after outages of the API server.
 
-        `while_defined`: returns if the cluster does not define this kind of objects, or no longer.
+        It returns at a refusal with a status in `until`, such as 404 for a kind without a CRD.
         """
         with self._following:
-            await self._run(while_defined=while_defined)
+            await self._run(until=until)
 
-    async def _run(self, *, while_defined: bool) -> None:
+    async def _run(self, *, until: Collection[int]) -> None:
         while True:
             resumes = self._was_away and not self._must_list
             try:
                 await self._follow()
             except (ApiAway, ApiRefused) as error:
                 status = error.status if isinstance(error, ApiRefused) else None
-                if status in (_GONE, _NOT_FOUND) or _TOO_LARGE in str(error):
+                if status in (_GONE, _NOT_FOUND, *until) or _TOO_LARGE in str(error):
                     self._must_list = True
-                if while_defined and status == _NOT_FOUND:
+                if status in until:
                     return
                 self._failed(error)
                 if status is None:

@@ -11,7 +11,7 @@ import asyncio
 import enum
 import random
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import aclosing
 from typing import NamedTuple, TypeVar
 
@@ -58,10 +58,10 @@ class CheckedFollower(Follower[T]):
         self._heard_unix_s = time.time()
         self._is_in_doubt = False
 
-    async def run(self, *, while_defined: bool = False) -> None:
+    async def run(self, *, until: Collection[int] = ()) -> None:
         """See `Follower`."""
         self._heard_unix_s = time.time()
-        await super().run(while_defined=while_defined)
+        await super().run(until=until)
         self._confirm()
 
     async def read_list(self) -> None:

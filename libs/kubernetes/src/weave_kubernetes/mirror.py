@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Generic, TypeVar
 
 from weave_kubernetes.answers import Object, Page, WatchEvent, event_of, page_of
@@ -45,9 +45,9 @@ class Mirror(Generic[T]):
         """See `Follower`."""
         await self._follower.read_list()
 
-    async def run(self) -> None:
-        """Follows until cancelled. Continues after outages of the API server."""
-        await self._follower.run()
+    async def run(self, *, until: Collection[int] = ()) -> None:
+        """See `Follower`."""
+        await self._follower.run(until=until)
 
     def page(self, text: bytes) -> Page[tuple[str, T]]:
         """See `Codec`."""

@@ -9,10 +9,11 @@ from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
 from weave_kubernetes.api import ApiClient, WatchEvent, with_query
-from weave_kubernetes.follower import Codec, Follower
+from weave_kubernetes.follower import Codec
 from weave_kubernetes.freshness import CheckedFollower, Lapse
 from weave_npc import objects
 from weave_npc.admission import Admission
+from weave_npc.cluster_policies import RESOURCE, ClusterPolicies
 from weave_npc.config import Config, PodSource
 from weave_npc.core.cluster.early_addresses import EarlyAddresses
 from weave_npc.core.cluster.source_choice import LARGE
@@ -32,9 +33,6 @@ _RUNNING = "status.phase!=Succeeded,status.phase!=Failed,spec.hostNetwork=false"
 NAMESPACES = "/api/v1/namespaces"
 NODES = "/api/v1/nodes"
 NETWORK_POLICIES = "/apis/networking.k8s.io/v1/networkpolicies"
-CLUSTER_POLICIES = "/apis/policy.networking.k8s.io/v1alpha2/clusternetworkpolicies"
-# A cluster may get the definition of ClusterNetworkPolicy at any time.
-DEFINITION_LOOK_S = 60.0
 # If the network is broken, no refusal arrives. cni-shim gives the whole admission 10 s.
 FETCH_S = 3.0
 # A broken watch is usually back within this time, and nothing is lost.
@@ -142,7 +140,7 @@ class Cluster:
         self._wants_other_pods = asyncio.Event()
         self._has_nodes = asyncio.Event()
         self.node_watches = NodeWatches(api, _pods_path, enforcement, on_event, rng)
-        self._followed: dict[str, tuple[Kind[Any], CheckedFollower[Any]]] = {}
+        self._followed: dict[str, tuple[Kind[Any], CheckedFollower[Any] | ClusterPolicies]] = {}
         self._renew_pod_follower()
         kinds: dict[str, tuple[Kind[Any], Codec[Any]]] = {
             NAMESPACES: (
@@ -154,20 +152,24 @@ class Cluster:
                 objects.nodes(),
             ),
             NETWORK_POLICIES: (self._policy_kind(), objects.network_policies()),
-            CLUSTER_POLICIES: (self._policy_kind(), objects.cluster_policies()),
         }
         for path, (kind, codec) in kinds.items():
             announced = _Announced(kind, self._tell)
             self._followed[path] = kind, CheckedFollower(api, path, codec, announced, rng)
+        kind = self._policy_kind()
+        self._followed[RESOURCE] = (
+            kind,
+            ClusterPolicies(
+                api, _Announced(kind, self._tell), lambda: len(enforcement.world.nodes), rng
+            ),
+        )
 
     async def follow(self) -> None:
         """Follows all kinds until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            for path, (kind, follower) in self._followed.items():
+            for path, (_, follower) in self._followed.items():
                 if path == PODS:
                     tasks.create_task(self._follow_pods(tasks))
-                elif path == CLUSTER_POLICIES:
-                    tasks.create_task(self._follow_where_defined(kind, follower))
                 else:
                     tasks.create_task(follower.run())
 
@@ -208,7 +210,7 @@ class Cluster:
                 )
         except TimeoutError as error:
             raise self._api.away(error) from error
-        if self._followed[PODS][1].has_reached(version):
+        if self._pod_follower.has_reached(version):
             # The pod may have ended since the answer.
             return self._enforcement.world.pods.get(key)
         for pod in found:
@@ -241,6 +243,7 @@ class Cluster:
         listener = _AllOrOwnPods(self._pods, self._tell, lambda pods: self._take(pods, of_all))
         follower = CheckedFollower(self._api, _pods_path(node), objects.pods(), listener, self._rng)
         self._pod_selector = _pod_selector(node)
+        self._pod_follower = follower
         self._followed[PODS] = self._pods, follower
         return follower
 
@@ -268,13 +271,6 @@ class Cluster:
 
     def _policy_kind(self) -> Kind[FoundPolicy]:
         return Kind(lambda found: found.about.ref, self.policies.put, self.policies.remove)
-
-    async def _follow_where_defined(self, kind: Kind[Any], follower: Follower[Any]) -> None:
-        while True:
-            await follower.run(while_defined=True)
-            kind.listed([])
-            self._tell()
-            await asyncio.sleep(DEFINITION_LOOK_S)
 
     def _tell(self) -> None:
         if self._followed[NODES][0].is_listed:

@@ -84,11 +84,11 @@ class EventWriter:
                 log.warning("could not create an Event about %s: %s", notice.about.ref, error)
 
     def _event(self, notice: Notice, namespace: str) -> dict[str, object]:
-        ref, uid, generation = notice.about
+        ref, uid, generation, served = notice.about
         moment = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
         same = f"{ref} {uid} {generation} {notice.reason} {notice.occasion}"
         suffix = blake2b(same.encode(), digest_size=8).hexdigest()
-        version = notice.api_version or _API_VERSIONS[ref.kind]
+        version = notice.api_version or served or _API_VERSIONS[ref.kind]
         about = {"apiVersion": version, "kind": ref.kind, "name": ref.name}
         about |= {"uid": uid} | ({"namespace": namespace} if ref.namespace else {})
         return {

@@ -21,10 +21,10 @@ from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_npc.schemas import ClusterNetworkPolicy, NetworkPolicy
 
 _API_VERSIONS = {
-    network_policy.KIND: network_policy.API_VERSION,
-    cluster_policy.KIND: cluster_policy.API_VERSION,
+    network_policy.KIND: (network_policy.API_VERSION,),
+    cluster_policy.KIND: cluster_policy.API_VERSIONS,
 }
-_GROUPS = [version.partition("/")[0] for version in _API_VERSIONS.values()]
+_GROUPS = [versions[0].partition("/")[0] for versions in _API_VERSIONS.values()]
 
 
 class Document(NamedTuple):
@@ -116,10 +116,10 @@ def _without_nulls(raw: Any, field: str = "") -> Any:
 
 def _policy(place: str, raw: Mapping[str, Any], namespace: str) -> Parsed:
     kind = raw["kind"]
-    if raw.get("apiVersion") != _API_VERSIONS[kind]:
+    if raw.get("apiVersion") not in _API_VERSIONS[kind]:
         raise Invalid(
             f"{place}: apiVersion: {raw.get('apiVersion')!r} is not known; "
-            f"a {kind} has {_API_VERSIONS[kind]}"
+            f"a {kind} has {' or '.join(_API_VERSIONS[kind])}"
         )
     is_namespaced = kind == network_policy.KIND
     try:

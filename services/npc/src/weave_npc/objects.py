@@ -44,6 +44,8 @@ class PolicyObject(NamedTuple):
     ref: PolicyRef
     uid: str = ""
     generation: int = 0
+    # Only for a kind with several versions.
+    api_version: str = ""
 
 
 class FoundPolicy(NamedTuple):
@@ -239,9 +241,11 @@ def network_policies() -> ObjectCodec[Any, FoundPolicy]:
     return ObjectCodec(dict[str, Any], lambda raw: _found_policy(raw, parse_network_policy))
 
 
-def cluster_policies() -> ObjectCodec[Any, FoundPolicy]:
+def cluster_policies(api_version: str = "") -> ObjectCodec[Any, FoundPolicy]:
     """Reads ClusterNetworkPolicies."""
-    return ObjectCodec(dict[str, Any], lambda raw: _found_policy(raw, parse_cluster_policy))
+    return ObjectCodec(
+        dict[str, Any], lambda raw: _found_policy(raw, parse_cluster_policy, api_version)
+    )
 
 
 def hosts(texts: Iterable[str]) -> Iterator[Prefix]:
@@ -266,10 +270,12 @@ def _version_of(raw: Any) -> str:
     return str(raw.metadata.resource_version)
 
 
-def _found_policy(raw: dict[str, Any], parse: Callable[[dict[str, Any]], Parsed]) -> FoundPolicy:
+def _found_policy(
+    raw: dict[str, Any], parse: Callable[[dict[str, Any]], Parsed], api_version: str = ""
+) -> FoundPolicy:
     parsed, metadata = parse(raw), raw["metadata"]
     about = PolicyObject(
-        parsed.policy.ref, metadata.get("uid") or "", metadata.get("generation") or 0
+        parsed.policy.ref, metadata.get("uid") or "", metadata.get("generation") or 0, api_version
     )
     return FoundPolicy(parsed, about, (metadata.get("annotations") or {}).get(ANNOTATION, ""))
 

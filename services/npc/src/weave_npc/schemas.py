@@ -1,6 +1,6 @@
 """The fields of policies as their APIs define them, with the checks of the API server.
 
-NetworkPolicy is networking.k8s.io/v1, ClusterNetworkPolicy policy.networking.k8s.io/v1alpha2.
+NetworkPolicy is networking.k8s.io/v1, ClusterNetworkPolicy policy.networking.k8s.io/v1beta1.
 """
 
 from __future__ import annotations

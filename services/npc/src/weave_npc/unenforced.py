@@ -1,6 +1,6 @@
 """Finds the objects of the group policy.networking.k8s.io that npc does not enforce.
 
-The API is alpha, so its kinds and versions change. The discovery of the API server names them.
+The kinds and versions of this API change. The discovery of the API server names them.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from http import HTTPStatus
 
 from weave_kubernetes.api import ApiClient, ApiRefused
-from weave_npc.core.policies.cluster_policy import API_VERSION, KIND
+from weave_npc.core.policies.cluster_policy import API_VERSION, API_VERSIONS, KIND
 from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.objects import PolicyObject, any_objects
 from weave_npc.policies import Policies, Problem
@@ -61,5 +61,5 @@ async def _other_kinds(api: ApiClient) -> dict[str, tuple[str, str]]:
     return {
         kind: (version, name)
         for (kind, version), name in served.items()
-        if kind != KIND or (KIND, API_VERSION) not in served
+        if kind != KIND or not any((KIND, each) in served for each in API_VERSIONS)
     }

@@ -23,6 +23,12 @@ TOKEN = "a-token"  # noqa: S105 - of no real server
 _LISTS = (
     *("nodes", "configmaps", "pods", "namespaces", "services"),
     *("networkpolicies", "clusternetworkpolicies", "servicecidrs", "events"),
+    "customresourcedefinitions",
+)
+_POLICY_GROUP = "/apis/policy.networking.k8s.io"
+_DEFINITION = (
+    "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    "/clusternetworkpolicies.policy.networking.k8s.io"
 )
 
 
@@ -37,7 +43,7 @@ class FakeApiServer(ObjectStore):
 
     `is_away`: it closes each connection at once. `hangs`: it answers no connection until `cut`.
     `retry_after`: the next requests get 429, each with one of these values.
-    `forbidden`: the methods that RBAC does not allow.
+    `forbidden`: the methods and resources that RBAC does not allow.
     `listener` is a bound socket, for example one of another network namespace.
     """
 
@@ -99,6 +105,26 @@ class FakeApiServer(ObjectStore):
         await super().forget_history()
         self.cut()
 
+    async def put(self, path: str, item: Object) -> Object:
+        stored = await super().put(path, item)
+        await self._update_definition(path)
+        return stored
+
+    async def delete(self, path: str) -> None:
+        await super().delete(path)
+        await self._update_definition(path)
+
+    async def _update_definition(self, changed: str) -> None:
+        """The CRD of ClusterNetworkPolicy serves the versions that are among `objects`."""
+        if changed.rpartition("/")[0] != _POLICY_GROUP:
+            return
+        paths = (path.rpartition("/") for path in self.objects)
+        if served := [{"name": n, "served": True} for at, _, n in paths if at == _POLICY_GROUP]:
+            status = {"conditions": [{"type": "Established", "status": "True"}]}
+            await self.put(_DEFINITION, {"spec": {"versions": served}, "status": status})
+        elif _DEFINITION in self.objects:
+            await self.delete(_DEFINITION)
+
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task
@@ -132,7 +158,7 @@ class FakeApiServer(ObjectStore):
         try:
             if headers.get("authorization") != f"Bearer {self.token}":
                 raise Refuse(401, "Unauthorized")
-            if method in self.forbidden:
+            if self.forbidden & {method, path.rpartition("/")[2]}:
                 raise Refuse(403, f"{method} is forbidden")
             if self.retry_after:
                 _respond(writer, 429, {}, f"Retry-After: {self.retry_after.pop(0)}\r\n")

@@ -1,4 +1,4 @@
-"""Reads ClusterNetworkPolicy objects (policy.networking.k8s.io/v1alpha2).
+"""Reads ClusterNetworkPolicy objects (policy.networking.k8s.io).
 
 As the API demands, a rule with an unknown part fails closed. An Accept rule then matches nothing,
 and a Deny or Pass rule denies everything.
@@ -33,7 +33,10 @@ from weave_npc.core.policies.policy import (
 from weave_npc.core.selector import EVERYTHING, parse_selector
 
 KIND = "ClusterNetworkPolicy"
-API_VERSION = "policy.networking.k8s.io/v1alpha2"
+GROUP = "policy.networking.k8s.io"
+# The newest first. Their types are the same.
+API_VERSIONS = (f"{GROUP}/v1beta1", f"{GROUP}/v1alpha2")
+API_VERSION = API_VERSIONS[0]
 _TIERS = {"Admin": Tier.ADMIN, "Baseline": Tier.BASELINE}
 _PROTOCOLS = {"tcp": Protocol.TCP, "udp": Protocol.UDP, "sctp": Protocol.SCTP}
 # The pattern of the CRD, with its range `A-z`.
