@@ -37,8 +37,9 @@ NOT_FORWARDED = tuple(
     map(Prefix.parse, ("169.254.0.0/16", "224.0.0.0/4", "255.255.255.255", "fe80::/10", "ff00::/8"))
 )
 _TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
-# After destination NAT, and before the reverse path filter of firewalld.
-_CHOICE = -90
+# Both are after destination NAT. The reverse path filter of firewalld (10) must see the mark of an
+# answer, but not that of a pod's packet: for IPv6, newer kernels end its lookup at a throw route.
+_COMING, _CHOICE = -90, 20
 # Before the source NAT of other programs, and after all of it.
 _SOURCE, _CHECK = 80, 140
 _NO_ADDRESS = "the packet would not leave with its egress address"
@@ -102,6 +103,11 @@ def addition(at: Situation) -> Addition:
         chains=[
             *(chain for each in rules for chain in each.chains()),
             Chain(
+                "egress_coming",
+                [rule for each in rules for rule in each.coming()],
+                hook("filter", "prerouting", _COMING),
+            ),
+            Chain(
                 "egress_choice",
                 [rule for each in rules for rule in each.choice()],
                 hook("filter", "prerouting", _CHOICE),
@@ -162,9 +168,12 @@ class _Rules:
     def choice(self) -> Iterator[str]:
         f, tunnels = self._f, f"iifname {self._at.tunnels}"
         leaving = f"{self._from} {self._all} {self._to} != {self._universe}"
-        coming = f"{self._to} {self._all} {self._from} != {self._universe}"
         yield f"{leaving} iifgroup {naming.POD_GROUP} goto egress_own{f}"
         yield f"{leaving} {tunnels} goto egress_guest{f}"
+
+    def coming(self) -> Iterator[str]:
+        f, tunnels = self._f, f"iifname {self._at.tunnels}"
+        coming = f"{self._to} {self._all} {self._from} != {self._universe}"
         yield f"{coming} {self._to} @local{f} {tunnels} goto egress_answer{f}"
         if self._at.settings.direct and f is Family.IPV4:
             # The network between the nodes may refuse packets with the address of a server.
