@@ -35,6 +35,10 @@ class Disturbance:
     variant: str = ""
 
 
+# What dhcpcd leaves on devices without a lease.
+_REMOVE_LINK_LOCAL = "ip -4 address flush to 169.254.0.0/16; ip route flush exact 0/0 scope link"
+
+
 def _loss_of(*names):
     def kill(site):
         for name in names:
@@ -59,6 +63,7 @@ def _restart_of(manager, files=()):
 
     def stop(site):
         site.programs.stop(manager)
+        site.programs.run(_REMOVE_LINK_LOCAL)
 
     # The status names a manager as long as it runs, so that message would excuse any fault.
     return Disturbance(restart, stop, is_slow=True)
@@ -151,7 +156,8 @@ DISTURBANCES = {
     "NetworkManager": _restart_of("NetworkManager"),
     "dhcpcd": _restart_of("dhcpcd"),
     "sysctl": Disturbance(_HARDEN),
-    "link-flap": Disturbance(_FLAP),
+    # The node loses its addresses, so the kernel and the router end their translations.
+    "link-flap": Disturbance(_FLAP, breaks=Breaks.TRANSLATED),
     "devices-deleted": Disturbance("ip link del vxlan-6784 || :; ip link del weave-groups || :"),
     "routes-flushed": Disturbance(
         "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64"

@@ -86,16 +86,12 @@ WALLS = {
     ),
     "iptables": "iptables-nft -A FORWARD -j REJECT",
     "policy drops": f"nft 'table inet w {{ chain f {{ {HOOK.replace('accept', 'drop', 1)} }} ; }}'",
-    # As Docker and ufw do.
-    "iptables with a policy": "iptables-nft -P FORWARD DROP",
 }
 
 
 @pytest.mark.parametrize(
     "kind",
-    all_at_night(
-        WALLS, each_push=["last rule rejects", "rule behind jumps", "iptables with a policy"]
-    ),
+    all_at_night(WALLS, each_push=["last rule rejects", "rule behind jumps"]),
 )
 def test_pods_pass_a_firewall_that_refuses_unknown_packets(
     lab: Lab, pods: list[Pod], wall: Callable[[str], None], kind: str

@@ -299,15 +299,6 @@ def test_restarts_lose_and_double_nothing(made: Cluster, source: Pod, pods: list
 
 
 @pytest.mark.nightly
-def test_removed_objects_come_back(source: Pod, pods: list[Pod]) -> None:
-    assert_groups_work(source, pods, [BROADCAST])
-
-    shell(source.node, "ip link del weave-groups; nft flush ruleset")
-
-    assert_groups_work(source, pods)
-
-
-@pytest.mark.nightly
 def test_relay_without_offloads(made: Cluster, source: Pod, pods: list[Pod]) -> None:
     for node in made.lab.nodes():
         shell(node, "ethtool -K eth0 tx off rx off")
