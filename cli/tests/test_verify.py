@@ -14,9 +14,9 @@ from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
 from weave_cli.answers import ask
-from weave_cli.verify import command, firewall, kernel_reader
+from weave_cli.verify import command, kernel_reader
 from weave_cli.verify.beliefs import Beliefs
-from weave_cli.verify.firewall import ranges
+from weave_cli.verify.firewall import _policies, ranges
 from weave_cli.verify.seen import Element, Hop, Seen, Table
 from weave_cli.verify.ways import probe
 from weave_client import Node
