@@ -39,6 +39,8 @@ class KernelEvents:
     ) -> None:
         # Called when an address, a device or a route of the host has changed.
         self.on_uplinks: Callable[[], None] = lambda: None
+        # Called when another program has changed the tables of multicast.
+        self.on_groups: Callable[[], None] = lambda: None
         # Called after each event that concerns the router.
         self.on_any: Callable[[], None] = lambda: None
         self._node = node
@@ -103,6 +105,8 @@ class KernelEvents:
         self._host.look_again(concern)
         if Concern.UPLINKS in concern:
             self.on_uplinks()
+        if Concern.GROUPS in concern:
+            self.on_groups()
         # Chains of other programs are a part of the state.
         if concern & (Concern.QUEUES | Concern.STATE):
             self._fast_path.refresh()

@@ -45,10 +45,13 @@ from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
 from weave_router.refusals import Refusals, is_refused, unchangeable_tunnels
 from weave_router.threads import run_in
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 # Bursts of changes, such as new peers or split blocks, are applied together.
 MIN_INTERVAL_S = 0.05
+# A kernel may never let connections be ended, so the tries are not frequent.
+_END_AGAIN_S = 5.0
 # The scope of drift notes. Sandboxes have their own scopes.
 _SCOPE = "node"
 # Takes the desired state of a round, its shared operations, and those that have failed.
@@ -109,6 +112,7 @@ class Reconciler:
         self._wake = asyncio.Event()
         self._on_standing: Callable[[], None] = lambda: None
         self._lacks = ""
+        self._ending = Retried("end connections that the current rules reject or masquerade")
         self._has_rules = False
         # The previous round. None: this is the first one.
         self._last: _Round | None = None
@@ -175,6 +179,7 @@ class Reconciler:
             await asyncio.sleep(MIN_INTERVAL_S)
             limit = self.refusals.retry_s if failed else self._node.settings.resync_interval_s
             limit = self._known.until - _now() if self._known else limit
+            limit = min(limit, _END_AGAIN_S) if self._ending.failure else limit
             if not await is_set_within(self._wake, limit):
                 self.doubt()
             if self._node.mesh.gather_s and not self._waiters:
@@ -228,8 +233,6 @@ class Reconciler:
             observed = [] if self._node.settings.repairs_drift else drifted
             failed = await self._create_again(tunnels, inputs, desired, observed)
         end_egress(desired, shared, failed)
-        if any(map(_changes_judgement, shared)):
-            await run_in(self._executor, lambda: self._end_outdated(inputs, desired))
         links = {link.name for link in found.links}
         for link, of_port in by_port.items():
             result = await self._apply_to_port(link, of_port, moment, is_there=link in links)
@@ -250,6 +253,9 @@ class Reconciler:
         elif self._known is None:
             # The kernel may hold something else.
             self.request()
+        # This reads all tracked connections, so the ports of pods do not wait for it.
+        if self._ending.failure or any(map(_changes_judgement, shared)):
+            await run_in(self._executor, lambda: self._end_outdated(inputs, desired))
         done = (o for o in shared if isinstance(o, Add) and not is_refused(o, failed))
         added = {o.what for o in done if isinstance(o.what, Accept)}
         for rule in added:
@@ -328,11 +334,9 @@ class Reconciler:
             forbidden = self._kernel.tracking.remove_forbidden(inputs.options.universes, peers)
             bare = self._kernel.tracking.remove_unmasqueraded(masquerade)
         except KernelRefused as error:
-            log.warning(
-                "could not end existing connections that the current rules reject or masquerade",
-                extra={"reason": str(error)},
-            )
+            self._ending.failed(error, is_lasting=True)
             return
+        self._ending.succeeded()
         if forbidden:
             log.info(
                 "ended connections that the current rules reject", extra={"connections": forbidden}
@@ -395,7 +399,10 @@ class Reconciler:
                 self.request()
                 return None
             self._doubted.discard(link)
-            return await run_in(self._executor, lambda: self._kernel.apply(operations))
+            # After a flush each port lacks its bindings, and libnftables would take seconds.
+            is_of_sets = all(isinstance(each, UpdateSets) for each in operations)
+            apply = self._kernel.apply_to_pod if is_of_sets else self._kernel.apply
+            return await run_in(self._executor, lambda: apply(operations))
 
     def _look_again(self, found: KernelState, removals: frozenset[str]) -> None:
         """Requests another round if this one could not compare everything, or removed something.

@@ -65,6 +65,7 @@ class Router:
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
         self.limits = LimitReport(node)
         self.multicast = Multicast(node, config, self.limits)
+        self.events.on_groups = self.multicast.repair
         self.drops = Drops(kernel, threads.reconcile)
         self.migration = Migration(config, node, threads.reconcile)
         # Only with the option, or with what it has left in the kernel.

@@ -82,6 +82,7 @@ class Multicast:
         self._woken = asyncio.Event()
         self._is_started = False
         self._is_used = False
+        self._is_damaged = False
         self._off = "turned off by WEAVE_MULTICAST"
         # The extra addresses of this node.
         self.addresses: tuple[Prefix, ...] = ()
@@ -130,6 +131,11 @@ class Multicast:
         """Pods, ring or peers have changed."""
         if self._is_used or self._unread:
             self._woken.set()
+
+    def repair(self) -> None:
+        """Another program has changed the tables."""
+        self._is_damaged = True
+        self.refresh()
 
     def attached(self, link: str) -> None:
         """A pod is new. A former one may have had the same link."""
@@ -188,6 +194,7 @@ class Multicast:
             began, faults, is_done = time.process_time(), [], False
             # Whatever has damaged the other objects of the router may have damaged these.
             is_due = time.monotonic() >= due or repairs != node.data_path.drift.repairs
+            is_due, self._is_damaged = is_due or self._is_damaged, False
             if is_due:
                 due = time.monotonic() + node.settings.resync_interval_s
                 repairs = node.data_path.drift.repairs

@@ -11,7 +11,7 @@ import json
 import logging
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from weave_model.prefix import Prefix, coalesce, cover, parse_address
@@ -55,8 +55,10 @@ class WeaveTable:
         """Replaces the rules by `body` in one transaction and keeps the
         elements. Raises NftablesError."""
         self._load(body)
-        self._body = body
-        self._listing = _rules(self._nft.listing(ruleset.TABLE, elements=False))
+        # Not after a repair: the other program may still be writing, and that would count as right.
+        if body != self._body:
+            self._listing = _rules(self._nft.listing(ruleset.TABLE, elements=False))
+            self._body = body
 
     def update(
         self, removed: Mapping[str, Iterable[Element]], added: Mapping[str, Iterable[Element]]
@@ -133,7 +135,7 @@ class WeaveTable:
         )
 
 
-def _rules(objects: Iterable[Mapping[str, Any]]) -> str:
+def _rules(objects: Sequence[Mapping[str, Any]]) -> str:
     """Chains and rules without the parts that differ between loads, for comparison."""
     kept = [
         {name: value for name, value in item[kind].items() if name not in ("handle", "index")}
@@ -141,7 +143,10 @@ def _rules(objects: Iterable[Mapping[str, Any]]) -> str:
         for kind in ("chain", "rule")
         if kind in item
     ]
-    return json.dumps(kept, sort_keys=True)
+    kept.sort(key=lambda each: (each.get("chain") or each["name"], "chain" in each))
+    # A dormant table has its rules, but no packet meets them.
+    has_flags = any(item["table"].get("flags", []) != [] for item in objects if "table" in item)
+    return json.dumps([has_flags, kept], sort_keys=True)
 
 
 def _elements(objects: Iterable[Mapping[str, Any]], memo: Memo) -> dict[str, frozenset[Element]]:

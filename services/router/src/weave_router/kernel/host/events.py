@@ -14,7 +14,7 @@ from weave_netlink import addresses, wire
 from weave_netlink.wire import Message
 from weave_router.core import naming
 from weave_router.core.planner.overlap import overlaps
-from weave_router.core.rules import ruleset
+from weave_router.core.rules import multicast, ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.firewall import portmap
@@ -61,6 +61,7 @@ _CHAIN_HOOK_ATTRIBUTE = 4
 # inet and netdev
 _OWN_FAMILIES = (1, 5)
 _OWN_TABLE = "weave"
+_GROUPS_TABLE = wire.text(_TABLE_ATTRIBUTE, multicast.DEVICE)
 
 
 @dataclass(slots=True)
@@ -179,7 +180,7 @@ class NftablesEvents:
     own_ports: frozenset[int]
     # Table and name of the foreign chains whose rules decide the places of ours.
     watched: Callable[[], Container[tuple[str, str]]] = tuple
-    _is_touched: bool = field(default=False)
+    _pending: Concern = Concern.NOTHING
 
     def judge(self, messages: Iterable[Message]) -> Concern:
         """What these events require."""
@@ -188,12 +189,14 @@ class NftablesEvents:
             kind = message.kind & 0xFF
             if message.kind >> 8 != _NFNL_SUBSYS_NFTABLES:
                 continue
-            if kind != _NFT_MSG_NEWGEN:
-                self._is_touched = self._is_touched or _concerns_us(kind, message, self.watched())
-                continue
-            if self._is_touched and message.port not in self.own_ports:
-                concern |= Concern.STATE
-            self._is_touched = False
+            if kind == _NFT_MSG_NEWGEN:
+                if message.port not in self.own_ports:
+                    concern |= self._pending
+                self._pending = Concern.NOTHING
+            elif message.payload.startswith(_GROUPS_TABLE, _NFGENMSG_BYTES):
+                self._pending |= Concern.GROUPS
+            elif Concern.STATE not in self._pending and _concerns_us(kind, message, self.watched()):
+                self._pending |= Concern.STATE
         return concern
 
 
