@@ -25,6 +25,7 @@ from weave_router.core.key_change import MAX_KEY_ROUND, Progress
 from weave_router.core.mtu import MIN_IPV4_MTU
 from weave_router.core.paths.path_choice import MAX_EXCEPTIONS, Reach
 from weave_router.core.planner.inputs import Endpoint, Peer
+from weave_router.core.rules.unmasqueraded import MAX_ALIASES
 from weave_router.core.trust import MAX_SUBNETS, NAME_BYTES, NO_CONSENT, Consent
 from weave_runtime.messages import (
     read_address,
@@ -142,6 +143,7 @@ def write_endpoint(endpoint: Endpoint, tunnel_mac: bytes) -> documents_pb2.Endpo
         encryption_choice=write_choice(endpoint.choice),
         trust=_write_consent(endpoint.offer.consent),
         spare_port=endpoint.has_spare_port,
+        aliases=[address.to_bytes() for address in endpoint.aliases],
     )
 
 
@@ -161,6 +163,7 @@ def read_endpoint(payload: bytes) -> Endpoint:
         sends_clear=message.sends_clear or not message.encryption,
         choice=read_choice(message.encryption_choice),
         has_spare_port=message.spare_port,
+        aliases=tuple(map(_read_packed, message.aliases[:MAX_ALIASES])),
     )
 
 

@@ -20,6 +20,7 @@ from weave_router.core.naming import TUNNEL_GROUP
 from weave_router.core.planner import precedence, switches
 from weave_router.core.planner.inputs import Options
 from weave_router.core.planner.overlap import HostRoute, overlaps
+from weave_router.core.rules import unmasqueraded
 from weave_router.core.state import KernelState
 from weave_router.core.underlay import Underlay, Way
 from weave_router.errors import KernelRefused, RangeOverlap, WeaveNetRuns
@@ -127,7 +128,10 @@ class Host:
         def find() -> Underlay:
             uplinks = tuple(self._kernel.uplinks(node.own.underlay))
             to_peers, outside = kept | self._kernel.ways(peers), self._kernel.ways(ANYWHERE)
-            return Underlay(uplinks, to_peers, outside, self._kernel.wired_bridges())
+            listed = node.settings.non_masquerade_cidrs
+            held = self._kernel.device_addresses() if listed else []
+            aliases = unmasqueraded.aliases(listed, held, node.own.underlay)
+            return Underlay(uplinks, to_peers, outside, self._kernel.wired_bridges(), aliases)
 
         found = await asyncio.get_running_loop().run_in_executor(self._executor, find)
         has_changed = node.host.learn_underlay(found)

@@ -16,6 +16,7 @@ COMMENTS = {
     (4, 0, 2, 12): ' The latest choice that the node knows. Absent: each node has the mode of its own option.\n',
     (4, 0, 2, 13): ' Absent: the node has no trusted subnets, or its mode is `off`.\n',
     (4, 0, 2, 14): ' The node takes VXLAN at UDP 6783, keeps its pods away from that port of other hosts, and answers\n trials of ports (docs/adr/0020).\n',
+    (4, 0, 2, 15): ' Further addresses of the node in networks without masquerade, such as virtual IPs. Packets of\n pods to them are masqueraded. 4 or 16 bytes each; only the first 64 count.\n',
     (4, 1): ' The peers that may send unencrypted packets to a node although it encrypts (docs/adr/0020).\n',
     (4, 1, 3, 0, 2, 0): ' 4 or 16 bytes.\n',
     (4, 1, 2, 0): ' At most 64.\n',

@@ -59,6 +59,7 @@ class Endpoint(_message.Message):
     ENCRYPTION_CHOICE_FIELD_NUMBER: _builtins.int
     TRUST_FIELD_NUMBER: _builtins.int
     SPARE_PORT_FIELD_NUMBER: _builtins.int
+    ALIASES_FIELD_NUMBER: _builtins.int
     tunnel_mac: _builtins.bytes
     """6 bytes: the address of this node's VXLAN devices."""
     mtu: _builtins.int
@@ -100,6 +101,12 @@ class Endpoint(_message.Message):
     def trust(self) -> Global___Trust:
         """Absent: the node has no trusted subnets, or its mode is `off`."""
 
+    @_builtins.property
+    def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Further addresses of the node in networks without masquerade, such as virtual IPs. Packets of
+        pods to them are masqueraded. 4 or 16 bytes each; only the first 64 count.
+        """
+
     def __init__(
         self,
         *,
@@ -118,10 +125,11 @@ class Endpoint(_message.Message):
         encryption_choice: Global___EncryptionChoice | None = ...,
         trust: Global___Trust | None = ...,
         spare_port: _builtins.bool = ...,
+        aliases: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["encryption_choice", b"encryption_choice", "trust", b"trust"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

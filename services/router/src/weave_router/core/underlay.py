@@ -73,6 +73,8 @@ class Underlay:
     outside: frozenset[Way] = frozenset()
     # Bridges with a network card among their ports.
     wired: frozenset[str] = frozenset()
+    # See `rules.unmasqueraded`.
+    aliases: tuple[Prefix, ...] = ()
 
     @property
     def lan_devices(self) -> frozenset[str]:

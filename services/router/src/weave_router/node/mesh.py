@@ -51,6 +51,12 @@ class Mesh:
         """How long work that visits all peers waits for further news. A new node causes several."""
         return len(self.told) // 100 * _GATHER_S_PER_100
 
+    @property
+    def aliases(self) -> frozenset[Prefix] | None:
+        """Those of all endpoints. None: still unknown."""
+        found = (address for each in self.endpoints.values() for address in each.aliases)
+        return frozenset(found) if self.knows_endpoints else None
+
     def without(self, name: PeerName | None) -> tuple[Peer, ...]:
         """All peers except one."""
         if self._without[0] is not self.peers or self._without[1] != name:

@@ -160,7 +160,14 @@ class Node:
     def learn_endpoints(self, told: Mapping[PeerName, Endpoint]) -> None:
         """Takes what the other routers publish. If the node encrypts, the key of a known peer
         stays. gossip may have lost its state, and the packets of pods need the key."""
+        before = self._aliases
         self.mesh.learn_endpoints(told, keeps_old=bool(self.paths.own.names))
+        if self._aliases != before:
+            self.on_peers()
+
+    @property
+    def _aliases(self) -> frozenset[Prefix] | None:
+        return self.mesh.aliases if self.settings.non_masquerade_cidrs else None
 
     def gateways(self, addresses: tuple[Prefix, ...]) -> list[Prefix]:
         """The gateway per family, in the order of the addresses."""
@@ -250,6 +257,7 @@ class Node:
             sends_clear=self.sends_clear,
             choice=self.paths.applied.stored.choice,
             has_spare_port=True,
+            aliases=self.host.underlay.aliases,
         )
 
     def peer_paths(self) -> Mapping[PeerName, PeerPath]:
@@ -293,6 +301,7 @@ class Node:
                     if record.phase is not Phase.PREPARING
                 ),
             ),
+            aliases=self._aliases,
             refusing=self.data_path.refusing,
             host_routes=self.host.routes,
             separated=self.separated,

@@ -50,6 +50,8 @@ class Endpoint:
     choice: Choice | None = None
     # It takes VXLAN at the spare port, keeps its pods away from it, and answers trials of ports.
     has_spare_port: bool = False
+    # See `rules.unmasqueraded`.
+    aliases: tuple[Prefix, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +112,8 @@ class Inputs:
     separated: frozenset[Family] = frozenset()
     # The parts of the ranges that belong to Services.
     services: tuple[Prefix, ...] = ()
+    # Those of all endpoints.
+    aliases: frozenset[Prefix] | None = None
     # WireGuard does not have its peers yet. So the tunnels stay as found, and trust can only end.
     keeps_tunnels: bool = False
     egress: EgressShare = field(default_factory=EgressShare)

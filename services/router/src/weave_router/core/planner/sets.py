@@ -141,7 +141,14 @@ def _address_sets(inputs: Inputs, found: KernelState) -> dict[str, Sequence[Pref
             or (path.accepts_fallback_port is None and a in before[a.family])
         ]
     reopened = [a for path in (inputs.paths or {}).values() for a in path.reopened]
-    return {"peers": peers, "spare": spare, "reopened": reopened}
+    sets: dict[str, Sequence[Prefix] | None] = {
+        "peers": peers,
+        "spare": spare,
+        "reopened": reopened,
+    }
+    if inputs.options.settings.non_masquerade_cidrs:
+        sets["aliases"] = None if inputs.aliases is None else list(inputs.aliases)
+    return sets
 
 
 def _prefix_sets(

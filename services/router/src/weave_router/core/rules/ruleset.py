@@ -112,6 +112,7 @@ def text(options: RulesetOptions) -> str:
     """The table's body in the syntax of nft: sets, counters, then chains with their rules."""
     declared = {**SETS, **limits.SETS, **(multicast.SETS if options.multicast else {})}
     declared |= direct_probes.SETS if options.settings.direct else {}
+    declared |= unmasqueraded.SETS if options.settings.non_masquerade_cidrs else {}
     declared |= options.egress.sets
     lines = [
         *(f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()),
