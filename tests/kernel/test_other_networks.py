@@ -197,3 +197,11 @@ def test_isolated_subnet_is_closed_without_the_option(whole, a, guest, family):
 
     a.inputs = replace(a.inputs, ports=ports)
     assert ways == [False, False, False, True, True]
+
+
+@pytest.mark.xfail(strict=True, reason="only nftables closes containers")
+@both_families
+def test_container_stays_closed_between_a_flush_and_the_repair(whole, a, family):
+    a.foreign("flush ruleset")
+
+    assert not reaches(whole.outsider, a.pods[0], family)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from tests.kernel.rig import Rig, inputs
+from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.planner import sets
 from weave_router.core.rules.connections import Connection
@@ -90,6 +93,21 @@ def led(source: str, service: str, *, to: str, port: int, reply_to: str) -> Conn
     """A connection of a pod to a Service."""
     ends = map(Prefix.parse, (source, service, to, reply_to))
     return Connection(*ends, protocol=17, reply_source_port=port)
+
+
+def test_remove_misled_keeps_flows_that_reach_their_pod(rig: Rig) -> None:
+    def flow(client: str, asked: str, to: str) -> Connection:
+        return replace(led(client, asked, to=to, port=53, reply_to=client), destination_port=5000)
+
+    us, port = "10.99.0.1", Forward("udp", "0.0.0.0", 5000, "10.32.0.2", 53)
+    right, elsewhere = flow("192.0.2.1", us, "10.32.0.2"), flow("192.0.2.2", "10.99.0.2", us)
+    for each in (right, elsewhere, flow("192.0.2.3", us, us), flow("192.0.2.4", us, "10.32.0.9")):
+        rig.track(each)
+
+    rig.do(lambda: rig.kernel.tracking.remove_misled([port], []))
+    assert rig.tracked() == {right, elsewhere}
+    rig.do(lambda: rig.kernel.tracking.remove_misled([], [port]))
+    assert rig.tracked() == {elsewhere}
 
 
 def test_remove_forbidden_connections_keeps_allowed_connections(rig: Rig) -> None:

@@ -65,3 +65,19 @@ def test_other_pod_has_the_address_of_its_node(lab, capture, node):
     layout = lab.node(node).layout
 
     assert both(lab.node(node).add_pod("other")) == (layout.address, layout.address6)
+
+
+@pytest.mark.xfail(strict=True, reason="only nftables keeps the address of a pod inside")
+def test_no_packet_leaves_between_a_flush_and_the_repair(lab, capture):
+    node = lab.node("n1")
+    pod = node.add_pod("pay-flushed")
+    node.stop("router")
+    capture.take()
+
+    node.exec(["nft", "flush ruleset"])
+    for each in SERVER:
+        seen_as(pod, each, socket.SOCK_DGRAM, timeout_s=0.2)
+
+    left = capture.take()
+    node.start("router")
+    assert left <= set(FIRST)

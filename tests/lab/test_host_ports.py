@@ -150,3 +150,24 @@ def test_rules_of_the_nftables_backend_are_removed_only_for_the_pod_cidr(node):
 
     wait_until(lambda: "10.32.9.9" not in run(node, "nft list table ip cni_hostport"), LIMIT_S)
     assert "10.88.0.2" in run(node, "nft list table ip cni_hostport")
+
+
+@pytest.fixture
+def _stale_legacy_rule(node):
+    run(node, "iptables-legacy -t nat -A PREROUTING -p udp --dport 5353 -j DNAT --to 10.32.0.99")
+    yield
+    run(node, "iptables-legacy -t nat -F; conntrack -F")
+
+
+@pytest.mark.usefixtures("_stale_legacy_rule")
+def test_stale_rule_of_iptables_legacy_is_named(node):
+    with pod(node):
+        text = "host port 5353 leads to 10.32.0.99"
+        wait_until(lambda: text in node.exec(["weave", "status"]).stdout, LIMIT_S)
+
+
+@pytest.mark.xfail(strict=True, reason="the router cannot change iptables-legacy")
+@pytest.mark.usefixtures("_stale_legacy_rule")
+def test_stale_rule_of_iptables_legacy_takes_no_port(node, client):
+    with pod(node) as server:
+        wait_until(lambda: seen_as(client, server, node.address), 2)

@@ -1,11 +1,13 @@
-"""The status names a network manager on our devices, and the file that it gives ends that."""
+"""The status names a network manager or ufw in our way, until the manual's lines end that."""
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
 
 import pytest
 
+from tests.disturbances.programs import programs_in
 from tests.kernel.namespaces import Netns
 from tests.kernel.test_node_configuration import managed
 from tests.tiers import all_at_night
@@ -25,11 +27,11 @@ def node():
         yield lab.node("n1")
 
 
-def wait_for_status(node, holds):
+def wait_for_status(node, holds, limit_s=20):
     def status():
         return node.exec(["weave", "status"]).stdout
 
-    wait_until(lambda: holds(status()), 20, state=status)
+    wait_until(lambda: holds(status()), limit_s, state=status)
 
 
 def test_learnt_routes_are_removed_and_other_additions_named(node):
@@ -46,6 +48,20 @@ def test_learnt_routes_are_removed_and_other_additions_named(node):
     for each in named:
         host.run("ip", *each.format("del").split(), "dev", link)
     wait_for_status(node, lambda status: "has added" not in status)
+
+
+def test_chain_before_the_api_server_is_named_until_pods_may_pass(node):
+    host, line = Netns(node.layout.netns), "ufw allow from 10.32.0.0/12 to any port 6443 proto tcp"
+    assert line in MANUAL.read_text()
+    with host.call(lambda: socket.create_server(("", 6443))), programs_in(host) as programs:
+        programs.run("ufw allow from 10.99.0.0/24; ufw --force enable")
+        text = "chain ip filter INPUT keeps the pods of this node from TCP 6443"
+        wait_for_status(node, lambda status: text in status, 45)
+
+        programs.run(line)
+
+        wait_for_status(node, lambda status: "TCP 6443" not in status)
+        programs.run("ufw disable")
 
 
 @pytest.mark.parametrize("manager", all_at_night(FILES, each_push=["systemd-networkd"]))

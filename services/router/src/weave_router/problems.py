@@ -33,6 +33,7 @@ Kind = Literal[
     "outside-blocked",
     "pod-outside-range",
     "policies-missing",
+    "port-blocked",
     "ports-not-tried",
     "probes-blocked",
     "route-overlap",

@@ -24,11 +24,12 @@ from weave_router.answers.translator import Translator
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.kernel_options import KernelOptions
 from weave_router.checks.manager_check import ManagerCheck
+from weave_router.checks.port_check import PortCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
-from weave_router.core.planner.inputs import Endpoint
+from weave_router.core.planner.inputs import Endpoint, Inputs
 from weave_router.crowding import Crowding
 from weave_router.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
 from weave_router.driver import Echo
@@ -110,9 +111,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         pods = kernel.probe_pods()
         place = ProbePlace(router.node, kernel, pods, router.attacher.locks)
         tracer = ConnectionTracer(router.node.attachments, place.turn, kernel.connections())
-        service = RouterService(
-            router, Translator(place, pods), tracer, FirewallReader(), config.state_dir
-        )
+        translator = Translator(place, pods)
+        service = RouterService(router, translator, tracer, FirewallReader(), config.state_dir)
         server.add(add_RouterServicer_to_server, service)
         await stack.enter_async_context(server)
         http = partial(
@@ -141,7 +141,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("limits", limit_watch.run())
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
-        _watch_other_programs(supervisor, router, kernel, records)
+        _watch_other_programs(supervisor, router, kernel, records, translator)
         supervisor.start("reconcile", router.reconciler.run())
         supervisor.start("host", router.host.follow())
         supervisor.start("fast path", router.fast_path.run())
@@ -180,10 +180,21 @@ def _open_kernel(config: Config) -> LinuxKernel:
 
 
 def _watch_other_programs(
-    supervisor: Supervisor, router: Router, kernel: LinuxKernel, records: Records
+    supervisor: Supervisor,
+    router: Router,
+    kernel: LinuxKernel,
+    records: Records,
+    translator: Translator,
 ) -> None:
     host_ports = HostPorts(router.node, kernel.tracking, records)
-    router.reconciler.on_read = host_ports.follow
+    ports = PortCheck(router.node, translator)
+
+    def on_read(planned: Inputs, has_new_rules: bool) -> None:
+        host_ports.follow(planned, has_new_rules)
+        ports.request()
+
+    router.reconciler.on_read = on_read
+    supervisor.start("ports", ports.run())
     supervisor.start("host ports", host_ports.run())
     managers = ManagerCheck(router.node)
     router.events.on_any = managers.request

@@ -1,0 +1,117 @@
+"""Tests two kinds of ports of this node with a traced packet, which reaches no program.
+
+A firewall may open the API server's port only to the nodes' network. Pods of other nodes are
+masqueraded and pass, but those of this node do not. And a host port may still lead to a former pod
+by a rule of iptables-legacy, which the router cannot remove.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from weave.router.v1 import router_pb2 as pb
+from weave_model.errors import NotReady
+from weave_model.host_ports import ANY, Forward
+from weave_model.prefix import Family, Prefix
+from weave_netlink.socket import NetlinkSocket
+from weave_router.answers.translator import Translator
+from weave_router.kernel.netlink import listeners
+from weave_router.node.node import Node
+from weave_router.problems import Problem
+from weave_runtime.cancelling import in_thread
+from weave_runtime.messages import write_address
+from weave_runtime.waits import is_set_within
+
+# Those of most distributions, and of MicroK8s.
+_API_PORTS = 6443, 16443
+_PAUSE_S = 2.0
+# No event reports a new listener, or a rule in a chain for input.
+_PERIOD_S, _WITH_PROBLEM_S = 30.0, 5.0
+# In one turn. A container may publish a range of ports.
+_MAX_HOST_PORTS = 8
+
+
+class PortCheck:
+    """Belongs to one event loop."""
+
+    def __init__(self, node: Node, translator: Translator) -> None:
+        self._node = node
+        self._translator = translator
+        self._wake = asyncio.Event()
+        self._passed: set[Forward] = set()
+
+    def request(self) -> None:
+        """Requests a check soon. Idempotent; never blocks."""
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Checks on request and at intervals forever."""
+        found: list[Problem] = []
+        while True:
+            await asyncio.sleep(_PAUSE_S)
+            self._wake.clear()
+            # The router may be busy, or the kernel may list no sockets. That is no fault of a port.
+            with contextlib.suppress(NotReady, OSError):
+                if not self._node.no_attach():
+                    found = [*await self._of_host_ports(), *await self._of_api_server()]
+                    self._node.problems.tell("ports", found)
+            await is_set_within(self._wake, _WITH_PROBLEM_S if found else _PERIOD_S)
+
+    async def _of_api_server(self) -> list[Problem]:
+        node = self._node
+        # An API server announces an address of the node's first family.
+        address = node.own.underlay[0]
+        ranges = [str(each) for each in node.universes if each.family is address.family]
+        if node.settings.published_only or not ranges:
+            return []
+        for port in await in_thread(lambda: _api_ports(address)):
+            chain = (await self._test("tcp", address, port)).refused_by
+            if chain and not chain.startswith("inet weave"):
+                text = (
+                    f"chain {chain} keeps the pods of this node from TCP {port} of the node, the "
+                    f"usual port of the API server: allow it from {ranges[0]}"
+                )
+                return [Problem("port-blocked", text)]
+        return []
+
+    async def _of_host_ports(self) -> list[Problem]:
+        """Each is tested until it has passed once."""
+        node, found = self._node, []
+        wanted = {each for record in node.attachments for each in record.attachment.forwards}
+        self._passed &= wanted
+        for each in sorted(wanted - self._passed)[:_MAX_HOST_PORTS]:
+            if former := await self._former_pod(each):
+                text = (
+                    f"host port {each.host_port} leads to {former}, which no pod has: remove the "
+                    "rule with that address from the table nat, probably of iptables-legacy"
+                )
+                found.append(Problem("port-blocked", text))
+            else:
+                self._passed.add(each)
+        return found
+
+    async def _former_pod(self, port: Forward) -> str:
+        node = self._node
+        for own in node.own.underlay if port.protocol != "sctp" else ():
+            ring = (node.mesh.rings or {}).get(own.family)
+            if ring and port.host_address in (ANY[own.family], write_address(own)):
+                text = (await self._test(port.protocol, own, port.host_port)).address
+                reached = Prefix.parse(text)
+                is_local = reached != own and ring.owner_of(reached) == node.own.name
+                return text if is_local and not node.attachments.link_of(reached) else ""
+        return ""
+
+    async def _test(self, protocol: str, address: Prefix, port: int) -> pb.TranslateResponse:
+        request = pb.TranslateRequest(
+            address=write_address(address), protocol=protocol.upper(), port=port
+        )
+        return await self._translator.translate(request)
+
+
+def _api_ports(address: Prefix) -> list[int]:
+    with NetlinkSocket(listeners.NETLINK_SOCK_DIAG) as kernel:
+        messages = [each for f in Family for each in kernel.dump(listeners.dump("TCP", f))]
+    found = filter(None, (listeners.decode(message, "TCP") for message in messages))
+    ports = {each.port for each in found if each.address == address or not each.address.address}
+    return sorted(ports.intersection(_API_PORTS))
