@@ -72,7 +72,7 @@ async def test_round_continues_when_connection_tracking_fails(
         await router.reconciler.settled()
 
         assert not router.not_ready()
-    assert "could not end existing connections" in caplog.text
+    assert "cannot end connections" in caplog.text
 
 
 async def test_round_repairs_and_reports_drift(world: World) -> None:
