@@ -99,15 +99,17 @@ def test_remove_misled_keeps_flows_that_reach_their_pod(rig: Rig) -> None:
     def flow(client: str, asked: str, to: str) -> Connection:
         return replace(led(client, asked, to=to, port=53, reply_to=client), destination_port=5000)
 
-    us, port = "10.99.0.1", Forward("udp", "0.0.0.0", 5000, "10.32.0.2", 53)
+    rig.reconcile(inputs())
+    us, port = "169.254.1.1", Forward("udp", "0.0.0.0", 5000, "10.32.0.2", 53)
     right, elsewhere = flow("192.0.2.1", us, "10.32.0.2"), flow("192.0.2.2", "10.99.0.2", us)
-    for each in (right, elsewhere, flow("192.0.2.3", us, us), flow("192.0.2.4", us, "10.32.0.9")):
+    flows = {right, elsewhere, flow("192.0.2.3", us, us), flow("192.0.2.4", us, "10.32.0.9")}
+    for each in flows:
         rig.track(each)
 
     rig.do(lambda: rig.kernel.tracking.remove_misled([port], []))
-    assert rig.tracked() == {right, elsewhere}
+    assert rig.tracked() & flows == {right, elsewhere}
     rig.do(lambda: rig.kernel.tracking.remove_misled([], [port]))
-    assert rig.tracked() == {elsewhere}
+    assert rig.tracked() & flows == {elsewhere}
 
 
 def test_remove_forbidden_connections_keeps_allowed_connections(rig: Rig) -> None:

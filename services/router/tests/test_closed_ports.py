@@ -83,6 +83,8 @@ class Case:
             is_family = test["header"] == HEADER[self.source.family]
             address = self.source if test["end"] == "saddr" else self.target
             return is_family and (address in sets[test["set"]]) is not bool(test["negated"])
+        if test["listed"]:
+            return self.protocol == 17 and str(self.port) in test["listed"].split(", ")
         if test["protocol"]:
             first, _, last = test["ports"].partition("-")
             is_protocol = self.protocol == {"tcp": 6, "udp": 17}[test["protocol"]]
@@ -94,6 +96,7 @@ TEST = re.compile(
     r'(?P<device>iifname "vethwepl\*") '
     r"|(?P<header>ip6?) (?P<end>[sd]addr) (?P<negated>!= )?@(?P<set>\w+) "
     r"|(?P<protocol>tcp|udp) dport (?P<ports>[\d-]+) |ct status dnat "
+    r"|udp dport \{ (?P<listed>[\d, ]+) \} "
     r"|(?P<fib>fib saddr type != local) "
 )
 
