@@ -7,6 +7,7 @@ import contextlib
 import tempfile
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -15,7 +16,9 @@ from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh, MeshPeer
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
+from weave_runtime import replication
 from weave_runtime.client import connect
+from weave_runtime.testing.waiting import eventually
 
 ONE, OTHER = PeerName(b"\x02\0\0\0\0\x01"), PeerName(b"\x02\0\0\0\0\x02")
 TIMEOUT_S = 10.0
@@ -194,3 +197,20 @@ async def test_changes_of_coordination_keys_arrive(bench: Bench) -> None:
 async def test_calls_fail_with_a_reason_while_gossip_is_down(bench: Bench) -> None:
     with pytest.raises(NotReady):
         await bench.client.get("ipam/x")
+
+
+async def test_client_publishes_again_what_gossip_has_lost_before_its_event(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench.other.publish("ring", "4", b"theirs")
+    await bench.start(bench.one)
+    await bench.heard.until(lambda: bool(bench.heard.documents and bench.heard.peers))
+    with monkeypatch.context() as patch:
+        patch.setattr(replication, "publish", lost := AsyncMock())
+        bench.client.publish("ring", "4", b"ours")
+        await eventually(lambda: lost.await_count)
+
+    await bench.stop()
+    await bench.start(bench.one)
+
+    await bench.heard.until(lambda: (ONE, "4") in bench.heard.documents)

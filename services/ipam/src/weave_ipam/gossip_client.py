@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -28,8 +27,6 @@ from weave_runtime.watch_messages import event_decoder
 # Gossip is on the same node. It writes to the disk before it answers a Publish.
 CALL_TIMEOUT_S = 5.0
 _CONFIRM_S = 0.5
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +99,7 @@ class GossipClient:
         self._gossip = gossip_pb2_grpc.GossipStub(channel)
         self._coordination = gossip_pb2_grpc.CoordinationStub(channel)
         self._own_name: PeerName | None = None
+        self._documents: dict[str, Mapping[DocumentKey, Document]] = {}
         self._publisher = Publisher(self._gossip)
 
     def jobs(
@@ -213,7 +211,10 @@ class GossipClient:
         async with contextlib.aclosing(states):
             async for state in states:
                 own = next((peer.name for peer in state.items.values() if peer.is_self), None)
-                self._own_name = own or self._own_name
+                if own and own != self._own_name:
+                    self._own_name = own
+                    for topic in self._documents:
+                        self._compare_own(topic)
                 listener.on_peers(state.items)
 
     async def _follow_documents(self, topic: str, listener: Listener) -> None:
@@ -227,10 +228,13 @@ class GossipClient:
             self._gossip.WatchDocuments,
             gossip_pb2.WatchDocumentsRequest(topic=topic),
             snapshot.decode,
+            # If gossip has lost a document before its event, the new state is the same as the last.
+            on_link=lambda is_current: self._compare_own(topic) if is_current else None,
         )
         async with contextlib.aclosing(states):
             async for state in states:
-                self._compare_own(topic, state.items)
+                self._documents[topic] = state.items
+                self._compare_own(topic)
                 # A restarted gossip has yet to learn some documents. So a document that its first
                 # snapshot lacks was not withdrawn.
                 gone = frozenset[DocumentKey]() if snapshot.take() else state.removed
@@ -251,7 +255,8 @@ class GossipClient:
                 for key in sorted(state.changed):
                     listener.on_entry(key, *state.items[key])
 
-    def _compare_own(self, topic: str, items: Mapping[DocumentKey, Document]) -> None:
+    def _compare_own(self, topic: str) -> None:
+        items = self._documents[topic]
         if (own := self._own_name) is not None:
             self._publisher.compare(
                 topic, lambda key: held.payload if (held := items.get((own, key))) else None
