@@ -6,14 +6,17 @@ import subprocess
 import sys
 from collections.abc import Mapping
 from functools import partial
+from itertools import combinations
 
 import pytest
 
 from tests.debian_kernel.underlay import captured, count, kinds
 from tests.lab.encrypted_lab import (
+    ONLY_SLEEVE,
     PATIENCE_S,
     encrypted_lab,
     router_of,
+    sleeve,
     start,
     unstarted_lab,
     until,
@@ -21,7 +24,7 @@ from tests.lab.encrypted_lab import (
 )
 from tests.lab.test_encrypted_cluster import SECRET, is_lost, no_packet_lost
 from weave.router.v1 import router_pb2
-from weave_lab import Lab, Node
+from weave_lab import Lab, LabSpec, Node
 from weave_router.kernel.host.wireguard import WireguardDevices
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(2 * PATIENCE_S)]
@@ -79,6 +82,26 @@ def test_command_turns_encryption_on_and_off_without_a_loss() -> None:
                     wait_for_text(node, f"{'this node':<37} {mode} ", "encryption status")
                     wait_for_text(node, f"established {path}", "status connections")
                 assert is_readable(lab, n1, n2.pod("a").address) is (mode == "off")
+
+
+@pytest.mark.nightly
+def test_first_agent_of_a_rollback_restores_the_traffic_after_sleeve_has_gone() -> None:
+    spec = LabSpec(name="t-rollback", nodes=3, environment=ONLY_SLEEVE | {"WEAVE_PASSWORD": SECRET})
+    with Lab.create(spec) as lab:
+        n1, n2, n3 = lab.nodes()
+        with sleeve(n1), sleeve(n2), sleeve(n3):
+            start(n1, n2, n3)
+            pods = [node.add_pod("a") for node in (n1, n2, n3)]
+            until(partial(is_lost, pods[1], pods[2]))
+        wait_for_text(n2, "waits for the process `weave_sleeve`", "status")
+        assert not is_readable(lab, n2, pods[2].address)
+
+        n1.kill("router")
+        n1.start("router", environment=OFF | {"WEAVE_SLEEVE_SOCKET": ""})
+
+        for pair in combinations(pods, 2):
+            until(partial(is_lost, *pair))
+        until(n1.not_ready_reason)
 
 
 def test_no_unencrypted_packet_passes_while_a_node_joins() -> None:

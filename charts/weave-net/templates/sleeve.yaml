@@ -29,8 +29,8 @@ spec:
       dnsPolicy: Default
       priorityClassName: {{ .Values.priorityClassName | quote }}
       automountServiceAccountToken: false
-      # The process stays until the router can give its devices to the next one.
-      terminationGracePeriodSeconds: 60
+      # The process stays until the router can give its devices to the next one, or has removed them.
+      terminationGracePeriodSeconds: 300
       {{- with include "weave-net.pullSecrets" . }}
       {{- . | trim | nindent 6 }}
       {{- end }}

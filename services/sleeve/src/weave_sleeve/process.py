@@ -18,12 +18,12 @@ from threading import Thread
 
 from weave_model.version import VERSION
 from weave_sleeve.carrier import Carrier
-from weave_sleeve.router_link import RouterLink
+from weave_sleeve.router_link import RouterLink, must_stay
 from weave_sleeve.watchdog import watch
 
 _RETRY_S = 0.1
-# An update that turns encryption off also ends this process. Other nodes still send encrypted
-# packets for a while.
+# A rollback that turns encryption off also ends this process. Other nodes still send encrypted
+# packets for a while, and a router of release 0.2.0 cannot say so.
 _STAY_S = 30.0
 # A device does something at least once a second.
 _HANGS_S = 60.0
@@ -44,7 +44,7 @@ def run(router: str, library: str) -> None:
     forbid_core_dumps()
     running: dict[str, Running] = {}
     Thread(target=watch, args=(lambda: works(running), _HANGS_S), daemon=True).start()
-    signal.signal(signal.SIGTERM, lambda *_: Thread(target=leave, args=(running,)).start())
+    signal.signal(signal.SIGTERM, lambda *_: Thread(target=leave, args=(running, router)).start())
     while True:
         try:
             start(running, *next_device(router, library, running))
@@ -77,16 +77,16 @@ def works(running: dict[str, Running]) -> bool:
     )
 
 
-def leave(running: dict[str, Running]) -> None:
+def leave(running: dict[str, Running], router: str) -> None:
     """Ends the process when another one can take its place without losing packets.
 
     Without a device it exits at once. While the router is down, only this process has the devices.
     """
     earliest = time.monotonic() + _STAY_S
-    while any(
-        each.thread.is_alive() and (not each.carrier.has_router or time.monotonic() < earliest)
-        for each in running.copy().values()
-    ):
+    while carriers := [each.carrier for each in running.copy().values() if each.thread.is_alive()]:
+        is_free = time.monotonic() >= earliest and not must_stay(router)
+        if is_free and all(each.has_router for each in carriers):
+            break
         time.sleep(_RETRY_S)
     os._exit(0)
 

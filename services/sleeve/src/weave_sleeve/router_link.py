@@ -8,6 +8,9 @@ the other one keeps them, and no packet is lost. There is one connection for eac
     router -> process   a line with the whole setup for each change; after "new" the first one has
                         the descriptors
 
+A process that must end opens a further connection with "leaving". The router answers "stay" if no
+other process waits for its devices. A router of release 0.2.0 closes that connection.
+
 The lines are those of `weave_model.wireguard`.
 """
 
@@ -95,6 +98,18 @@ class RouterLink:
             raise ConnectionResetError("the router has closed the connection")
         *lines, self._unread = (self._unread + content).split(b"\n")
         yield from (decode_setup(line, parse_block) for line in lines)
+
+
+def must_stay(path: str) -> bool:
+    """Whether no other process would get the devices of this one."""
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as line:
+            line.settimeout(_PATIENCE_S)
+            line.connect(path)
+            line.sendall(b"leaving\n")
+            return line.recv(_CHUNK) == b"stay\n"
+    except OSError:
+        return True
 
 
 def parse_block(text: str) -> Prefix:

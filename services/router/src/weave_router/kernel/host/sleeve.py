@@ -263,6 +263,11 @@ class Sleeves:
         if line in {b"new", b"running"}:
             caller.is_idle = line == b"new"
             return
+        if line == b"leaving":
+            # Each process has one idle connection, also the one that asks.
+            is_alone = sum(each.is_idle for each in self._callers.values()) < 2
+            link.sendall(b"stay\n" if is_alone else b"go\n")
+            return
         state = decode_state(line)
         held = self._devices.get(state.device)
         if held is None:
