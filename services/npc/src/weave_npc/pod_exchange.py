@@ -55,6 +55,7 @@ class PodExchange:
             cluster.own_pods,
             self.non_pods.addresses,
             cluster.retired_pods,
+            is_only_source=config.usable_pod_source is PodSource.MESH,
         )
         self._annotation = PublisherAnnotation(api, gossip, self._world, config.kube_node)
         self.remote_pods = RemotePods(

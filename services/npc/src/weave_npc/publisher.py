@@ -11,6 +11,7 @@ from weave_model.prefix import Prefix
 from weave_npc import pod_documents
 from weave_npc.core.facts import Pod, PodKey
 from weave_runtime.replication import REPEAT_S, OwnDocument
+from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
 if TYPE_CHECKING:
@@ -37,7 +38,12 @@ class Publisher:
         pods: Callable[[], tuple[Pod, ...]],
         non_pods: Callable[[], tuple[Prefix, ...]] = tuple,
         retired: Callable[[], tuple[Pod, ...]] = tuple,
+        *,
+        is_only_source: bool = False,
     ) -> None:
+        """`is_only_source`: other nodes do not ask the API server for pods that are left out."""
+        self._is_only_source = is_only_source
+        self._fitting = Retried("tell the policies of other nodes about all pods")
         self._document = OwnDocument(gossip, pod_documents.TOPIC)
         self._node = node
         self._pods = pods
@@ -73,10 +79,13 @@ class Publisher:
         self, pods: tuple[Pod, ...], non_pods: tuple[Prefix, ...], retired: tuple[Pod, ...]
     ) -> bytes:
         payload, left_out = pod_documents.write(self._node, pods, self._encoded, non_pods, retired)
-        if left_out and left_out != self._left_out:
-            names = ", ".join(str(pod.key) for pod in left_out[:5])
-            log.warning(
-                "%d pods are not published, for too many labels or pods: %s", len(left_out), names
-            )
+        names = ", ".join(str(pod.key) for pod in left_out[:5])
+        text = f"{len(left_out)} pods are not published, for too many labels or pods: {names}"
+        if not left_out:
+            self._fitting.succeeded()
+        elif self._is_only_source:
+            self._fitting.failed(f"{text}; set networkPolicy.podSource=auto", is_lasting=True)
+        elif left_out != self._left_out:
+            log.warning("%s", text)
         self._left_out = left_out
         return payload
