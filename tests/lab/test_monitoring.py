@@ -136,6 +136,38 @@ def test_alert_names_the_service_that_has_stopped(lab: Lab, server: Prometheus) 
     wait_until(lambda: alert not in server.alerts())
 
 
+def test_write_that_keeps_failing_is_in_the_status_and_an_alert(
+    lab: Lab, server: Prometheus
+) -> None:
+    node = lab.node("n2")
+
+    def reports() -> tuple[bool, bool]:
+        alerts = {(each["alertname"], each.get("service")) for each in server.alerts()}
+        status = node.exec(["weave", "status"]).stdout
+        return "Problem: cni: cannot remove" in status, ("WeaveServiceFails", "cni-shim") in alerts
+
+    assert not any(reports())
+    in_the_way = node.layout.run_dir / "cni" / "spool"
+
+    in_the_way.touch(exist_ok=False)
+
+    wait_until(lambda: all(reports()))
+    in_the_way.unlink()
+    wait_until(lambda: not any(reports()))
+
+
+def test_alerts_name_missing_policies_and_their_gap(lab: Lab, server: Prometheus) -> None:
+    node, remove = lab.node("n1"), ["nft", "delete table inet weave-npc"]
+
+    node.exec(remove).check_returncode()
+    wait_until(lambda: "WeaveEnforcementGap" in str(server.alerts()))
+
+    node.kill("npc")
+    node.exec(remove).check_returncode()
+    wait_until(lambda: "WeavePoliciesMissing" in str(server.alerts()))
+    node.start("npc")
+
+
 def test_other_services_are_scraped_while_gossip_is_down(lab: Lab) -> None:
     node = lab.node("n2")
     node.kill("gossip")

@@ -38,6 +38,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Policies on {{ $labels.instance }} have been stale for {{ $value | humanizeDuration }}: {{ $labels.reason }}."
+      - alert: WeavePoliciesMissing
+        expr: weave_router_problems{kind="policies-missing"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The kernel of {{ $labels.instance }} lacks the policies, so protected pods get no new connections."
       - alert: WeavePodsWaitForAddresses
         expr: weave_ipam_pending_allocates > 0
         for: 5m
@@ -121,6 +127,11 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "The router on {{ $labels.instance }} drops packets: {{ $labels.reason }}."
+      - alert: WeaveEnforcementGap
+        expr: increase(weavenpc_enforcement_gaps_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Another program on {{ $labels.instance }} removed or changed the rules of network policies."
       - alert: WeavePolicyProblem
         expr: max(weavenpc_policies_with_problems) > 0
         for: 10m
