@@ -11,6 +11,8 @@ from tests.kernel.namespaces import Netns, netns
 from tests.migration import stand_in
 from tests.migration.old_host import OldHost
 from weave_model.prefix import Prefix
+from weave_npc.core.facts import Pod, PodKey
+from weave_npc.old_bridge import why_unfiltered
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.old_network import OldNetwork
 
@@ -36,6 +38,18 @@ def host() -> Iterator[Netns]:
     with netns("old") as made:
         made.run("sh", "-ec", OF_OTHERS)
         yield made
+
+
+@pytest.mark.parametrize(("start", "tables"), [("10.244.0.", "iptables"), ("fd00::", "ip6tables")])
+def test_bridge_that_passes_no_policy_is_named(host: Netns, start: str, tables: str) -> None:
+    old, setting = [Prefix.parse(f"{start}0/16")], f"net.bridge.bridge-nf-call-{tables}"
+    pods = [Pod(PodKey("shop", n), {}, (Prefix.parse(start + n),)) for n in "12"]
+    assert not host.call(lambda: why_unfiltered(old, pods))
+
+    host.run("sysctl", f"{setting}=0")
+
+    assert f"{setting}=1" in host.call(lambda: why_unfiltered(old, pods))
+    assert not host.call(lambda: why_unfiltered(old, pods[:1]))
 
 
 def test_kernel_takes_the_rules_for_both_families(host: Netns) -> None:

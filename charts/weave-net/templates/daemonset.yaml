@@ -1,7 +1,7 @@
 {{- include "weave-net.defaults" . -}}
 {{- include "weave-net.validate" . }}
 {{- $encrypts := ne "" (include "weave-net.encrypts" .) }}
-{{- $finishes := include "weave-net.finishes" . }}
+{{- $finishes := or (include "weave-net.finishes" .) (and .Values.migration.cleanUp (not .Values.migration.from)) }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

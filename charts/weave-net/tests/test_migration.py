@@ -88,3 +88,25 @@ def test_init_container_removes_folders_only_during_a_migration(tmp_path, is_mig
 
     left = [name for name in old + others if (tmp_path / name).exists()]
     assert left == (others if is_migrating else old + others)
+
+
+def test_init_container_keeps_the_folders_of_running_old_pods(tmp_path):
+    for name in (
+        "var/lib/weave/cni/old-plugin-1",
+        "sys/class/net/cni0/brif/veth1",
+        "host/run/flannel",
+    ):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "python3").symlink_to("/bin/true")
+
+    script = CHART.parents[1] / "images/finish-migration"
+    subprocess.run([script, tmp_path], env={"PATH": f"{tmp_path}:{os.defpath}"}, check=True)
+
+    assert (tmp_path / "host/run/flannel").exists()
+
+
+@pytest.mark.parametrize(("old", "is_rendered"), [("", True), ("10.32.0.0/12", False)])
+def test_cleanup_is_rendered_without_a_cluster(old, is_rendered):
+    items = render(BESIDE | {"migration": {"from": old, "cleanUp": True}})
+
+    assert ("/usr/libexec/weave/finish-migration" in str(items)) is is_rendered

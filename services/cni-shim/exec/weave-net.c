@@ -39,6 +39,8 @@
 #define KUBERNETES "/run/weave/cni/kubernetes"
 /* During a migration: a line with the name of the old network's plugin, then its configuration (migration.py). */
 #define OLD_PLUGIN "/var/lib/weave/cni/old-plugin-1"
+/* An empty file for each container whose DEL that plugin has failed. */
+#define OLD_DELS "/run/weave/cni/old-dels"
 #define OLD_TIMEOUT_S 10
 
 enum { ERR_ENV = 4, ERR_IO = 5, ERR_NETNS = 8, ERR_TRY_AGAIN = 11, ERR_NOT_AVAILABLE = 50 };
@@ -210,26 +212,41 @@ static int mount_sandbox(const char *netns, const char *path) {
     return fd < 0 || close(fd) || mount(netns, path, NULL, MS_BIND, NULL);
 }
 
-/* The pod may be one of the old network. Its plugin needs the host's files and tools, so the daemon cannot run it.
- * Only eth0 counts, because Weave Net frees the address of a container whatever the interface is.
- * A failure is only reported: the old agent may be gone for good, and the pod must still end. */
-static void pass_del_on(void) {
-    char name[64] = "", path[4096], *end, *folders = getenv("CNI_PATH"), *interface = getenv("CNI_IFNAME");
-    if (!folders || !interface || strcmp(interface, "eth0") || getenv("WEAVE_PASSED_ON")) return;
-    int status = -1, fd = open(OLD_PLUGIN, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || read(fd, name, sizeof name - 1) < 0 || !(end = strchr(name, '\n'))) return;
-    *end = 0;
+/* Returns 0 if the DEL has succeeded. `fd` is OLD_PLUGIN. `former` is the container of an earlier call, or NULL. */
+static int run_old_plugin(int fd, const char *name, const char *folders, const char *former) {
+    int status = -1;
     pid_t child = fork();
     if (!child) {
+        char path[4096];
         int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
-        if (lseek(fd, end + 1 - name, SEEK_SET) < 0 || dup2(fd, 0) < 0 || dup2(null, 1) < 0 || dup2(null, 2) < 0) _exit(1);
+        if (lseek(fd, (off_t)strlen(name) + 1, SEEK_SET) < 0 || dup2(fd, 0) < 0 || dup2(null, 1) < 0 || dup2(null, 2) < 0) _exit(1);
         setenv("WEAVE_PASSED_ON", "1", 1);
+        if (former && (setenv("CNI_CONTAINERID", former, 1) || unsetenv("CNI_NETNS") || unsetenv("CNI_ARGS"))) _exit(1);
         for (char *rest = strdup(folders), *folder; (folder = strsep(&rest, ":"));)
             if (snprintf(path, sizeof path, "%s/%s", folder, name) < (int)sizeof path) execl(path, path, (char *)NULL);
         _exit(1);
     }
-    limit_time(OLD_TIMEOUT_S);
     if (child > 0 && waitpid(child, &status, 0) < 0) kill(child, SIGKILL);
+    return status;
+}
+
+/* The pod may be one of the old network. Its plugin needs the host's files and tools, so the daemon cannot run it.
+ * Only eth0 counts, because Weave Net frees the address of a container whatever the interface is.
+ * The old agent may be gone for good, and the pod must still end. So a failed DEL waits for one that succeeds. */
+static void pass_del_on(void) {
+    char name[64] = "", *end, *folders = getenv("CNI_PATH"), *interface = getenv("CNI_IFNAME"), *id = getenv("CNI_CONTAINERID");
+    if (!folders || !interface || strcmp(interface, "eth0") || getenv("WEAVE_PASSED_ON")) return;
+    int fd = open(OLD_PLUGIN, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 || read(fd, name, sizeof name - 1) < 0 || !(end = strchr(name, '\n'))) return;
+    *end = 0;
+    limit_time(OLD_TIMEOUT_S);
+    int status = run_old_plugin(fd, name, folders, NULL);
+    if (status) mkdir(OLD_DELS, 0700);
+    DIR *waiting = opendir(OLD_DELS);
+    if (waiting && status && id && !strchr(id, '/')) mknodat(dirfd(waiting), id, S_IFREG | 0600, 0);
+    for (struct dirent *entry; waiting && !status && !is_late && (entry = readdir(waiting));)
+        if (entry->d_name[0] != '.' && !run_old_plugin(fd, name, folders, entry->d_name)) unlinkat(dirfd(waiting), entry->d_name, 0);
+    if (waiting) closedir(waiting);
     limit_time(0);
     if (status) fprintf(stderr, "the DEL of the old network's plugin %s failed\n", name);
 }

@@ -138,6 +138,19 @@ async def test_del_reaches_the_old_plugin_with_and_without_the_daemon(host, old_
     assert b"plugin flannel failed" in outcomes[0].stderr
 
 
+async def test_del_that_the_old_plugin_has_failed_is_repeated_when_it_works(host, old_plugin):
+    path = str(old_plugin.parent)
+    await run(host, "DEL", CNI_PATH=path)
+    old_plugin.write_text(
+        '#!/bin/sh\ngrep -q cbr0 && echo "$CNI_CONTAINERID:$CNI_NETNS" >>"$0.log"'
+    )
+
+    for name in ("c2", "c3"):
+        await run(host, "DEL", CNI_PATH=path, CNI_CONTAINERID=name, CNI_NETNS="/own")
+
+    assert old_plugin.with_suffix(".log").read_text().split() == ["c2:/own", "c1:", "c3:/own"]
+
+
 @pytest.mark.nightly
 async def test_del_ends_although_the_old_plugin_hangs(host, old_plugin):
     old_plugin.write_text("#!/bin/sh\nexec sleep 60")

@@ -126,7 +126,7 @@ class SwitchedConflist(Conflist):
                 log.info("removed a file of the old network", extra={"file": str(path)})
                 if path.name == "flannel":
                     log.warning(
-                        "unless `helm upgrade` has begun this finish, remove /run/flannel, "
+                        "unless the init container `finish` has run, remove /run/flannel, "
                         "/var/lib/cni/flannel and /var/lib/cni/networks/cbr0 on the host"
                     )
             self._note_old_plugin()

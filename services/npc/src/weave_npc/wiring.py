@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from weave.npc.v1.npc_pb2_grpc import add_NpcServicer_to_server
 from weave_kubernetes.api import ApiClient
-from weave_npc import flow_log
+from weave_npc import flow_log, old_bridge
 from weave_npc.admitted import STATE_FORMAT, prepare
 from weave_npc.assembly import PolicyNode
 from weave_npc.config import Config
@@ -52,6 +52,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             )
             await stack.enter_async_context(http)
         supervisor.start("policies", node.run())
+        if old := config.migration_from:
+            world, own = node.enforcement.world, node.cluster.own_pods
+            supervisor.start(
+                "old bridge", old_bridge.check(old, lambda: own() if world.policies else ())
+            )
         if Signal.FLOWS in config.otlp_signals and otlp_variables.collector(
             "logs", config.otlp_endpoint
         ):
