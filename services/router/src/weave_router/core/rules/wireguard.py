@@ -138,6 +138,15 @@ def _guard_clear(encryption: Encryption) -> list[str]:
         # A pod of this node may have an address in a block of another node.
         f"oifgroup {naming.POD_GROUP} accept",
         *(drop(f"{HEADER[f]} daddr @remote{f} oifname != {allowed}", unencrypted) for f in Family),
+        # If a pod of this node has lost its route, a decrypted packet takes the default route.
+        *(
+            drop(
+                f"iifname {allowed} oifname != {allowed} {HEADER[f]} daddr @universe{f} "
+                f"rt {HEADER[f]} nexthop != @universe{f}",
+                unencrypted,
+            )
+            for f in Family
+        ),
         # Addresses without a known owner. The host itself may have a network inside the universe.
         *(
             drop(
