@@ -28,6 +28,7 @@ from weave_model.wireguard import (
     encode_setup,
 )
 from weave_netlink.wireguard import Device, Endpoint, Peer, Range
+from weave_runtime.retried import Retried
 
 _CHUNK = 65536
 # A process reads at once.
@@ -90,6 +91,7 @@ class Sleeves:
         self._opener = opener
         self._lock = threading.Lock()
         self._devices: dict[str, _Held] = {}
+        self._carrying = Retried("carry encrypted packets")
         self._callers: dict[socket.socket, _Caller] = {}
         self._selector = selectors.DefaultSelector()
         self._server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -119,6 +121,7 @@ class Sleeves:
             for held in self._devices.values():
                 _close(held.descriptors)
             self._opener.close()
+            self._carrying.give_up()
 
     def device(self, name: str) -> Device:
         """See WireGuard. Raises OSError if no process carries the packets."""
@@ -201,6 +204,7 @@ class Sleeves:
         mtu, hosts = self._opener.look(held.descriptors[0])
         if not mtu:
             _close(self._devices.pop(name).descriptors)
+            self._report()
             return None
         if (mtu, hosts) != (held.mtu, held.hosts):
             held.mtu, held.hosts = mtu, hosts
@@ -258,6 +262,15 @@ class Sleeves:
         except (OSError, ValueError):
             self._forget(link)
         self._hand_out()
+        self._report()
+
+    def _report(self) -> None:
+        """The status names a lost process long before the node counts as not ready."""
+        left = [name for name, held in self._devices.items() if held.left_at and not held.link]
+        if left:
+            self._carrying.failed(_waits(left[0]), is_lasting=True)
+        else:
+            self._carrying.succeeded()
 
     def _take(self, link: socket.socket, caller: _Caller, line: bytes) -> None:
         if line in {b"new", b"running"}:
