@@ -27,6 +27,7 @@ class Disturbance:
     # A pattern for the line of `weave status` that names it. Empty: no message is an excuse.
     cause: str = ""
     breaks: Breaks = Breaks.NONE
+    removes_routes: bool = False
     # The services that it ends.
     ends: tuple[str, ...] = ()
     # Its harm may come late, so the clients are watched for the whole five seconds.
@@ -115,11 +116,13 @@ net.ipv4.conf.*.send_redirects = 0
 END
 sysctl --system | grep 'eth0.rp_filter = 1'
 """
-# The kernel forgets routes and IPv6 addresses, which ifup adds again.
+# The kernel forgets routes and IPv6 addresses, and networkd the others. ifup adds them again.
 _FLAP = f"""
 ip link set eth0 down
 sleep 0.5
 ip link set eth0 up
+ip address replace {N1[0]}/24 dev eth0
+ip address replace {FIRST[0]}/32 dev eth0
 for address in {N1[1]} {FIRST[1]}; do ip address replace $address/64 dev eth0 nodad; done
 ip route replace default via 10.99.0.254
 ip route replace default via fd99::254
@@ -160,7 +163,7 @@ DISTURBANCES = {
     "link-flap": Disturbance(_FLAP, breaks=Breaks.TRANSLATED),
     "devices-deleted": Disturbance("ip link del vxlan-6784 || :; ip link del weave-groups || :"),
     "routes-flushed": Disturbance(
-        "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64"
+        "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64", removes_routes=True
     ),
     "neighbours-flushed": Disturbance("ip neighbour flush nud permanent nud reachable nud stale"),
     **{f"no-{name}": _loss_of(name) for name in ("gossip", "ipam", "router", "cni-shim", "npc")},
@@ -168,7 +171,7 @@ DISTURBANCES = {
     "no-sleeve": Disturbance(
         lambda site: site.kill_sleeve(),
         lambda site: site.start_sleeve(),
-        "sleeve",
+        "weave_sleeve",
         variant="encryption",
     ),
     "no-api-server": Disturbance(

@@ -5,7 +5,6 @@ A pod `APP-N` has the label `app=APP` and runs on node N. It exists if a promise
 
 from dataclasses import dataclass
 
-from tests.debian_kernel import underlay
 from tests.lab import domains
 from tests.lab.domains import PORT
 from tests.lab.egress_lab import FIRST, SECOND, SERVER
@@ -79,8 +78,12 @@ def _taken_from_a_pod(site):
 
 
 def _plaintext(site):
-    is_leaking = site.variant == "encryption" and underlay.count(site.wire, "clear")
-    return underlay.kinds(site.wire) if is_leaking else ""
+    """Counts all since the start, unless the node has lost both its routes and its rules."""
+    if site.variant != "encryption":
+        return ""
+    verb = "reset" if site.was_bare else "list"
+    counted = site.wire.run("nft", f"{verb} counter bridge plaintext seen")
+    return "" if "packets 0 " in counted else " ".join(counted.split())
 
 
 def _closed_name(site):

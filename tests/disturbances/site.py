@@ -8,7 +8,6 @@ import socket
 import subprocess
 import time
 
-from tests.debian_kernel.underlay import count, counted
 from tests.disturbances import clients, promises
 from tests.disturbances.programs import programs_in
 from tests.disturbances.promises import HOST_PORT, N1, NAMED, NODE_PORTS, OFFERED, OUTSIDE, PROMISES
@@ -45,6 +44,18 @@ table inet services {{
   }}
 }}
 """
+# VXLAN, also at the fallback port, and packets between pods without a tunnel.
+_PLAINTEXT = """
+table bridge plaintext {
+  counter seen { }
+  chain frames {
+    type filter hook prerouting priority -10
+    udp dport 6783-6784 @th,64,32 0x08000000 counter name seen
+    ip saddr 10.32.0.0/12 ip daddr 10.32.0.0/12 counter name seen
+    ip6 saddr fd00:32::/64 ip6 daddr fd00:32::/64 counter name seen
+  }
+}
+"""
 _LOOKUP_S = 60
 
 
@@ -53,6 +64,8 @@ class Site:
 
     def __init__(self, stack, variant):
         self.variant = variant
+        # The present disturbances remove both routes and rules of the router.
+        self.was_bare = False
         self._stack = stack
         self._sleeve = stack.enter_context(contextlib.ExitStack())
         self._looked_up_at = 0.0
@@ -78,7 +91,7 @@ class Site:
         if self.variant == "fast-path":
             wait_until(lambda: egress_lab.status(self.node).fast_path.sent, state=self.status)
         if self.variant == "encryption":
-            assert count(self.wire, "encrypted")
+            assert "pod packets encrypted" in self.status()
 
     def save_logs(self, folder):
         for node in self.lab.nodes():
@@ -132,7 +145,7 @@ class Site:
         self.node, other = lab.nodes()
         self.wire = underlay(lab)
         if self.variant == "encryption":
-            self._stack.enter_context(counted(self.wire))
+            self.wire.run("nft", _PLAINTEXT)
             self._stack.enter_context(encrypted_lab.sleeve(other))
             self.start_sleeve()
         launch_npc(lab)
