@@ -1,11 +1,21 @@
 """Policies hold when another program removes or replaces their table."""
 
+import asyncio
+import os
+import random
 import re
+import socket
 
 import pytest
+import uvloop
 
 from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, HOST, NETWORKING, OTHER, WEB, admit
 from tests.kernel.policy_host import first_packet, policy_host
+from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.fallback_file import FallbackFile
+from weave_npc.kernel.table import PolicyTable
+from weave_npc.writer import Writer
+from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel
@@ -156,3 +166,30 @@ async def test_late_answer_to_a_datagram_of_the_gap_opens_no_connection(rig, mon
 
         assert not arrives(rig, OTHER, 40000, DB, 80)
         assert arrives(rig, DB, 40001, OTHER, 53)
+
+
+def test_table_is_repaired_after_a_flood_of_other_events(host, tmp_path):
+    """In the event loop of the service, which treats a socket with lost events in its own way."""
+
+    async def flood_and_delete():
+        table = host.space.call(PolicyTable)
+        with socket.socket(fileno=os.dup(table.fileno())) as events:
+            events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+        parts = Enforcement(), lambda: table, FallbackFile(tmp_path), 3600, random.Random(1)
+        writer = Writer(*parts, lambda _: None)
+        task = asyncio.create_task(writer.run())
+        try:
+            await writer.settled()
+            for _ in range(20):
+                host.space.run("nft", "add table ip other; delete table ip other")
+            await writer.settled()
+            await writer.verify()
+
+            host.space.run("nft", DELETE)
+
+            await eventually(lambda: writer.repairs)
+        finally:
+            await cancel_until_done(task)
+            await writer.close()
+
+    uvloop.run(flood_and_delete())

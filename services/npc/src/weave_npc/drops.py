@@ -23,6 +23,7 @@ from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.core.verdicts.staging import would_block
 from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
 from weave_npc.kernel.drop_log import Drop, DropLog
+from weave_runtime.readers import keep_reading
 
 # A watcher that does not read loses the oldest.
 _WAITING = 1000
@@ -78,7 +79,7 @@ class Drops:
             log.warning("blocked connections are not logged: %s", error)
             return
         loop = asyncio.get_running_loop()
-        loop.add_reader(source.fileno(), self._on_readable, source)
+        keep_reading(source.fileno(), lambda: self._read(source))
         try:
             await asyncio.Event().wait()
         finally:
@@ -100,13 +101,6 @@ class Drops:
             yield queue
         finally:
             self._watchers.discard(queue)
-
-    def _on_readable(self, source: DropLog) -> None:
-        # uvloop forgets a socket that has reported an error, such as lost messages.
-        loop = asyncio.get_running_loop()
-        loop.remove_reader(source.fileno())
-        loop.add_reader(source.fileno(), self._on_readable, source)
-        self._read(source)
 
     def _read(self, source: DropLog) -> None:
         for drop in source.read():

@@ -20,6 +20,7 @@ from weave_npc.core.enforcement.table import Change, Table, diff
 from weave_npc.core.names.lookups import Allowed
 from weave_npc.fallback_file import FallbackFile
 from weave_npc.table_thread import TableInKernel, TableThread
+from weave_runtime.readers import keep_reading
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
@@ -206,22 +207,21 @@ class Writer:
             except Exception as error:  # noqa: BLE001 - npc is not ready, and says why
                 self._doubt = doubt or self._doubt
                 await self._fail(error, protected)
-            else:
-                break
-        self._describe()
-        if differences or doubt or self.failure:
-            # Forbidden connections could begin before, also while the service was down.
-            doubtful |= self._enforcement.local
-        self._report(differences, doubt or self._doubt, is_protecting=bool(protected))
-        self.failure, self._is_first = "", False
-        self._work.succeeded()
-        self._settle(doubtful, waiting)
-        return differences
+                continue
+            self._describe()
+            if differences or doubt or self.failure:
+                # Forbidden connections could begin before, also while the service was down.
+                doubtful |= self._enforcement.local
+            self._report(differences, doubt or self._doubt, is_protecting=bool(protected))
+            self.failure, self._is_first = "", False
+            self._work.succeeded()
+            self._settle(doubtful, waiting)
+            return differences
 
     async def _listen(self) -> None:
         if self._heard is None:
             self._heard = await self._table.run(lambda table: table)
-            asyncio.get_running_loop().add_reader(self._heard.fileno(), self._hear)
+            keep_reading(self._heard.fileno(), self._hear)
 
     async def _fail(self, error: Exception, protected: Protected) -> None:
         self.failure = str(error) if isinstance(error, OSError) else repr(error)

@@ -15,6 +15,7 @@ from weave_netlink.policy_table import FALLBACK, FALLBACK_FILE, Fallback, TableE
 from weave_netlink.transactions import TransactionSocket
 from weave_router.problems import Problem, Problems
 from weave_runtime.cancelling import in_thread
+from weave_runtime.readers import keep_reading
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
@@ -45,7 +46,7 @@ class PolicyFallback:
         loop = asyncio.get_running_loop()
         work = Retried("close the pods whose network policies are not in the kernel")
         with closing(self._events), self._kernel, work:
-            loop.add_reader(self._events.fileno(), self._hear)
+            keep_reading(self._events.fileno(), self._hear)
             try:
                 await self._follow(work)
             finally:
