@@ -139,13 +139,15 @@ def _guard_clear(encryption: Encryption) -> list[str]:
         f"oifgroup {naming.POD_GROUP} accept",
         *(drop(f"{HEADER[f]} daddr @remote{f} oifname != {allowed}", unencrypted) for f in Family),
         # If a pod of this node has lost its route, a decrypted packet takes the default route.
+        # So does a reset that npc sends in the name of another pod.
         *(
             drop(
-                f"iifname {allowed} oifname != {allowed} {HEADER[f]} daddr @universe{f} "
+                f"{origin} oifname != {allowed} {HEADER[f]} daddr @universe{f} "
                 f"rt {HEADER[f]} nexthop != @universe{f}",
                 unencrypted,
             )
             for f in Family
+            for origin in (f"iifname {allowed}", f"{HEADER[f]} saddr @universe{f} tcp flags rst")
         ),
         # Addresses without a known owner. The host itself may have a network inside the universe.
         *(
