@@ -42,6 +42,7 @@ class Kind(enum.IntEnum):
     NEW_ELEMENTS = 12
     GET_ELEMENTS = 13
     DELETE_ELEMENTS = 14
+    GET_GENERATION = 16
     NEW_OBJECT = 18
     GET_OBJECT = 19
     DELETE_OBJECT = 20

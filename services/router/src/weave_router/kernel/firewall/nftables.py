@@ -71,6 +71,11 @@ class Nftables:
             self._context.run(f"{commands}\nlist table {table}", _PLAIN | library.TERSE)
             self._readable |= self._set_notes(table)
 
+    def generation(self) -> int:
+        """See `objects.generation`."""
+        with self._turn():
+            return objects.generation(self._socket)
+
     def listing(self, table: str, *, elements: bool = True) -> list[dict[str, Any]]:
         """The table as nft's JSON objects, with or without the elements of sets."""
         flags = _PLAIN | library.JSON | (0 if elements else library.TERSE)

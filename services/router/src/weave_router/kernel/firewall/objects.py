@@ -128,6 +128,11 @@ def elements(
     return found
 
 
+def generation(kernel: NetlinkSocket) -> int:
+    """A number that each transaction of any program raises by one. Raises OSError."""
+    return number(attributes(kernel.get(request(Kind.GET_GENERATION, "", "")))[1])
+
+
 def owned_tables(kernel: NetlinkSocket) -> set[tuple[str, str]]:
     """Family and name of the tables that only one process may change. Raises OSError."""
     return {

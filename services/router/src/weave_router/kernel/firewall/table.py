@@ -54,11 +54,19 @@ class WeaveTable:
     def load(self, body: str) -> None:
         """Replaces the rules by `body` in one transaction and keeps the
         elements. Raises NftablesError."""
-        self._load(body)
-        # Not after a repair: the other program may still be writing, and that would count as right.
-        if body != self._body:
-            self._listing = _rules(self._nft.listing(ruleset.TABLE, elements=False))
-            self._body = body
+        if body == self._body:
+            self._load(body)
+            return
+        listing = ""
+        for _ in range(LIST_TRIES):
+            before, generation = listing, self._nft.generation()
+            self._load(body)
+            listing = _rules(self._nft.listing(ruleset.TABLE, elements=False))
+            # What another program has written in between must not count as right.
+            if listing == before or self._nft.generation() == generation + 1:
+                self._body, self._listing = body, listing
+                return
+        self._body = ""
 
     def update(
         self, removed: Mapping[str, Iterable[Element]], added: Mapping[str, Iterable[Element]]
