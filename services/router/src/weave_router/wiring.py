@@ -187,7 +187,7 @@ def _watch_other_programs(
     translator: Translator,
 ) -> None:
     host_ports = HostPorts(router.node, kernel.tracking, records)
-    ports = PortCheck(router.node, translator)
+    ports = PortCheck(router.node, translator.translate)
 
     def on_read(planned: Inputs, has_new_rules: bool) -> None:
         host_ports.follow(planned, has_new_rules)

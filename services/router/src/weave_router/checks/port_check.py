@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Awaitable, Callable
 
 from weave.router.v1 import router_pb2 as pb
 from weave_model.errors import NotReady
 from weave_model.host_ports import ANY, Forward
 from weave_model.prefix import Family, Prefix
-from weave_netlink.socket import NetlinkSocket
-from weave_router.answers.translator import Translator
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_router.kernel.firewall import objects
 from weave_router.kernel.netlink import listeners
 from weave_router.node.node import Node
 from weave_router.problems import Problem
@@ -35,11 +36,17 @@ _MAX_HOST_PORTS = 8
 class PortCheck:
     """Belongs to one event loop."""
 
-    def __init__(self, node: Node, translator: Translator) -> None:
+    def __init__(
+        self,
+        node: Node,
+        translate: Callable[[pb.TranslateRequest], Awaitable[pb.TranslateResponse]],
+    ) -> None:
         self._node = node
-        self._translator = translator
+        self._translate = translate
         self._wake = asyncio.Event()
         self._passed: set[Forward] = set()
+        # The chain that refused each port, with the generation of nftables after that test.
+        self._refusals: dict[tuple[Prefix, int], tuple[int, str]] = {}
 
     def request(self) -> None:
         """Requests a check soon. Idempotent; never blocks."""
@@ -66,7 +73,7 @@ class PortCheck:
         if node.settings.published_only or not ranges:
             return []
         for port in await in_thread(lambda: _api_ports(address)):
-            chain = (await self._test("tcp", address, port)).refused_by
+            chain = await self._refusal(address, port)
             if chain and not chain.startswith("inet weave"):
                 text = (
                     f"chain {chain} keeps the pods of this node from TCP {port} of the node, the "
@@ -74,6 +81,14 @@ class PortCheck:
                 )
                 return [Problem("port-blocked", text)]
         return []
+
+    async def _refusal(self, address: Prefix, port: int) -> str:
+        """A trace writes rules, so it is repeated only after other rules have changed."""
+        generation, chain = self._refusals.get((address, port), (None, ""))
+        if generation != await in_thread(_generation):
+            chain = (await self._test("tcp", address, port)).refused_by
+            self._refusals[address, port] = await in_thread(_generation), chain
+        return chain
 
     async def _of_host_ports(self) -> list[Problem]:
         """Each is tested until it has passed once."""
@@ -106,7 +121,12 @@ class PortCheck:
         request = pb.TranslateRequest(
             address=write_address(address), protocol=protocol.upper(), port=port
         )
-        return await self._translator.translate(request)
+        return await self._translate(request)
+
+
+def _generation() -> int:
+    with NetlinkSocket(NETLINK_NETFILTER) as kernel:
+        return objects.generation(kernel)
 
 
 def _api_ports(address: Prefix) -> list[int]:
