@@ -134,9 +134,26 @@ def test_saved_rule_of_a_former_pod_takes_no_port(node, client):
         wait_for_answers(node, client, server)
 
 
-def test_conditions_of_an_operator_stay_in_force(node, client):
-    with pod(node, tells_router=False, conditionsV4=["-s", "192.0.2.0/24"]) as server:
+def test_rule_of_a_running_pod_stays_under_the_name_of_another_network(node, client):
+    with pod(node, tells_router=False) as server:
+        rename = "sed -E 's/CNI-DN-.{4}/CNI-DN-0000/'"
+        former = "-A CNI-DN-gone -p tcp --dport 81 -j DNAT --to-destination 10.32.9.9:80"
+        run(node, f"iptables-save | {rename} | iptables-restore")
+        for words in ("-N CNI-DN-gone", former, "-A CNI-HOSTPORT-DNAT -j CNI-DN-gone"):
+            run(node, f"iptables -t nat {words}")
+
+        wait_until(lambda: "10.32.9.9" not in run(node, "iptables-save"), LIMIT_S)
+
+        assert "--dport 8080 -j DNAT" in run(node, "iptables-save")
+        assert seen_as(client, server, node.address)
+        run(node, "iptables -t nat -F")
+
+
+@pytest.mark.parametrize("tells_router", [False, True])
+def test_conditions_of_an_operator_stay_in_force(node, client, tells_router):
+    with pod(node, tells_router=tells_router, conditionsV4=["-s", "192.0.2.0/24"]) as server:
         wait_until(lambda: "dnat ip6 to" in own_rules(node), LIMIT_S)
+        wait_until(lambda: "dnat ip to" not in own_rules(node), LIMIT_S)
 
         assert not seen_as(client, server, node.address)
 

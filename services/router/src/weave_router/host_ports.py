@@ -65,17 +65,20 @@ class HostPorts:
     async def _compare(self) -> None:
         node, stale = self._node, []
         live: dict[AttachmentKey, set[Forward]] = {}
+        limited: set[Forward] = set()
         # A pod is attached before portmap runs, so the rules are read before the attachments.
         for mapping in await in_thread(portmap.mappings):
             address = Prefix.parse(mapping.forward.address)
             holder = node.attachments.of_link(node.attachments.link_of(address))
             if holder and mapping.is_of(holder.key):
-                if not mapping.has_conditions:
-                    live.setdefault(holder.key, set()).add(mapping.forward)
+                live.setdefault(holder.key, set()).add(mapping.forward)
+                if mapping.has_conditions:
+                    limited.add(mapping.forward)
             elif holder or self._is_only_for_pods(address):
                 stale.append(mapping)
         for record in [each for each in node.attachments if each.key in live]:
-            self._adopt(record, live[record.key])
+            # Our rules would serve the clients that the conditions of an operator refuse.
+            self._adopt(record, (live[record.key] | record.attachment.forwards) - limited)
         if stale and node.settings.repairs_drift:
             await in_thread(partial(portmap.remove, stale))
             self._changed.update(each.forward for each in stale)
@@ -95,9 +98,11 @@ class HostPorts:
 
     def _adopt(self, record: Record, found: set[Forward]) -> None:
         held = record.attachment
-        if unknown := sorted(found - held.forwards):
-            ports = (HostPort(f.protocol, f.host_address, f.host_port, f.port) for f in unknown)
-            wanted = replace(held, host_ports=(*held.host_ports, *ports))
+        if found != held.forwards:
+            ports = (
+                HostPort(f.protocol, f.host_address, f.host_port, f.port) for f in sorted(found)
+            )
+            wanted = replace(held, host_ports=tuple(ports))
             self._records.put(self._node.attachments.renew(record, wanted))
             self._node.on_change()
 

@@ -48,11 +48,16 @@ class Mapping:
     rule: Rule
     forward: Forward
     has_conditions: bool
+    # The rules that lead to it. Their comment has the container, unless nft has saved them.
+    jumps: tuple[Rule, ...] = ()
 
     def is_of(self, key: AttachmentKey) -> bool:
         """Whether portmap has written it for this attachment."""
         if self.table == _OWN_TABLE:
             return key.container_id.encode() in self.rule.notes
+        # Behind Multus, portmap hashes the name of another network.
+        if any(f'id: "{key.container_id}"'.encode() in r.body + r.notes for r in self.jumps):
+            return True
         digest = hashlib.sha512(f"{key.network}{key.container_id}".encode()).hexdigest()
         return self.rule.chain == f"{_OF_CONTAINER}{digest}"[:_NAME_LENGTH]
 
@@ -84,7 +89,7 @@ def remove(stale: Iterable[Mapping]) -> None:
 
 
 def _mappings(family: str, table: str, rules: list[Rule]) -> Iterator[Mapping]:
-    jumps = (r for r in rules if r.verdict[1] and not r.chain.startswith(_OF_CONTAINER))
+    jumps = tuple(r for r in rules if r.verdict[1] and not r.chain.startswith(_OF_CONTAINER))
     has_conditions = any(_fields(jump).keys() - _OF_ANY_JUMP for jump in jumps)
     size = _ADDRESS_BYTES[family]
     for rule in rules:
@@ -98,7 +103,7 @@ def _mappings(family: str, table: str, rules: list[Rule]) -> Iterator[Mapping]:
                 address_text(fields["address"][:size]),
                 int.from_bytes(fields["port"]),
             )
-            yield Mapping(family, table, rule, forward, has_conditions)
+            yield Mapping(family, table, rule, forward, has_conditions, jumps)
 
 
 def _fields(rule: Rule) -> dict[str, bytes]:
