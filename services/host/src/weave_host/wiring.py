@@ -32,11 +32,13 @@ from weave_host.podman.inspector import Inspector
 from weave_host.podman.restarts import UnitRestarts
 from weave_host.ports import Ports
 from weave_host.service import HostService
+from weave_model.errors import Conflict
 from weave_runtime.background import BackgroundWork
 from weave_runtime.client import connect
 from weave_runtime.host_files import FORWARDING_NOTE
 from weave_runtime.http import HttpServer
 from weave_runtime.process import Supervisor
+from weave_runtime.retried import Retried
 from weave_runtime.server import Server
 
 
@@ -67,7 +69,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await stack.enter_async_context(server)
         if config.http_addr:
             http = HttpServer(config.http_addr, ready=str, warnings=lambda: jobs.problems)
-            await stack.enter_async_context(http)
+            try:
+                await stack.enter_async_context(http)
+            except Conflict as error:
+                # Containers and names must work without it.
+                Retried("serve health over HTTP").failed(error, is_lasting=True)
 
         # The jobs end before the channels that they use.
         stack.push_async_callback(supervisor.close)
