@@ -36,6 +36,8 @@ class Disturbance:
     variant: str = ""
 
 
+# Only an npc that has restarted needs the API server for a repair.
+_WAITS = "waiting for the API server"
 # What dhcpcd leaves on devices without a lease.
 _REMOVE_LINK_LOCAL = "ip -4 address flush to 169.254.0.0/16; ip route flush exact 0/0 scope link"
 
@@ -52,7 +54,7 @@ def _loss_of(*names):
 
     # Without cni-shim, no pod starts, but all repairs work.
     sockets = "|".join(f"/{name}/api.sock" for name in names if name != "cni-shim")
-    return Disturbance(kill, start, cause=sockets, ends=names)
+    return Disturbance(kill, start, cause=sockets + f"|{_WAITS}" * ("npc" in names), ends=names)
 
 
 def _restart_of(manager, files=()):
@@ -177,7 +179,6 @@ DISTURBANCES = {
     "no-api-server": Disturbance(
         _lose_api_server,
         lambda site: site.wire.run("nft", "delete table ip away"),
-        "API server|:6443",
     ),
-    "npc-restart": Disturbance(_restart_npc),
+    "npc-restart": Disturbance(_restart_npc, cause=_WAITS),
 }
