@@ -13,6 +13,8 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_npc.core.policies import cluster_policy, network_policy
 from weave_npc.objects import PolicyObject
 from weave_runtime.logs import once_per
+from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -30,6 +32,8 @@ _WAITING = 1000
 # A policy that changes in a loop must not fill the API server with Events.
 _PAUSE_S = 0.2
 _RETRY_S = 10.0
+# A refused Event is not tried again, so only time ends that problem.
+_SHOWN_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,13 +50,14 @@ class Notice:
 
 
 class EventWriter:
-    """Writes Events one by one. Those that the API server refuses are only logged."""
+    """Writes Events one by one. Those that the API server refuses are lost."""
 
     def __init__(self, api: ApiClient, node: str) -> None:
         self._api = api
         self._node = node
         self._waiting: deque[Notice] = deque(maxlen=_WAITING)
         self._some = asyncio.Event()
+        self._work = Retried("write Events")
 
     def tell(self, notice: Notice) -> None:
         """Takes a notice. Never blocks. If there are too many, the oldest are dropped."""
@@ -61,8 +66,13 @@ class EventWriter:
 
     async def run(self) -> None:
         """Writes until it is cancelled."""
+        with self._work:
+            await self._write_all()
+
+    async def _write_all(self) -> None:
         while True:
-            await self._some.wait()
+            if not await is_set_within(self._some, _SHOWN_S if self._work.failure else None):
+                self._work.give_up()
             while self._waiting:
                 notice = self._waiting.popleft()
                 try:
@@ -81,7 +91,9 @@ class EventWriter:
             await self._api.request("POST", path, self._event(notice, namespace))
         except ApiRefused as error:
             if error.status != _CONFLICT:
-                log.warning("could not create an Event about %s: %s", notice.about.ref, error)
+                self._work.failed(error)
+                return
+        self._work.succeeded()
 
     def _event(self, notice: Notice, namespace: str) -> dict[str, object]:
         ref, uid, generation, served = notice.about
