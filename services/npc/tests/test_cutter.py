@@ -50,6 +50,7 @@ class OneGroup:
         if [*cut, *healed]:
             self.is_cut = not self.is_cut
 
+    def adopt(self, allowed, unclear): ...
     def close(self) -> None: ...
 
 

@@ -18,6 +18,8 @@ from weave_runtime.testing.waiting import eventually
 pytestmark = pytest.mark.kernel
 __all__ = ["host"]
 
+# As in the table of 0.2.0.
+FORMER = "table inet weave-npc { chain labels { ct label set 97; }; }\n"
 NO_EGRESS = CLOSED | {"policyTypes": ["Egress"]}
 
 
@@ -81,6 +83,7 @@ async def test_only_connections_from_before_the_gap_reach_a_protected_pod(rig, d
         "flush ruleset\n{saved}",
         "{saved}",
         "flush table inet weave-npc",
+        "flush chain inet weave-npc to-pods",
         "add table inet weave-npc {{ flags dormant; }}\n",
     ],
 )
@@ -147,3 +150,33 @@ async def test_npc_closes_the_pods_itself_while_the_kernel_refuses_the_policies(
             assert "Cannot allocate memory" in made.not_ready()
         await rig.until(WEB, DB, passes=True)
         assert not await rig.passes(OTHER, DB)
+
+
+async def test_allowed_connection_from_before_an_upgrade_goes_on(rig):
+    load(rig, SERVICES + FORMER)
+    for client in (WEB, OTHER):
+        assert arrives(rig, client, 4000, DB, 80)
+        assert arrives(rig, DB, 80, client, 4000)
+    await rig.put_policy("closed", CLOSED | FROM_WEB)
+    async with rig.service() as made:
+        await eventually(lambda: made.cutter.cut)
+
+    async with router(rig):
+        load(rig, DELETE)
+        await eventually(lambda: "fallback" in ruleset(rig))
+
+    assert arrives(rig, WEB, 4000, DB, 80)
+    assert not arrives(rig, OTHER, 4000, DB, 80)
+
+
+async def test_file_from_before_a_rollback_closes_nothing_at_the_next_upgrade(rig):
+    await rig.put_policy("closed", CLOSED)
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+    load(rig, "flush ruleset\n" + ruleset(rig) + FORMER)
+
+    # It ends only after its first look.
+    async with router(rig):
+        pass
+
+    assert "fallback" not in ruleset(rig)

@@ -152,6 +152,32 @@ async def test_connection_from_before_conntrack_is_judged_as_it_began(rig, is_se
         assert not arrives(rig, OTHER, 40000, DB, 80, "TCP")
 
 
+@pytest.mark.parametrize("near", [20000, 40000])
+@pytest.mark.parametrize("is_server_first", [False, True])
+async def test_such_a_connection_is_reset_if_its_ports_name_no_server(rig, near, is_server_first):
+    load(rig, SERVICES)
+    packets = [(OTHER, near, DB, 50051), (DB, 50051, OTHER, near)]
+    for packet in reversed(packets) if is_server_first else packets:
+        assert arrives(rig, *packet, "TCP")
+    await rig.put_policy("closed", CLOSED)
+
+    async with rig.service() as made:
+        await eventually(lambda: made.cutter.cut)
+
+        assert not any(arrives(rig, *packet, "TCP") for packet in packets)
+
+
+async def test_counter_of_another_program_is_no_gap(rig):
+    await rig.put_policy("closed", CLOSED)
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+
+        load(rig, "add counter inet weave-npc other")
+
+        await eventually(lambda: made.writer.repairs)
+        assert made.gaps.count == 0
+
+
 async def test_late_answer_to_a_datagram_of_the_gap_opens_no_connection(rig, monkeypatch):
     """Without any table the kernel tracks nothing, so it would take the answer for a question."""
     monkeypatch.setattr("weave_npc.kernel.base.LATE_S", 600)

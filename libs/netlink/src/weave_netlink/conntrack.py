@@ -23,6 +23,8 @@ _COPIED_STATUS = 0b1110
 _NAT_ADDRESS = {4: 1, 16: 4}
 # Linux gives clients this port or a higher one, and so do other systems.
 FIRST_CLIENT_PORT = 32768
+# Most servers have this port or a lower one.
+_LAST_SERVER_PORT = 9999
 # The kernel counts packets and bytes only if net.netfilter.nf_conntrack_acct is 1.
 _COUNTERS = (9, 10)
 ENDS, _PORTS = 1, 2
@@ -90,6 +92,8 @@ class Group(NamedTuple):
     handles: list[bytes]
     # The bytes of each connection in both directions. Empty: the kernel does not count them.
     volumes: list[int]
+    # The kernel has missed the handshake, so these may be the true ends. None: `ends` are.
+    reverse: Ends | None = None
 
 
 class GroupReader:
@@ -147,17 +151,23 @@ class GroupReader:
         there, back, found = entry
         asked = there.destination, there.destination_port
         ends = Ends(there.source, back.source, back.protocol, back.source_port, *asked)
-        state, labels = found.get(_STATE, b""), found.get(_LABELS, b"")
-        if there.source_port < FIRST_CLIENT_PORT <= back.source_port and _is_picked_up(state):
-            # The kernel has missed its beginning, and has seen a packet of the server first.
-            server, port = there.source, there.source_port
-            ends = Ends(back.source, server, back.protocol, port, server, port)
         if not self._wanted(ends):
             return None
         layout = self._layouts[len(message)] = _Layout(message)
-        return self._groups.setdefault(
-            layout.common(message), Group(ends, labels, _is_open(state), [], [])
-        )
+        state, labels = found.get(_STATE, b""), found.get(_LABELS, b"")
+        key, reverse = layout.common(message), None
+        if _is_picked_up(state):
+            # Both ports count, so it is a group of its own.
+            key, (ends, reverse) = (message,), _possible_ends(ends, there.source_port)
+        return self._groups.setdefault(key, Group(ends, labels, _is_open(state), [], [], reverse))
+
+
+def _possible_ends(seen: Ends, port: int) -> tuple[Ends, Ends | None]:
+    """The kernel has taken the sender of some packet, from `port`, for the client."""
+    reverse = Ends(seen.destination, seen.source, seen.protocol, port, seen.source, port)
+    low, high = sorted((seen, reverse), key=lambda ends: ends.port)
+    is_clear = low.port <= _LAST_SERVER_PORT and high.port >= FIRST_CLIENT_PORT
+    return (low, None) if is_clear else (seen, reverse)
 
 
 class _Layout:
@@ -214,8 +224,17 @@ def set_labels(groups: Iterable[Group], mask: bytes, labels: bytes) -> list[Requ
     subject, tolerated = "label of a connection", (errno.ENOENT,)
     return [
         Request(_UPDATE, 0, headers[len(ends.source)] + handle + wanted, subject, tolerated)
-        for ends, _, _, handles, _ in groups
+        for ends, _, _, handles, _, _ in groups
         for handle in handles
+    ]
+
+
+def remove_groups(groups: Iterable[Group]) -> list[Request]:
+    """Removes their entries. Succeeds for connections that no longer exist."""
+    return [
+        Request(_DELETE, 0, _header(len(each.ends.source)) + handle, "connection", (errno.ENOENT,))
+        for each in groups
+        for handle in each.handles
     ]
 
 

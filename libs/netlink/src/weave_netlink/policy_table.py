@@ -87,8 +87,9 @@ def identity(kernel: NetlinkSocket) -> int:
             return 0
         raise
     table = wire.parse_attributes(message.payload, _NFGENMSG_BYTES)
-    found = rules(kernel, "forward")
-    if int.from_bytes(table[2], "big") & _DORMANT or not found or len(set(found)) < len(found):
+    hooks = rules(kernel, "forward"), rules(kernel, "to-pods")
+    is_whole = all(found and len(set(found)) == len(found) for found in hooks)
+    if int.from_bytes(table[2], "big") & _DORMANT or not is_whole:
         return 0
     return int.from_bytes(table[4], "big")
 

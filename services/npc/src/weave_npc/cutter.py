@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
+from typing import NamedTuple
 
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
@@ -26,6 +27,18 @@ RETRY_S = 1.0
 REASSIGNED_S = 5.0
 
 log = logging.getLogger(__name__)
+
+
+class _Sorted(NamedTuple):
+    """The connections whose entries must change."""
+
+    cut: list[Alike]
+    # Cut ones that are allowed again.
+    healed: list[Alike]
+    # Allowed ones from before the table.
+    unlabelled: list[Alike]
+    # Their verdict depends on which end has opened them, and that is unknown.
+    unclear: list[Alike]
 
 
 class Cutter:
@@ -114,11 +127,13 @@ class Cutter:
             async with aclosing(self.involving(addresses)) as parts:
                 async for found in parts:
                     is_early |= self._enforcement.is_changing
-                    cut, healed = self._sort(found)
+                    cut, healed, unlabelled, unclear = self._sort(found)
                     for each in (*cut, *healed):
                         marked |= {each.flow.source, each.flow.destination}
                     await loop.run_in_executor(marker, connections.mark, cut, healed)
-                    self.cut += sum(each.count for each in cut)
+                    if unlabelled or unclear:
+                        await loop.run_in_executor(marker, connections.adopt, unlabelled, unclear)
+                    self.cut += sum(each.count for each in (*cut, *unclear))
                     allowed += sum(each.count for each in healed)
         except OSError as error:
             self._work.failed(error)
@@ -142,15 +157,18 @@ class Cutter:
             if destination not in judged and (left := sources & kept)
         }
 
-    def _sort(self, found: Iterable[Alike]) -> tuple[list[Alike], list[Alike]]:
-        """Those to cut, and those that may continue again."""
+    def _sort(self, found: Iterable[Alike]) -> _Sorted:
         world, local = self._enforcement.world, self._enforcement.local_pods()
-        cut: list[Alike] = []
-        healed: list[Alike] = []
+        kinds = _Sorted([], [], [], [])
         for alike in found:
             is_allowed = decide(world, alike.flow, local).allowed
+            if alike.reverse and decide(world, alike.reverse, local).allowed is not is_allowed:
+                kinds.unclear.append(alike)
+                continue
+            if is_allowed and not alike.is_judged:
+                kinds.unlabelled.append(alike)
             if not is_allowed and (flow := alike.flow).source in local:
                 self._enforcement.cut_off.setdefault(flow.destination, set()).add(flow.source)
             if is_allowed is alike.is_cut:
-                (healed if is_allowed else cut).append(alike)
-        return cut, healed
+                (kinds.healed if is_allowed else kinds.cut).append(alike)
+        return kinds

@@ -27,6 +27,8 @@ from weave_runtime.waits import is_set_within
 # After a refusal the table is read back, so the next try differs from the one before.
 RETRY_S = 1.0
 _WHOLE = "the whole table"
+# An object that none of our rules uses opens nothing.
+_SURPLUS = "too much"
 
 _T = TypeVar("_T")
 
@@ -272,7 +274,7 @@ class Writer:
             return
         self.repairs += 1
         log.warning("repaired: %s", "; ".join(differences[:5]))
-        if doubt and is_protecting:
+        if doubt and is_protecting and not all(each.startswith(_SURPLUS) for each in differences):
             self.on_gap(time.monotonic() - doubt.since_s, doubt.is_exact)
 
     def _next_look(self) -> float:
@@ -298,7 +300,7 @@ def _names(change: Change) -> list[str]:
         "different": (change.other_rules, change.other_blocks),
         "elements missing in": (change.new_elements,),
         "elements too many in": (change.old_elements,),
-        "too much": (change.old_counters, change.old_sets, change.old_chains),
+        _SURPLUS: (change.old_counters, change.old_sets, change.old_chains),
     }
     names = [
         f"{words} {n}"

@@ -56,6 +56,9 @@ class PolicyFallback:
         loop = asyncio.get_running_loop()
         closed_at: float | None = None
         is_changed = True
+        with work.attempt():
+            # Only 0.2.0 and earlier have this chain. The file is from before a rollback then.
+            is_changed = not policy_table.rules(self._kernel, "labels")
         while True:
             self._changed.clear()
             with work.attempt():

@@ -21,11 +21,10 @@ from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.core.verdicts.verdict import Flow
-from weave_npc.kernel.expressions import PROTOCOLS, label_bits
+from weave_npc.kernel.expressions import JUDGED_LABEL, PROTOCOLS, label_bits
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
-_CUT = label_bits()
-_CUT_BITS = int.from_bytes(_CUT, "little")
+_CUT, _JUDGED = label_bits(), label_bits(JUDGED_LABEL)
 _SIGNAL = Messages("weave-npc-cut")
 # Connections are marked while more are read.
 _PART = 2000
@@ -52,6 +51,16 @@ class Alike:
     def count(self) -> int:
         """The number of connections."""
         return len(self.group.handles)
+
+    @property
+    def is_judged(self) -> bool:
+        """Whether the fallback knows that policies have seen them."""
+        return _has(self.group.labels, _JUDGED)
+
+    @property
+    def reverse(self) -> Flow | None:
+        """The other way round, if the kernel does not know which end has opened it."""
+        return _flow(self.group.reverse) if self.group.reverse else None
 
     @property
     def volume(self) -> int:
@@ -110,6 +119,16 @@ class Connections:
             self._marker.commit([_SIGNAL.table(), _SIGNAL.delete_table()])
         if errors:
             raise errors[0]
+
+    def adopt(self, allowed: Iterable[Alike], unclear: Iterable[Alike]) -> None:
+        """Settles connections that began without the table. Raises OSError.
+
+        Unclear ones lose their entries. The table then resets them, and their clients begin again.
+        """
+        labels = conntrack.set_labels((each.group for each in allowed), _JUDGED, _JUDGED)
+        # A copy could disturb an allowed connection.
+        requests = [each._replace(tolerated=(errno.ENOENT, errno.ENOSPC)) for each in labels]
+        self._marker.execute_all(requests + conntrack.remove_groups(e.group for e in unclear))
 
     def _cut_copy(self, refused: Request) -> list[NetlinkError]:
         """An entry that began without npc's table has no room for labels, but a copy of it has."""
@@ -177,12 +196,12 @@ def _matters(wanted: Collection[bytes]) -> Callable[[Ends], bool]:
 
 
 def _alike(group: Group) -> Alike:
-    return Alike(_flow(group.ends), _is_cut(group.labels), group)
+    return Alike(_flow(group.ends), _has(group.labels, _CUT), group)
 
 
-def _is_cut(labels: bytes) -> bool:
+def _has(labels: bytes, label: bytes) -> bool:
     # The first byte has the first labels, whatever the length is.
-    return bool(int.from_bytes(labels, "little") & _CUT_BITS)
+    return bool(int.from_bytes(labels, "little") & int.from_bytes(label, "little"))
 
 
 def _flow(ends: Ends) -> Flow:
