@@ -6,6 +6,7 @@ python -m tests.otlp HOST:PORT      prints each span as a line of JSON, until it
 from __future__ import annotations
 
 import json
+import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -88,7 +89,12 @@ def whole_add(spans: Iterable[Received]) -> list[Received]:
 def main() -> None:
     """The command line."""
     (address,) = sys.argv[1:]
-    with collecting(address, lambda span: print(json.dumps(asdict(span)), flush=True)) as server:
+
+    def show(span):
+        # One write, because two threads call this.
+        os.write(1, f"{json.dumps(asdict(span))}\n".encode())
+
+    with collecting(address, show) as server:
         print("listening", flush=True)
         server.wait_for_termination()
 
