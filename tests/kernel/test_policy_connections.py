@@ -170,6 +170,22 @@ def test_new_connections_of_a_pod_are_reported(node: Netns) -> None:
     new.close()
 
 
+def test_new_connection_says_whether_it_has_an_answer(node):
+    node.run("ip", "addr", "add", str(POD), "dev", "lo")
+    new, address = node.call(NewConnections), format_address(POD.family, POD.address)
+
+    def send():
+        with socket.create_server((address, 80)), socket.socket(type=socket.SOCK_DGRAM) as client:
+            socket.create_connection((address, 80)).close()
+            client.sendto(b"", (address, 53))
+
+    node.call(send)
+    found, _ = new.involving([POD], 10)
+    new.close()
+
+    assert {each.flow.port: each.is_unanswered for each in found} == {80: False, 53: True}
+
+
 def test_new_connections_beyond_the_limit_are_counted(node: Netns) -> None:
     new = node.call(NewConnections)
     to_ports = [Flow(CLIENTS[0], POD, Protocol.TCP, port) for port in (80, 81, 82, 80, 82)]

@@ -134,18 +134,22 @@ async def test_follower_gets_new_and_blocked_connections_together(
 
 
 @in_virtual_time
-async def test_new_connection_that_the_other_node_should_deny_is_new_here(
+async def test_new_connection_that_the_other_node_denies_is_blocked_unless_it_has_an_answer(
     enforcement: Enforcement, kernel: Kernel
 ) -> None:
     raw = {"metadata": {"namespace": "shop", "name": "far"}, "spec": FAR_ONLY_HTTP}
     enforcement.put_policy(parse_network_policy(raw).policy)
     async with serving(enforcement, kernel) as flows, following(flows, Question()) as found:
-        kernel.new = [alike(WEB, FAR, 80, is_open=False), alike(WEB, FAR, 81, is_open=False)]
+        kernel.new = [
+            replace(alike(WEB, FAR, port, is_open=False), is_unanswered=port != 82)
+            for port in (80, 81, 82)
+        ]
 
-        allowed, denied = (await found).flows
+        allowed, denied, passing = (await found).flows
 
     assert (allowed.state, allowed.direction) == (State.NEW, "egress")
-    assert (denied.state, denied.direction) == (State.NEW, "egress")
+    assert (denied.state, denied.direction) == (State.BLOCKED, "egress")
+    assert passing.state is State.NEW
     expected = "ingress denied: NetworkPolicy shop/far selects the destination"
     assert denied.reasons[0].startswith(expected)
 

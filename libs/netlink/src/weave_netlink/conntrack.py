@@ -19,6 +19,7 @@ ORIGINAL, _REPLY, _STATE, _ID, _ZONE, _LABELS, _LABELS_MASK = 1, 2, 4, 12, 18, 2
 _STATUS, _SNAT, _TIMEOUT, _MARK, _DNAT = 3, 6, 7, 8, 13
 # IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. The kernel sets the other bits itself.
 _COPIED_STATUS = 0b1110
+_SEEN_REPLY = 0b10
 # The attribute of a translated address, by its length.
 _NAT_ADDRESS = {4: 1, 16: 4}
 # Linux gives clients this port or a higher one, and so do other systems.
@@ -241,6 +242,16 @@ def remove_groups(groups: Iterable[Group]) -> list[Request]:
 def get(update: Request) -> Request:
     """Asks for the entry that a request of `set_labels` or `remove` is about."""
     return update._replace(kind=_GET)
+
+
+def get_first(group: Group) -> Request:
+    """Asks for the first entry of a group."""
+    return Request(_GET, 0, _header(len(group.ends.source)) + group.handles[0], "connection")
+
+
+def is_answered(entry: Entry) -> bool:
+    """Whether a packet of the other end has come."""
+    return bool(int.from_bytes(entry.attributes[_STATUS], "big") & _SEEN_REPLY)
 
 
 def replace_with_labels(entry: Entry, labels: bytes) -> list[Request]:

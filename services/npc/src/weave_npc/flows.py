@@ -150,7 +150,9 @@ def _counted(connections: Iterable[Alike]) -> Counter[Seen]:
 
 
 def _seen(connections: Alike) -> Seen:
-    return Seen(connections.flow, connections.service, connections.is_cut)
+    return Seen(
+        connections.flow, connections.service, connections.is_cut, connections.is_unanswered
+    )
 
 
 def _blocked(observer: Observer, drops: Iterable[Blocked], question: Question) -> list[Observed]:

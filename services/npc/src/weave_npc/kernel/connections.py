@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack
@@ -46,6 +46,8 @@ class Alike:
     flow: Flow
     is_cut: bool
     group: Group
+    # Only known of new connections.
+    is_unanswered: bool = False
 
     @property
     def count(self) -> int:
@@ -148,10 +150,12 @@ class NewConnections:
 
     def __init__(self) -> None:
         self._listener = Listener(NETLINK_NETFILTER, _NEW_GROUP)
+        self._reader = NetlinkSocket(NETLINK_NETFILTER)
 
     def close(self) -> None:
-        """Closes the socket. Then the kernel reports no new connections any more."""
+        """Closes the sockets. Then the kernel reports no new connections any more."""
         self._listener.close()
+        self._reader.close()
 
     def involving(self, addresses: Collection[Prefix], limit: int) -> tuple[list[Alike], int]:
         """Those since the last call that begin or end at one of these addresses.
@@ -173,7 +177,17 @@ class NewConnections:
                     break
         except Overrun:
             lost = 1
-        return list(map(_alike, reader.take())), reader.left_out + lost
+        return list(map(self._as_it_is_now, reader.take())), reader.left_out + lost
+
+    def _as_it_is_now(self, group: Group) -> Alike:
+        try:
+            entry = conntrack.decode(self._reader.get(conntrack.get_first(group)).payload)
+        except NetlinkError:
+            # It has ended, whereas one without an answer stays for many seconds.
+            entry = None
+        return replace(
+            _alike(group), is_unanswered=bool(entry and not conntrack.is_answered(entry))
+        )
 
 
 def _mentions(wanted: Collection[bytes]) -> Callable[[bytes], bool]:

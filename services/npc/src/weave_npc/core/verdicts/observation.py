@@ -10,6 +10,7 @@ from typing import NamedTuple
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod, Protocol
+from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.explain import end_name, judgement_text, looked_up
 from weave_npc.core.verdicts.verdict import Flow, decide
 
@@ -39,6 +40,7 @@ class Seen(NamedTuple):
     service: Place | None = None
     # This node drops their packets.
     is_cut: bool = False
+    is_unanswered: bool = False
 
 
 class Amount(NamedTuple):
@@ -92,15 +94,17 @@ class Observer:
         self._service_name = service_name
 
     def accepted(self, seen: Seen, state: State, amount: Amount, time_s: float = 0) -> Observed:
-        """Connections that connection tracking knows. The state is the kernel's, whatever policies
-        say."""
+        """Connections that connection tracking knows. A policy alone makes none blocked."""
         decision = decide(self._world, seen.flow, self._deciding(seen.flow))
         reasons = tuple(
             judgement_text(each)
             for each in decision.judgements
             if each.policies and each.allowed is decision.allowed
         )
-        now = State.BLOCKED if seen.is_cut else state
+        is_denied_there = seen.flow.destination not in self._local and any(
+            each.direction is Direction.INGRESS and not each.allowed for each in decision.judgements
+        )
+        now = State.BLOCKED if seen.is_cut or (is_denied_there and seen.is_unanswered) else state
         return self._observed(seen, now, amount, reasons, time_s)
 
     def blocked(self, flow: Flow, reason: str, time_s: float, domain: str = "") -> Observed:
@@ -120,7 +124,7 @@ class Observer:
     def _observed(
         self, seen: Seen, state: State, amount: Amount, reasons: tuple[str, ...], time_s: float
     ) -> Observed:
-        flow, service, _ = seen
+        flow, service = seen.flow, seen.service
         if flow.source not in self._local:
             direction = "ingress"
         else:
