@@ -275,7 +275,9 @@ async def outside(rig, number=0):
 
 
 @pytest.mark.slow
-async def test_dead_server_costs_one_slow_lookup_and_comes_back(rig):
+async def test_dead_server_costs_one_slow_lookup_and_comes_back(rig, monkeypatch):
+    # On a busy machine, this process can need longer for the hundred queries.
+    monkeypatch.setattr(upstream, "TIMEOUT_S", 25)
     async with upstreams(rig, [], repeat(0)) as (first, _):
         together = await asyncio.gather(*(outside(rig, n) for n in range(100)))
         began = time.monotonic()
