@@ -36,18 +36,29 @@ def wait_for_status(node, holds, limit_s=20):
 
 def test_learnt_routes_are_removed_and_other_additions_named(node):
     host, link = Netns(node.layout.netns), node.pod("a").record.result["interfaces"][0]["name"]
-    named = "address {} 2001:db8::1/128", "route {} 192.0.2.0/24"
+    named = "route {} 192.0.2.0/24", "address {} 169.254.7.7/32"
     learnt = "route {} 198.51.100.0/24 proto dhcp", "route {} 2001:db8:1::/64 via fe80::2 proto ra"
 
     for each in (*named, *learnt):
         host.run("ip", *each.format("add").split(), "dev", link)
 
-    text = f"added address 2001:db8::1/128 on {link}, route 192.0.2.0/24 on {link}:"
+    text = f"added address 169.254.7.7/32 on {link}, route 192.0.2.0/24 on {link}:"
     wait_for_status(node, lambda status: text in status)
     assert not host.run("sh", "-c", "ip route show proto dhcp; ip -6 route show proto ra")
     for each in named:
         host.run("ip", *each.format("del").split(), "dev", link)
     wait_for_status(node, lambda status: "has added" not in status)
+
+
+def test_address_from_a_pod_is_removed_and_the_pod_keeps_its_route(node):
+    """The kernel removes the IPv4 routes of a device with its last address."""
+    host, link = Netns(node.layout.netns), node.pod("a").record.result["interfaces"][0]["name"]
+
+    for address in ("203.0.113.9/24", "2001:db8:2::9/64"):
+        host.run("ip", "address", "add", address, "dev", link)
+
+    wait_until(lambda: not host.run("ip", "-o", "address", "show", link, "scope", "global"), 15)
+    wait_until(lambda: host.ping(node.pod("a").address), 5)
 
 
 def test_chain_before_the_api_server_is_named_until_pods_may_pass(node):

@@ -1,7 +1,7 @@
 """Names network managers that work on the router's devices, and what others have put there.
 
-A pod can reach such a manager while the rules are flushed. So the routes that it has learnt on
-these devices are removed.
+A pod can reach such a manager while the rules are flushed. So the routes and addresses that it has
+learnt on these devices are removed.
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ import time
 from collections.abc import Iterator
 from functools import partial
 
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
+from weave_netlink.addresses import FoundAddress
 from weave_router.core import naming
 from weave_router.core.gateways import networks_behind
 from weave_router.kernel.host import managers
@@ -26,6 +27,7 @@ _SOON_S = 2.0
 # Between two checks: at least this, and so many times as long as the last one took.
 _PAUSE_S, _PAUSE_FACTOR = 1.0, 10
 _MAX_NAMED = 3
+_LINK_LOCAL = Prefix.parse("169.254.0.0/16"), Prefix.parse("fe80::/10")
 _SOURCE = "network managers"
 _PATTERNS = "weave*", "vethwe*", *naming.VXLAN.values()
 # The file that keeps each manager away, and its lines.
@@ -73,9 +75,11 @@ class ManagerCheck:
         links = frozenset((*devices, *(record.link for record in node.attachments)))
         found = await in_thread(partial(managers.traces, links))
         learnt = [route for route in found.routes if route.is_learnt]
-        if learnt and node.settings.repairs_drift:
-            await in_thread(partial(managers.remove, learnt))
-            notes = (f"route {r.destination} was learnt on {r.device}" for r in learnt)
+        leased = [(device, each) for device, each in found.addresses if _is_leased(device, each)]
+        if (learnt or leased) and node.settings.repairs_drift:
+            await in_thread(partial(managers.remove, learnt, [each for _, each in leased]))
+            notes = [f"route {r.destination} was learnt on {r.device}" for r in learnt]
+            notes += (f"address {each.address} was learnt on {device}" for device, each in leased)
             node.data_path.drift.note(_SOURCE, dict.fromkeys(notes, True))
         texts = list(map(_advice, found.managers))
         if foreign := sorted(self._foreign(found)):
@@ -87,7 +91,8 @@ class ManagerCheck:
 
     def _foreign(self, found: managers.Traces) -> Iterator[str]:
         node = self._node
-        for device, address in found.addresses:
+        for device, each in found.addresses:
+            address = each.address
             is_harmless = address.family is Family.IPV6 and naming.is_link_local(address)
             # On the other devices, the reconciler removes them.
             if not (is_harmless or naming.is_own_device(device)):
@@ -100,6 +105,12 @@ class ManagerCheck:
         for route in found.routes:
             if route.is_learnt or route.device not in (naming.BRIDGE, *gateways):
                 yield f"route {route.destination} on {route.device}"
+
+
+def _is_leased(device: str, found: FoundAddress) -> bool:
+    """A lease can last for ever, so each address on a pod's device counts. A manager chooses
+    link-local ones itself, and would add them again."""
+    return not (naming.is_own_device(device) or any(p.contains(found.address) for p in _LINK_LOCAL))
 
 
 def _advice(manager: str) -> str:

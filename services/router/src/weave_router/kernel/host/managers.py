@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import addresses
+from weave_netlink.addresses import FoundAddress
 from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Request
 from weave_router.kernel.netlink import routes
@@ -44,7 +45,7 @@ class Traces(NamedTuple):
     """`addresses` has all of the devices, also ours."""
 
     managers: list[str]
-    addresses: list[tuple[str, Prefix]]
+    addresses: list[tuple[str, FoundAddress]]
     routes: list[ForeignRoute]
 
 
@@ -55,7 +56,7 @@ def traces(devices: frozenset[str]) -> Traces:
         held = map(addresses.decode, kernel.dump(addresses.dump()))
         return Traces(
             _managers(names),
-            [(names[each.index], each.address) for each in held if each and each.index in names],
+            [(names[each.index], each) for each in held if each and each.index in names],
             [
                 ForeignRoute(names[r.index], r.destination, protocol in _LEARNT, message.payload)
                 for family in Family
@@ -67,8 +68,8 @@ def traces(devices: frozenset[str]) -> Traces:
         )
 
 
-def remove(found: Iterable[ForeignRoute]) -> None:
-    """Removes routes. Succeeds if they are gone."""
+def remove(found: Iterable[ForeignRoute], leased: Iterable[FoundAddress]) -> None:
+    """Removes routes and addresses. Succeeds if they are gone."""
     gone = errno.ESRCH, errno.ENODEV
     with NetlinkSocket() as kernel:
         kernel.execute_all(
@@ -76,6 +77,7 @@ def remove(found: Iterable[ForeignRoute]) -> None:
                 Request(routes.RTM_DELROUTE, 0, r.payload, f"route {r.destination}", gone)
                 for r in found
             ]
+            + [addresses.remove(a.index, a.address, a.length, a.address) for a in leased]
         )
 
 
