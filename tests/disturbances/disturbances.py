@@ -150,7 +150,8 @@ DISTURBANCES = {
     "firewalld": Disturbance(
         _reload_firewalld,
         lambda site: site.programs.stop("firewalld"),
-        "refuse.*firewalld|firewalld.* refuse",
+        # It flushes the rules of ufw.
+        "refuse.*firewalld|firewalld.* refuse|INPUT drops all packets",
     ),
     "ufw": Disturbance(_RELOAD_UFW, "ufw disable"),
     "iptables-restore": Disturbance(

@@ -31,6 +31,8 @@ _PAUSE_S = 2.0
 _PERIOD_S, _WITH_PROBLEM_S = 30.0, 5.0
 # In one turn. A container may publish a range of ports.
 _MAX_HOST_PORTS = 8
+# NF_INET_LOCAL_IN
+_INPUT = 1
 
 
 class PortCheck:
@@ -61,9 +63,24 @@ class PortCheck:
             # The router may be busy, or the kernel may list no sockets. That is no fault of a port.
             with contextlib.suppress(NotReady, OSError):
                 if not self._node.no_attach():
-                    found = [*await self._of_host_ports(), *await self._of_api_server()]
+                    found = await self._of_all_ports() or [
+                        *await self._of_host_ports(),
+                        *await self._of_api_server(),
+                    ]
                     self._node.problems.tell("ports", found)
             await is_set_within(self._wake, _WITH_PROBLEM_S if found else _PERIOD_S)
+
+    async def _of_all_ports(self) -> list[Problem]:
+        """One firewall may flush the rules of another, and leave its policy DROP."""
+        # Hosts close a family that they do not use in this way.
+        family = "ip" if self._node.own.underlay[0].family is Family.IPV4 else "ip6"
+        text = "drops all packets for this node, because it has no rules: reload its firewall"
+        return [
+            Problem("port-blocked", f"chain {each} {text}")
+            for each in await in_thread(_chains)
+            if each.family in (family, "inet") and each.hook == _INPUT
+            if each.drops and not each.uses
+        ]
 
     async def _of_api_server(self) -> list[Problem]:
         node = self._node
@@ -122,6 +139,11 @@ class PortCheck:
             address=write_address(address), protocol=protocol.upper(), port=port
         )
         return await self._translate(request)
+
+
+def _chains() -> list[objects.Chain]:
+    with NetlinkSocket(NETLINK_NETFILTER) as kernel:
+        return objects.chains(kernel)
 
 
 def _generation() -> int:
