@@ -6,7 +6,7 @@ import contextlib
 import json
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from tests.kernel.namespaces import Netns, join, netns
 from tests.kernel.packets import frame, ipv4_packet, packet_socket
@@ -72,9 +72,13 @@ class PolicyHost:
         return self.arrives(first_packet(source, destination, "TCP", self._port, 80, _ACK))
 
     def arrives(self, packet: bytes) -> bool:
+        return self.count_arriving([packet]) > 0
+
+    def count_arriving(self, packets: Iterable[bytes]) -> int:
         before = self._passed()
-        self._send(packet)
-        return self._passed() > before
+        for packet in packets:
+            self._send(packet)
+        return self._passed() - before
 
     def framed(self, packet: bytes) -> bytes:
         """The packet as an Ethernet frame to the host."""

@@ -3,12 +3,15 @@
 import asyncio
 import errno
 import socket
+import subprocess
 from contextlib import asynccontextmanager
+from itertools import cycle, takewhile
 
 import pytest
 
 from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, HOST, OTHER, WEB, admit
 from tests.kernel.policies.test_gaps import DB6, DELETE, OTHER6, SERVICES, arrives, host, load
+from tests.kernel.policy_host import first_packet
 from weave_netlink.policy_table import FALLBACK_FILE, Fallback
 from weave_npc.kernel.table import PolicyTable
 from weave_router.policy_fallback import PolicyFallback
@@ -36,6 +39,12 @@ async def router(rig):
     finally:
         task.cancel()
         await asyncio.wait({task})
+
+
+def delete_during(host, packets):
+    with subprocess.Popen(host.space.command("nft", DELETE)) as deletion:
+        for packet in takewhile(lambda _: deletion.poll() is None, cycle(packets)):
+            host.wire.send(host.framed(packet))
 
 
 def ruleset(rig):
@@ -75,6 +84,46 @@ async def test_only_connections_from_before_the_gap_reach_a_protected_pod(rig, d
             assert await rig.passes(web, db)
             assert not arrives(rig, other, 4000, db, 80)
     assert "for at most " in event["message"]
+
+
+@pytest.mark.parametrize(("pod", "other"), [(DB, OTHER), (DB6, OTHER6)])
+@pytest.mark.parametrize("side", ["to", "from"])
+async def test_connection_that_passed_without_a_verdict_is_closed(rig, side, pod, other):
+    """The kernel empties the maps of a deleted table some time before it removes the hooks."""
+    load(rig, SERVICES)
+    client, server = (other, pod) if side == "to" else (pod, other)
+    await rig.put_policy("closed", CLOSED if side == "to" else NO_EGRESS)
+    await rig.put_pod("other", "other")
+    async with rig.service() as made:
+        await admit(made, "db", pod)
+        await admit(made, "other", other)
+    load(rig, f"flush map inet weave-npc {side}4; flush map inet weave-npc {side}6")
+    assert arrives(rig, client, 4000, server, 80)
+    assert arrives(rig, server, 80, client, 4000)
+
+    async with router(rig):
+        load(rig, DELETE)
+        await eventually(lambda: "fallback" in ruleset(rig))
+
+    assert not arrives(rig, client, 4000, server, 80)
+    assert not arrives(rig, server, 80, client, 4000)
+
+
+async def test_connections_that_began_during_the_deletion_are_closed(rig):
+    load(rig, SERVICES)
+    await rig.put_policy("closed", CLOSED)
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+    ports = range(40000, 60000)
+    questions = [first_packet(OTHER, DB, "UDP", port, 80) for port in ports]
+
+    delete_during(rig.host, questions)
+    async with router(rig):
+        await eventually(lambda: "fallback" in ruleset(rig))
+
+    answers = (first_packet(DB, OTHER, "UDP", 80, port) for port in ports)
+    assert rig.host.count_arriving(answers) == 0
+    assert rig.host.count_arriving(questions) == 0
 
 
 @pytest.mark.parametrize(

@@ -165,7 +165,7 @@ class Cutter:
             if alike.reverse and decide(world, alike.reverse, local).allowed is not is_allowed:
                 kinds.unclear.append(alike)
                 continue
-            if is_allowed and not alike.is_judged:
+            if is_allowed and not alike.is_judged(local):
                 kinds.unlabelled.append(alike)
             if not is_allowed and (flow := alike.flow).source in local:
                 self._enforcement.cut_off.setdefault(flow.destination, set()).add(flow.source)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement import rules
-from weave_npc.core.enforcement.compiler import DROPPED, LOST, STAGED
+from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, LOST, STAGED
 from weave_npc.core.enforcement.local_pods import FIXED_SETS, FROM, TO, TO_NODE
 from weave_npc.core.enforcement.rules import End, Kind, PortElement
 from weave_npc.core.enforcement.table import Change, Holds, Led, Pair, SetContent, Table
@@ -69,7 +69,7 @@ def _ask(table: Table, chain: str, flow: Flow, *, to_node: bool) -> bool | None:
     """The answer of a chain; None: it has none."""
     if chain in DROPPED.values():
         return False
-    if chain == STAGED:
+    if chain in (STAGED, *JUDGED.values()):
         return None
     for rule in table.chains[chain]:
         if not all(_holds(table, each, flow, to_node=to_node) for each in rule.conditions):
@@ -119,7 +119,7 @@ def _holds(table: Table, condition: rules.Condition, flow: Flow, *, to_node: boo
 
 def _check_references(table: Table) -> None:
     """Every name that a rule or an element uses is there."""
-    fixed = {LOST, STAGED, *DROPPED.values()}
+    fixed = {LOST, STAGED, *JUDGED.values(), *DROPPED.values()}
     for chain in table.chains.values():
         for rule in chain:
             assert not rule.counter or rule.counter in table.counters

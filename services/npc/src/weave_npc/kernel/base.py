@@ -22,7 +22,7 @@ from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix
 from weave_netlink.nftables import Code, Messages, SetFlag, Type, decide
 from weave_netlink.wire import Request
-from weave_npc.core.enforcement.compiler import DROPPED, LOST, STAGED
+from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, LOST, STAGED
 from weave_npc.core.enforcement.local_pods import FROM, SELECTED, TO, TO_NODE
 from weave_npc.core.enforcement.rules import End, MidStream
 from weave_npc.core.policies.policy import Direction
@@ -85,7 +85,6 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
     targets += tuple(expressions.led_by_member(family, f"{TO}{family}") for family in Family)
     # A pod must find its gateway, whatever it may send to its node.
     to_node = expressions.is_neighbour_discovery() + _ACCEPT, *_led(End.SOURCE, TO_NODE)
-    judged = expressions.set_judged()
     late = expressions.seems_an_answer() + decide(Code.JUMP, LATE)
     found = {
         LATE: BaseChain(tuple(_late()), purpose=_IS_LATE),
@@ -93,10 +92,12 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
         STAGED: BaseChain(tuple(_staged())),
         "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE), _IS_CUT),
         "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
-        "to-pods": BaseChain((known, late, judged, *targets), BEFORE_PODS),
+        "to-pods": BaseChain((known, late, *targets), BEFORE_PODS),
         "to-this-node": BaseChain((cut,), (_INPUT, _SOURCE), _IS_CUT),
-        "to-programs": BaseChain((known, judged, *to_node), BEFORE_PROGRAMS),
+        "to-programs": BaseChain((known, *to_node), BEFORE_PROGRAMS),
     }
+    # Only the maps lead there. The hooks of a deleted table run on for a moment with empty maps.
+    found |= {JUDGED[each]: BaseChain((expressions.set_judged(each),)) for each in Direction}
     return found | {DROPPED[direction]: _dropped(direction) for direction in Direction}
 
 

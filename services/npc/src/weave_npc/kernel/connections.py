@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from weave_model.prefix import Prefix
@@ -19,12 +19,13 @@ from weave_netlink.nftables import Messages
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
+from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.core.verdicts.verdict import Flow
-from weave_npc.kernel.expressions import JUDGED_LABEL, PROTOCOLS, label_bits
+from weave_npc.kernel.expressions import CUT_LABEL, JUDGED_LABELS, PROTOCOLS, label_bits
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
-_CUT, _JUDGED = label_bits(), label_bits(JUDGED_LABEL)
+_CUT, _JUDGED = label_bits(CUT_LABEL), label_bits(*JUDGED_LABELS.values())
 _SIGNAL = Messages("weave-npc-cut")
 # Connections are marked while more are read.
 _PART = 2000
@@ -54,10 +55,11 @@ class Alike:
         """The number of connections."""
         return len(self.group.handles)
 
-    @property
-    def is_judged(self) -> bool:
-        """Whether the fallback knows that policies have seen them."""
-        return _has(self.group.labels, _JUDGED)
+    def is_judged(self, local: Container[Prefix]) -> bool:
+        """Whether the fallback knows that the policies of these addresses have seen them."""
+        ends = {Direction.EGRESS: self.flow.source, Direction.INGRESS: self.flow.destination}
+        needed = (JUDGED_LABELS[direction] for direction, end in ends.items() if end in local)
+        return all(_has(self.group.labels, label_bits(each)) for each in needed)
 
     @property
     def reverse(self) -> Flow | None:

@@ -30,13 +30,14 @@ from weave_npc.core.enforcement.rules import (
     set_name,
 )
 from weave_npc.core.facts import Protocol
+from weave_npc.core.policies.policy import Direction
 
 # IANA protocol numbers.
 PROTOCOLS = {Protocol.TCP: 6, Protocol.UDP: 17, Protocol.SCTP: 132}
 # The bit of a connection's label that marks it as forbidden by policies.
 CUT_LABEL = 97
-# The bit of connections that began while the table was in force.
-JUDGED_LABEL = 98
+# The bits of connections that the policies of their destination, or of their source, have seen.
+JUDGED_LABELS = {Direction.INGRESS: 98, Direction.EGRESS: 99}
 
 _CODES = {Kind.ACCEPT: Code.ACCEPT, Kind.GOTO: Code.GOTO, Kind.JUMP: Code.JUMP}
 # Offset in the network header.
@@ -121,12 +122,17 @@ def is_neighbour_discovery() -> bytes:
 
 def is_cut() -> bytes:
     """The connection has the label of forbidden ones."""
-    return tracking(_CT_LABELS) + has_bits(label_bits())
+    return tracking(_CT_LABELS) + has_bits(label_bits(CUT_LABEL))
 
 
 def is_reply() -> bytes:
     """The packet goes to the end that has opened its connection."""
-    return tracking(_CT_DIRECTION) + compare(_EQUAL, b"\x01")
+    return is_sent_by(End.DESTINATION)
+
+
+def is_sent_by(end: End) -> bytes:
+    """The packet comes from this end of its connection."""
+    return tracking(_CT_DIRECTION) + compare(_EQUAL, bytes([end is End.DESTINATION]))
 
 
 def seems_an_answer() -> bytes:
@@ -137,21 +143,28 @@ def seems_an_answer() -> bytes:
     return is_protocol(PROTOCOLS[Protocol.UDP]) + source + destination
 
 
-def was_judged() -> bytes:
-    """The connection began while the table was in force."""
-    return tracking(_CT_LABELS) + has_bits(label_bits(JUDGED_LABEL))
+def is_unjudged(direction: Direction) -> bytes:
+    """The connection lacks the label of this direction."""
+    label = label_bits(JUDGED_LABELS[direction])
+    return tracking(_CT_LABELS) + masked(label) + compare(_EQUAL, bytes(len(label)))
 
 
-def set_judged() -> bytes:
+def was_judged(*directions: Direction) -> bytes:
+    """The connection has the label of one of these directions."""
+    return tracking(_CT_LABELS) + has_bits(label_bits(*(JUDGED_LABELS[d] for d in directions)))
+
+
+def set_judged(direction: Direction) -> bytes:
     """Sets that label. A connection gets room for labels only while there is such a rule."""
-    value = expression("immediate", big(1, 1), _data(2, label_bits(JUDGED_LABEL)))
+    value = expression("immediate", big(1, 1), _data(2, label_bits(JUDGED_LABELS[direction])))
     return value + expression("ct", big(4, 1), big(2, _CT_LABELS))
 
 
-def label_bits(label: int = CUT_LABEL) -> bytes:
-    """The labels of a connection with only that one, as the kernel stores them."""
+def label_bits(*labels: int) -> bytes:
+    """The labels of a connection with only these, as the kernel stores them."""
     words = [0, 0, 0, 0]
-    words[label // 32] = 1 << label % 32
+    for label in labels:
+        words[label // 32] |= 1 << label % 32
     return struct.pack("=4I", *words)
 
 

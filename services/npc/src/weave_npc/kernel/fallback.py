@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cache
+from itertools import permutations
 
 from weave_model.prefix import Family
 from weave_netlink.nftables import Code, Messages, decide
@@ -14,10 +15,11 @@ from weave_netlink.policy_table import FALLBACK, TABLE
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.local_pods import FROM, TO, TO_NODE, Protected
 from weave_npc.core.enforcement.rules import End, MidStream
+from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import base, elements, expressions
 from weave_npc.kernel.base import BaseChain
 
-_REPLIES, _INPUT = f"{FALLBACK}-replies", f"{FALLBACK}-input"
+_KNOWN, _REPLIES, _INPUT = (f"{FALLBACK}-{name}" for name in ("known", "replies", "input"))
 _DROP, _ACCEPT = decide(Code.DROP), decide(Code.ACCEPT)
 _PURPOSE = "npc has not restored the network policies of this pod yet"
 
@@ -45,13 +47,11 @@ def _without_pods() -> list[Request]:
 
 def _chains() -> Mapping[str, BaseChain]:
     # Connections that began in the gap have no label.
-    known = (
-        expressions.is_cut() + _DROP,
-        expressions.is_established() + expressions.was_judged() + _ACCEPT,
-    )
+    cut, established = expressions.is_cut() + _DROP, expressions.is_established()
     forwarded = (
         expressions.is_local() + _ACCEPT,
-        *known,
+        cut,
+        established + expressions.was_judged(*Direction) + decide(Code.GOTO, _KNOWN),
         expressions.is_reply() + decide(Code.GOTO, _REPLIES),
         expressions.condition_expressions(MidStream()) + decide(Code.JUMP, _REPLIES),
         expressions.seems_an_answer() + decide(Code.JUMP, _REPLIES),
@@ -61,16 +61,30 @@ def _chains() -> Mapping[str, BaseChain]:
     )
     replies = *_drops(End.SOURCE, TO), *_drops(End.DESTINATION, FROM)
     to_node = (
-        *known,
+        cut,
+        established + expressions.was_judged(Direction.EGRESS) + _ACCEPT,
         expressions.is_reply() + _ACCEPT,
         expressions.is_neighbour_discovery() + _ACCEPT,
         *_drops(End.SOURCE, TO_NODE),
     )
     return {
         FALLBACK: BaseChain(forwarded, base.BEFORE_PODS, _PURPOSE),
+        _KNOWN: BaseChain(tuple(_half_judged()), purpose=_PURPOSE),
         _REPLIES: BaseChain(replies, purpose=_PURPOSE),
         _INPUT: BaseChain(to_node, base.BEFORE_PROGRAMS, _PURPOSE),
     }
+
+
+def _half_judged() -> Iterator[bytes]:
+    """Drops a connection between two pods if the policies of only one of them have seen it."""
+    # The ends of the packet at which the client and the server are.
+    for client, server in permutations(End):
+        for direction, end, side in (
+            (Direction.EGRESS, client, FROM),
+            (Direction.INGRESS, server, TO),
+        ):
+            lacks = expressions.is_sent_by(client) + expressions.is_unjudged(direction)
+            yield from (lacks + drop for drop in _drops(end, side))
 
 
 def _drops(end: End, side: str) -> Iterator[bytes]:

@@ -39,7 +39,9 @@ def _seen() -> list[Request]:
 NEEDED: dict[str, list[Request]] = {
     "tables of family inet (CONFIG_NF_TABLES_INET)": [],
     "the state of connections (CONFIG_NFT_CT)": rule(expressions.is_established()),
-    "labels of connections (CONFIG_NF_CONNTRACK_LABELS)": rule(expressions.set_judged()),
+    "labels of connections (CONFIG_NF_CONNTRACK_LABELS)": rule(
+        expressions.set_judged(Direction.INGRESS)
+    ),
     "the log (CONFIG_NFT_LOG with CONFIG_NETFILTER_NETLINK_LOG)": rule(
         expressions.log(LOG_GROUP, Direction.INGRESS, 96)
     ),

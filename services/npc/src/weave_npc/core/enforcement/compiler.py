@@ -71,6 +71,8 @@ from weave_npc.core.selector import EVERYTHING
 LOST = "lost"
 # Reports new connections of pods that staged policies select, and decides nothing.
 STAGED = "staged"
+# They label a connection whose packet has reached the chains of its pod, and decide nothing.
+JUDGED = {Direction.INGRESS: "judged-ingress", Direction.EGRESS: "judged-egress"}
 DROPPED = {Direction.INGRESS: "dropped-ingress", Direction.EGRESS: "dropped-egress"}
 _FAR_END = {Direction.INGRESS: End.SOURCE, Direction.EGRESS: End.DESTINATION}
 # A node has a few hundred pods, and two profiles for each of them at most.

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, format_address
-from weave_npc.core.enforcement.compiler import LOST, STAGED
+from weave_npc.core.enforcement.compiler import JUDGED, LOST, STAGED
 from weave_npc.core.enforcement.rules import Chain, MidStream, Rule, goto, jump
 from weave_npc.core.enforcement.table import Element, Holds, Led, Pair, SetKind
 from weave_npc.core.facts import PodKey
@@ -64,15 +64,16 @@ def pod_chains(profiles: dict[PodKey, Profile]) -> dict[str, Chain]:
         if not profile.addresses:
             continue
         ingress, egress = (Rule((), goto(each)) for each in (profile.ingress, profile.egress))
+        judged = {direction: Rule((), jump(chain)) for direction, chain in JUDGED.items()}
         for name, direction, last in (
             (TO, Direction.INGRESS, ingress),
             (FROM, Direction.EGRESS, egress),
         ):
             first = (Rule((), jump(STAGED)),) if direction in profile.staged else ()
-            chains[_pod_chain(name, profile)] = (*first, last)
+            chains[_pod_chain(name, profile)] = (*first, judged[direction], last)
         if profile.judges_own_node:
             lost = Rule((MidStream(),), goto(LOST))
-            chains[_pod_chain(TO_NODE, profile)] = (lost, egress)
+            chains[_pod_chain(TO_NODE, profile)] = (lost, judged[Direction.EGRESS], egress)
     return chains
 
 
