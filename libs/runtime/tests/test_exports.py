@@ -22,6 +22,7 @@ from weave_runtime import exports, log_export
 from weave_runtime.exports import Signal
 from weave_runtime.http import HttpServer
 from weave_runtime.latency import Latency
+from weave_runtime.retried import failures
 from weave_runtime.testing.waiting import PATIENCE_S, eventually
 
 
@@ -268,3 +269,21 @@ def test_timeout_is_in_milliseconds(collector, monkeypatch):
         exporter.shutdown()
 
     assert found == [10, 2.5]
+
+
+@pytest.mark.usefixtures("no_patience")
+@pytest.mark.parametrize("signal", [Signal.METRICS, Signal.LOGS])
+async def test_deliveries_that_keep_failing_are_a_problem(monkeypatch, signal):
+    for name in ("METRIC_EXPORT_INTERVAL", "BLRP_SCHEDULE_DELAY", "EXPORTER_OTLP_TIMEOUT"):
+        monkeypatch.setenv(f"OTEL_{name}", "50")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        async with HttpServer("127.0.0.1:0", ready=lambda: "", metrics=Toys) as server:
+            stop = exports.start(endpoint, "toy", [signal], f"127.0.0.1:{server.port}")
+            try:
+                logging.getLogger("toys").warning("a line")
+                await eventually(failures)
+            finally:
+                stop()
+
+    assert failures()[0].startswith(f"cannot send {signal.value} to the OpenTelemetry collector")

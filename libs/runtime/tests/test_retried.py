@@ -50,3 +50,16 @@ def test_failure_ends_with_a_success_or_with_the_work() -> None:
 
         assert failures() == ["cannot write: no"]
     assert failures() == []
+
+
+@pytest.mark.usefixtures("no_patience")
+@pytest.mark.parametrize("lapses", [False, True])
+def test_only_work_that_lapses_loses_an_old_failure(monkeypatch, lapses):
+    work = Retried("send", lapses=lapses)
+    work.failed("refused")
+    work.failed("refused")
+    assert failures() == ["cannot send: refused"]
+
+    monkeypatch.setattr(retried, "LAPSE_S", 0)
+
+    assert bool(failures()) is not lapses

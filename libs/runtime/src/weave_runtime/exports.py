@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from typing import Protocol
 
 from weave_runtime import otlp_variables, telemetry
+from weave_runtime.deliveries import watched
 
 
 class Exporter(Protocol):
@@ -63,7 +64,7 @@ def start(
     resource = host.merge(Resource.create({"service.name": name}))
     stops, exporters = ExitStack(), list[Exporter]()
     if url := urls.get("traces"):
-        spans = telemetry.exporter(url)
+        spans = watched(telemetry.exporter(url), "traces")
         exporters.append(spans)
         stops.callback(telemetry.start(spans, resource))
     if url := urls.get("metrics"):
@@ -73,7 +74,7 @@ def start(
     if url := urls.get("logs"):
         from weave_runtime import log_export
 
-        logs = log_export.exporter(url)
+        logs = watched(log_export.exporter(url), "logs")
         exporters.append(logs)
         stops.callback(log_export.start(logs, resource, loggers))
 

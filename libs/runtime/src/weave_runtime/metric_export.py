@@ -21,6 +21,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from weave_runtime import otlp_variables
 from weave_runtime.addresses import split_port
+from weave_runtime.deliveries import watched
 from weave_runtime.metric_points import translated
 from weave_runtime.telemetry import EXPORT_TIMEOUT_S, is_plain
 
@@ -40,6 +41,7 @@ def start(endpoint: str, resource: Resource, http_addr: str) -> Callable[[], Non
         timeout=otlp_variables.timeout_s("metrics"),
         compression=otlp_variables.compression("metrics"),
     )
+    exporter = watched(exporter, "metrics")
     interval_s, stopped = _interval_s(), threading.Event()
     began_ns = time.time_ns()
 

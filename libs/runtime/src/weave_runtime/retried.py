@@ -18,6 +18,8 @@ from weave_runtime.backoff import LONGEST_RETRY_S
 
 # Longer than the restart of a service. Within five seconds the status must name a fault.
 PATIENCE_S = 2.0
+# Work that lapses may never be tried again, so only time ends its problem.
+LAPSE_S = 600.0
 # Some work exists once for each pod or peer.
 _MAX_FAILURES = 20
 _MAX_LETTERS = 500
@@ -34,13 +36,17 @@ class Retried:
     the changes instead of the log and of `failures()`.
 
     Work that can end without a success uses `with Retried(...) as work`, or calls `give_up`.
+    Work that is only tried when there is something new to send `lapses`.
     """
 
-    def __init__(self, purpose: str, tell: Callable[[str], None] | None = None) -> None:
+    def __init__(
+        self, purpose: str, tell: Callable[[str], None] | None = None, *, lapses: bool = False
+    ) -> None:
         self.failure = ""
         self._purpose = purpose
         self._tell = tell
-        self._since = 0.0
+        self._lapses = lapses
+        self._since = self._last = 0.0
 
     def __enter__(self) -> Self:
         return self
@@ -52,6 +58,11 @@ class Retried:
     def retry_s(self) -> float | None:
         """The timeout for a loop that waits for news. None: the last try has worked."""
         return LONGEST_RETRY_S if self.failure else None
+
+    @property
+    def has_lapsed(self) -> bool:
+        """Whether its last failure is too old to say something about the present."""
+        return self._lapses and time.monotonic() - self._last >= LAPSE_S
 
     @contextmanager
     def attempt(self) -> Iterator[None]:
@@ -67,10 +78,12 @@ class Retried:
 
     def failed(self, reason: Exception | str, *, is_lasting: bool = False) -> None:
         """Notes a failed try. `is_lasting`: one is enough, because the next comes late or never."""
-        before = self.failure
+        if self.has_lapsed:
+            self.give_up()
+        before, self._last = self.failure, time.monotonic()
         self.failure = f"cannot {self._purpose}: {str(reason) or type(reason).__name__}"
         if not before:
-            self._since = time.monotonic()
+            self._since = self._last
         if (before or is_lasting) and not self._tell:
             _failing[self] = self._since
         if self.failure != before:
@@ -101,7 +114,8 @@ class Retried:
 def failures() -> list[str]:
     """One sentence for each work of this process that keeps failing. Any thread may call it."""
     latest = time.monotonic() - PATIENCE_S
-    texts = (work.failure for work, since in _failing.copy().items() if since <= latest)
+    lasting = (work for work, since in _failing.copy().items() if since <= latest)
+    texts = (work.failure for work in lasting if not work.has_lapsed)
     return [_line(text) for text in dict.fromkeys(texts) if text][:_MAX_FAILURES]
 
 

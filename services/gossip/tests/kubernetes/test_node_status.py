@@ -21,6 +21,7 @@ from weave_kubernetes.answers import Object
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
 from weave_runtime.http import HttpServer
+from weave_runtime.retried import failures
 from weave_runtime.testing.waiting import eventually
 
 NODE = "/api/v1/nodes/a"
@@ -162,3 +163,17 @@ async def test_observer_reports_an_unreachable_node_with_the_error_of_the_link(
 
     texts = [item["message"] for path, item in server.objects.items() if path.startswith(EVENTS)]
     assert "No mesh link leads to b: 10.0.0.2:6783: no route" in texts
+
+
+@pytest.mark.usefixtures("no_patience")
+async def test_events_that_the_api_server_keeps_refusing_are_a_problem(server):
+    writer, notice = EventWriter(server.client(), "a", lambda: ""), Notice("WeaveReady", "works")
+    server.forbidden.add("events")
+
+    await writer.tell(notice)
+    await writer.tell(notice)
+
+    assert [text.partition(":")[0] for text in failures()] == ["cannot write Events"]
+    server.forbidden.clear()
+    await writer.tell(notice)
+    assert failures() == []

@@ -14,7 +14,6 @@ from weave_npc.core.policies import cluster_policy, network_policy
 from weave_npc.objects import PolicyObject
 from weave_runtime.logs import once_per
 from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))
@@ -32,8 +31,6 @@ _WAITING = 1000
 # A policy that changes in a loop must not fill the API server with Events.
 _PAUSE_S = 0.2
 _RETRY_S = 10.0
-# A refused Event is not tried again, so only time ends that problem.
-_SHOWN_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +54,7 @@ class EventWriter:
         self._node = node
         self._waiting: deque[Notice] = deque(maxlen=_WAITING)
         self._some = asyncio.Event()
-        self._work = Retried("write Events")
+        self._work = Retried("write Events", lapses=True)
 
     def tell(self, notice: Notice) -> None:
         """Takes a notice. Never blocks. If there are too many, the oldest are dropped."""
@@ -71,8 +68,7 @@ class EventWriter:
 
     async def _write_all(self) -> None:
         while True:
-            if not await is_set_within(self._some, _SHOWN_S if self._work.failure else None):
-                self._work.give_up()
+            await self._some.wait()
             while self._waiting:
                 notice = self._waiting.popleft()
                 try:

@@ -30,12 +30,13 @@ _CONFLICT = 409
 
 
 class EventWriter:
-    """Writes notices as Events. If the API server refuses one, it is only logged."""
+    """Writes notices as Events. Those that the API server refuses are lost."""
 
     def __init__(self, api: ApiClient, node: str, node_uid: Callable[[], str]) -> None:
         self._api = api
         self._node = node
         self._node_uid = node_uid
+        self._work = Retried("write Events", lapses=True)
 
     async def tell(self, notice: Notice) -> None:
         """Writes a notice. If several agents write one with the same key, only the first counts."""
@@ -45,9 +46,11 @@ class EventWriter:
             await self._api.request("POST", EVENTS, self._event(notice))
         except ApiRefused as error:
             if not (notice.key and error.status == _CONFLICT):
-                log.warning("could not write the Event: %s", error)
+                self._work.failed(error)
         except ApiAway as error:
             log.warning("could not write the Event: %s", error)
+        else:
+            self._work.succeeded()
 
     def _event(self, notice: Notice) -> dict[str, object]:
         moment = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
