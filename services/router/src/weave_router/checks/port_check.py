@@ -67,7 +67,7 @@ class PortCheck:
                         *await self._of_host_ports(),
                         *await self._of_api_server(),
                     ]
-                    self._node.problems.tell("ports", found)
+                    self._node.problems.tell("blocked ports", found)
             await is_set_within(self._wake, _WITH_PROBLEM_S if found else _PERIOD_S)
 
     async def _of_all_ports(self) -> list[Problem]:
