@@ -229,3 +229,25 @@ async def test_file_from_before_a_rollback_closes_nothing_at_the_next_upgrade(ri
         pass
 
     assert "fallback" not in ruleset(rig)
+
+
+async def test_connections_of_a_pod_that_ran_before_its_policies_are_judged(rig):
+    """During a migration, npc learns of a pod of the old network only from its status."""
+    await rig.put_pod("db", "db")
+    await rig.put_pod("web", "web", WEB, nodeName="n2")
+    await rig.put_pod("other", "other", OTHER, nodeName="n2")
+    await rig.put_policy("closed", CLOSED | FROM_WEB)
+    async with rig.service() as made:
+        await eventually(lambda: not made.not_ready())
+        for client in (WEB, OTHER):
+            assert arrives(rig, client, 4000, DB, 80)
+            assert arrives(rig, DB, 80, client, 4000)
+
+        await rig.put_pod("db", "db", DB)
+
+        await eventually(lambda: made.cutter.cut)
+        assert not arrives(rig, OTHER, 4000, DB, 80)
+    async with router(rig):
+        load(rig, DELETE)
+        await eventually(lambda: "fallback" in ruleset(rig))
+    assert arrives(rig, WEB, 4000, DB, 80)

@@ -171,6 +171,7 @@ class Admission:
         log.info("pod %s is already running: its policies apply from now on", pod.key)
         name = ContainerId(f"{pod.key.namespace}.{pod.key.name}")
         self.admit(AttachmentKey(_FOUND, name, "eth0"), pod, pod.addresses)
+        self._enforcement.doubt(pod.addresses)
 
     def _named(self, admitted: Admitted) -> Admitted:
         """The pod itself, if its object has come in the meantime. Otherwise the same."""

@@ -1,7 +1,7 @@
 """Turns events into changes of the table, for the pods of this node.
 
 The table only has what concerns a local pod. Each local pod has a chain for each direction, which
-leads on to the chains of its profile. If its policies change, this one rule is replaced. The chains
+leads on to the chains of its profile. If its policies change, its rules are replaced. The chains
 of a profile are there as soon as the object of the pod is known. So little is left when it starts.
 """
 
@@ -160,6 +160,10 @@ class Enforcement:
         self._families = _families(addresses)
         self._stale[key] = None
         self._put(self.world.pods[key])
+
+    def doubt(self, addresses: Iterable[Prefix]) -> None:
+        """These addresses were in use before they were admitted, so they may have connections."""
+        self._doubtful.update(addresses)
 
     def retire(self, key: PodKey) -> None:
         """Forgets a pod that has left this node."""
