@@ -63,3 +63,15 @@ def test_only_work_that_lapses_loses_an_old_failure(monkeypatch, lapses):
     monkeypatch.setattr(retried, "LAPSE_S", 0)
 
     assert bool(failures()) is not lapses
+
+
+@pytest.mark.usefixtures("no_patience")
+def test_work_that_lapses_is_reported_although_its_tries_are_far_apart(monkeypatch):
+    work = Retried("send", lapses=True)
+
+    with monkeypatch.context() as much_later:
+        much_later.setattr(retried, "LAPSE_S", 0)
+        work.failed("refused")
+        work.failed("refused")
+
+    assert failures() == ["cannot send: refused"]

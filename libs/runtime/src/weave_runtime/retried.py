@@ -78,8 +78,6 @@ class Retried:
 
     def failed(self, reason: Exception | str, *, is_lasting: bool = False) -> None:
         """Notes a failed try. `is_lasting`: one is enough, because the next comes late or never."""
-        if self.has_lapsed:
-            self.give_up()
         before, self._last = self.failure, time.monotonic()
         self.failure = f"cannot {self._purpose}: {str(reason) or type(reason).__name__}"
         if not before:

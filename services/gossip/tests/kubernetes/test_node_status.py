@@ -127,7 +127,7 @@ async def test_event_writer_writes_one_event_for_many_agents(
         await EventWriter(server.client(), name, lambda: "").tell(notice)
 
     assert len([path for path in server.objects if path.startswith(EVENTS)]) == 1
-    assert "could not write the Event" not in caplog.text
+    assert "cannot write Events" not in caplog.text
 
 
 async def test_event_writer_continues_after_a_refused_event(

@@ -45,8 +45,7 @@ class EventWriter:
         try:
             await self._api.request("POST", EVENTS, self._event(notice))
         except ApiRefused as error:
-            if not (notice.key and error.status == _CONFLICT):
-                self._work.failed(error)
+            self._work.note("" if notice.key and error.status == _CONFLICT else str(error))
         except ApiAway as error:
             log.warning("could not write the Event: %s", error)
         else:
