@@ -4,6 +4,7 @@ No message excuses forbidden traffic, unless both npc and the router are down.
 """
 
 import re
+import threading
 import time
 from collections import defaultdict
 
@@ -16,6 +17,8 @@ LIMIT_S = 5.0
 _RECOVERY_S = 30.0
 # A client is right if the packets of two rounds had no fault.
 _QUIET_S = (PATIENCE_ROUNDS + 2) * ROUND_S
+# `weave status` needs time to start, and a client to notice a fault and look its name up again.
+_REACTION_S = 2.0
 
 
 def assert_calm(site):
@@ -46,10 +49,22 @@ def assert_rule(site, disturbances, pause_s=0.0):
 def _judge(site, disturbances, *, is_over):
     """Returns whether a message was needed."""
     is_slow = not is_over and any(each.is_slow for each in disturbances)
-    if not (faults := _watch(site, LIMIT_S, at_least_s=LIMIT_S * is_slow)):
+    at_the_limit = []
+    look = threading.Timer(LIMIT_S - _REACTION_S, lambda: at_the_limit.append(site.status()))
+    look.start()
+    try:
+        faults = _watch(site, LIMIT_S, at_least_s=LIMIT_S * is_slow)
+    finally:
+        look.cancel()
+        look.join()
+    if not faults:
         return False
     status = site.status()
     left = [each for each in faults if not _is_excused(each, disturbances, status, is_over)]
+    if left and all(_is_excused(e, disturbances, "".join(at_the_limit), is_over) for e in left):
+        # The cause has ended while the clients were judged. From then on the rule applies again.
+        _let_reconnect(site, Breaks.ALL)
+        left = _watch(site, LIMIT_S)
     assert not left, _describe("after the end" if is_over else "after the beginning", left, status)
     print(_describe("named in the status", faults, ""))
     # TCP backs off during a long outage.
