@@ -121,7 +121,7 @@ test-system: system build front-end ## Tests of the kernel, labs, simulations, t
 	scripts/install-debian-packages browser visitor
 	$(TIER) system $(ARGS)
 
-test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds the path over TCP, `direct` and a large cluster
+test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds plain hosts, the path over TCP, `direct` and a large cluster
 	$(if $(FROM),scripts/install-debian-packages upgrade)
 	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) -n $(WORKERS) --dist loadgroup -rfEP $(if $(NIGHTLY),,-m 'not nightly') tests/upgrade $(ARGS)
 

@@ -13,7 +13,7 @@ from weave_lab import Lab, LabSpec, Node, traffic
 from weave_lab.errors import LabError
 from weave_lab.services import SERVICES
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
 # A busy machine starts services slowly; the awaited events come within seconds.
 PATIENCE_S = 60.0
@@ -38,7 +38,6 @@ def copy_state(source: Node, target: Node) -> None:
         subprocess.run(["cp", "-a", here, there], check=True)
 
 
-@pytest.mark.nightly
 def test_a_node_with_pods_stays_itself_when_its_state_is_overwritten(lab: Lab) -> None:
     n1, n2, n3 = lab.nodes()
     here, there, far = n2.add_pod("a"), n3.add_pod("b"), n1.add_pod("c")

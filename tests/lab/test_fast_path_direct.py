@@ -16,7 +16,7 @@ from tests.lab.test_fast_path_packets import KEEPALIVE_S, LEASE_S, RANGE, SOURCE
 from tests.waiting import wait_until
 from weave_lab.traffic import transfer
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
 SERVICE = "10.96.0.10"
 # An `exchange` has at least 40 packets.

@@ -16,7 +16,7 @@ from weave_lab import Lab, LabSpec, Node, Pod
 from weave_lab.groups import GroupSocket
 from weave_lab.services import NPC, SERVICES
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
 PODS = 1100
 PROGRAMS = Path(__file__).parents[2] / "services/router/bpf/build/flow_cache.o"
@@ -57,7 +57,6 @@ def test_pod_may_send_to_many_pods_at_once_with_encryption() -> None:
         assert "packets 0 " in near.node.exec(["nft", "list counter inet weave neighbours"]).stdout
 
 
-@pytest.mark.nightly
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("setting", SETTINGS)
 def test_full_node_works_also_after_a_restart_of_each_service(setting: str) -> None:

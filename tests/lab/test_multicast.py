@@ -256,6 +256,7 @@ def test_joins_of_others_lose_and_double_nothing(source: Pod, pods: list[Pod]) -
                 assert_heard_once(members, sent)
 
 
+@pytest.mark.nightly
 def test_hidden_nodes_carry_groups(source: Pod, pods: list[Pod]) -> None:
     with contextlib.ExitStack() as stack:
         for pod in pods[:2]:

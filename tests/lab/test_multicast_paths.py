@@ -15,7 +15,7 @@ from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
 from weave_lab.groups import GroupSocket
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
 _PROGRAMS = Path(__file__).parents[2] / "services/router/bpf/build/flow_cache.o"
 # Counts what enters a node and is neither WireGuard nor the mesh, and is larger than a trial.
@@ -24,7 +24,7 @@ _WATCH = """nft 'table netdev watch { chain c { type filter hook ingress device 
 
 
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize("relays", [False, pytest.param(True, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("relays", [False, True])
 def test_copies_are_encrypted(relays: bool) -> None:
     secret = "a-long-secret-for-the-groups"
     with encrypted_lab.encrypted_lab("t-castwg", secret, 2 + relays, variables=DUAL_STACK) as lab:
@@ -40,7 +40,6 @@ def test_copies_are_encrypted(relays: bool) -> None:
         assert "packets 0 " in shell(pods[-1].node, "nft list table netdev watch")
 
 
-@pytest.mark.nightly
 @pytest.mark.timeout(600)
 def test_copies_take_the_tcp_path() -> None:
     secret = "a-long-secret-for-the-groups"
@@ -53,7 +52,6 @@ def test_copies_take_the_tcp_path() -> None:
         assert_groups_work(lab.node("n1").pod("a"), [lab.node("n2").pod("a")])
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("variables", "kind", "groups"),
     [
@@ -83,7 +81,6 @@ def test_members_get_each_datagram_once(
         assert bool(status.fast_path.reason) != ("WEAVE_FAST_PATH" in variables)
 
 
-@pytest.mark.nightly
 def test_members_with_a_smaller_mtu_get_large_datagrams() -> None:
     with Lab.create(LabSpec(name="t-castmtu", nodes=2, environment=DUAL_STACK)) as lab:
         n1, n2 = lab.nodes()

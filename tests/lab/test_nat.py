@@ -19,7 +19,7 @@ from weave_lab.pods import Pod
 from weave_lab.traffic import flowing
 from weave_lab.underlay import BRIDGE
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(2 * PATIENCE_S)]
 
 SECRET = "five-boxing-wizards"
 # The last byte of the gateway's address, by node.
@@ -115,7 +115,6 @@ def test_no_relayed_packet_is_lost_while_the_keys_change(lab: Lab) -> None:
         assert [each.lost for each in stop()] == [0]
 
 
-@pytest.mark.nightly
 def test_packets_take_tcp_while_a_gateway_blocks_udp(lab: Lab) -> None:
     """No node knows the address of the gateway. So the way back needs a handshake, which can take
     two minutes."""

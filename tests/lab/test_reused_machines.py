@@ -14,7 +14,7 @@ from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, traffic
 from weave_lab.services import SERVICES
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 
 OURS = "10.42.0.0/16,fd00:42::/48"
 SYSTEM = "/api/v1/namespaces/kube-system"
@@ -78,7 +78,7 @@ def lab():
         yield made
 
 
-@pytest.mark.parametrize("ranges", ["10.244.0.0/16", pytest.param(OURS, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("ranges", ["10.244.0.0/16", OURS])
 def test_machine_of_another_cluster_joins_as_a_new_peer(lab, ranges):
     reused = lab.node("n2")
     boot(reused)
@@ -114,7 +114,6 @@ def test_new_peer_keeps_its_name_through_a_restart(lab):
     assert peer_name(node) == name
 
 
-@pytest.mark.nightly
 def test_two_clones_of_a_deleted_node_become_two_peers(lab):
     image, other = lab.node("n2"), lab.node("n3")
     name = peer_name(image)

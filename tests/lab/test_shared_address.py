@@ -7,7 +7,7 @@ from tests.waiting import wait_until
 from weave_kubernetes.testing.api_server import node as node_object
 from weave_lab import Lab, LabSpec
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
 
 def status(node):
@@ -18,9 +18,7 @@ def register(lab, node, address):
     Cluster(lab).request("PUT", f"/api/v1/nodes/{node.name}", node_object(node.name, address))
 
 
-@pytest.mark.parametrize(
-    "shared", ["10.0.2.15", pytest.param("fd17::15", marks=pytest.mark.nightly)]
-)
+@pytest.mark.parametrize("shared", ["10.0.2.15", "fd17::15"])
 def test_status_names_both_nodes_until_each_has_its_own_address(shared):
     with Lab.create(LabSpec(name="t-shared", nodes=2, host="kubernetes")) as lab:
         for node in lab.nodes():

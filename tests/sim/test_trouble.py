@@ -27,6 +27,7 @@ def test_seeds_that_failed_before_pass(seed: int) -> None:
 
 
 @pytest.mark.sim
+@pytest.mark.nightly
 def test_peers_that_lost_their_state_together_are_accepted() -> None:
     run_trouble(LOST_STATES, peers=50, seconds=60)
 

@@ -65,6 +65,7 @@ FOUND = {
 
 
 @pytest.mark.parametrize(("seed", "operations"), FOUND)
+@pytest.mark.nightly
 def test_earlier_failing_seeds_pass(seed: int, operations: int) -> None:
     Chaos(seed, operations).run()
 

@@ -151,6 +151,7 @@ def election_of_three(seed: int) -> None:
         (any_voter_is_a_quorum, election_of_three, 1),
     ],
 )
+@pytest.mark.nightly
 def test_a_planted_defect_breaks_a_seed(
     plant: Plant, find: Callable[[int], None], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -33,7 +33,9 @@ IS_FIRST = COMMIT.startswith("8b88488")
 
 SCENARIOS = [
     Scenario("vxlan", "sqlite", policies=not IS_FIRST, flow_cache=not IS_FIRST),
-    Scenario("vxlan", "redis", kubernetes=False, policies=False),
+    pytest.param(
+        Scenario("vxlan", "redis", kubernetes=False, policies=False), marks=pytest.mark.nightly
+    ),
 ]
 if not IS_FIRST:
     OVER_TCP = pytest.param(Scenario("tcp", "sqlite"), marks=pytest.mark.nightly)

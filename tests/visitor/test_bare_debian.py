@@ -6,7 +6,7 @@ from tests.visitor.machine import USER, machine
 from tests.visitor.packages import add_package, add_stand_ins_of_docker, enabled, installed, running
 from weave_runtime.compiled import SOURCES
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(900)]
 INSTALL = "scripts/install-debian-packages"
 
 

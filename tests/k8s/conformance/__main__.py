@@ -60,7 +60,7 @@ def main() -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.k8s.conformance", description=__doc__)
     parser.add_argument("suites", nargs="*", help=f"some of: {', '.join(_SUITES)}; default: all")
-    parser.add_argument("--quick", action="store_true", help="only the cases that CI runs")
+    parser.add_argument("--quick", action="store_true", help="only a sample of the cases")
     parser.add_argument(
         "--kill-npc", action="store_true", help=f"kill npc on all nodes every {EVERY_S} s"
     )

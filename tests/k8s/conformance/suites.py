@@ -28,7 +28,7 @@ _SETTLE_WITH_KILLS_S = 5
 
 @dataclass(frozen=True)
 class Mode:
-    """How a suite runs. `quick`: only the cases that CI runs. `with_kills`: npc is killed.
+    """How a suite runs. `quick`: only a sample of the cases. `with_kills`: npc is killed.
 
     `first_case`: cyclonus leaves out the cases before this number.
     """

@@ -188,6 +188,7 @@ async def as_previewed(path):
 
 
 @pytest.mark.parametrize("name", FILES)
+@pytest.mark.nightly
 async def test_both_refuse_a_file_or_read_the_same_policies(server, tmp_path, name):
     path, content = tmp_path / "policy.yaml", FILES[name]
     path.write_bytes(content if isinstance(content, bytes) else content.encode())

@@ -30,6 +30,7 @@ def test_uninstall_leaves_nothing(cluster: Cluster) -> None:
 
 
 @pytest.mark.usefixtures("clean_cluster")
+@pytest.mark.nightly
 def test_helm_takes_over_the_install_of_a_manifest(cluster):
     secret = ["secret", "-n", "kube-system", "weave-net-mesh"]
     cluster.kubectl("apply", "-f", str(MANIFEST.parent))
