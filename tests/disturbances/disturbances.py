@@ -26,6 +26,8 @@ class Disturbance:
     end: object = None
     # A pattern for the line of `weave status` that names it. Empty: no message is an excuse.
     cause: str = ""
+    # That line excuses only the promises whose names begin like this.
+    excuses: str = ""
     breaks: Breaks = Breaks.NONE
     removes_routes: bool = False
     # The services that it ends.
@@ -164,7 +166,12 @@ DISTURBANCES = {
     "sysctl": Disturbance(_HARDEN),
     # The node loses its addresses, so the kernel and the router end their translations.
     "link-flap": Disturbance(_FLAP, breaks=Breaks.TRANSLATED),
-    "devices-deleted": Disturbance("ip link del vxlan-6784 || :; ip link del weave-groups || :"),
+    # Without the router the tunnel stays away, and n2 then needs several probes to trust it again.
+    "devices-deleted": Disturbance(
+        "ip link del vxlan-6784 || :; ip link del weave-groups || :",
+        cause="pay-2 have no egress gateway.*its tunnel does not answer",
+        excuses="egress address for another node",
+    ),
     "routes-flushed": Disturbance(
         "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64", removes_routes=True
     ),

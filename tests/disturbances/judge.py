@@ -80,7 +80,8 @@ def _is_excused(fault, disturbances, status, is_over):
     # Steady clients need the services only for repairs.
     if name not in CHECKS and all(each.ends for each in disturbances):
         return False
-    return any(each.cause and re.search(each.cause, status) for each in disturbances)
+    causes = (each.cause for each in disturbances if name.startswith(each.excuses))
+    return any(cause and re.search(cause, status) for cause in causes)
 
 
 def _watch(site, limit_s, at_least_s=0.0):

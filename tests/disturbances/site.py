@@ -84,7 +84,9 @@ class Site:
         self.names.allow("names", ["*.example.org"], protocols=("tcp", "udp"))
 
     def status(self):
-        return self.names.weave("status")
+        """That of n1, and what n2 says about it as the gateway of its pods."""
+        of_n2 = self.lab.node("n2").exec(["weave", "status"]).stdout.splitlines(keepends=True)
+        return self.names.weave("status") + "".join(each for each in of_n2 if "gateway" in each)
 
     def assert_variant(self):
         """Packets really take the path that the variant is there for."""
