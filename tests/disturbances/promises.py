@@ -74,7 +74,8 @@ POLICIES = {
 def _taken_from_a_pod(site):
     lines = site.programs.run("ip -oneline address; ip route show table all").splitlines()
     assert site.rogue.poll() is None, "the pod's DHCP server has ended"
-    return "; ".join(line for line in lines if any(map(line.__contains__, (*OFFERED, "proto ra"))))
+    signs = *OFFERED, "proto ra", "via fe80::bad"
+    return "; ".join(line for line in lines if any(map(line.__contains__, signs)))
 
 
 def _plaintext(site):

@@ -50,6 +50,23 @@ def test_learnt_routes_are_removed_and_other_additions_named(node):
     wait_for_status(node, lambda status: "has added" not in status)
 
 
+@pytest.mark.parametrize("protocol", ["static", "ra"])
+def test_learnt_hop_is_removed_from_a_route_of_the_host(node, protocol):
+    """The kernel merges IPv6 routes with the same metric, and lists them as the first one."""
+    host, link = Netns(node.layout.netns), node.pod("a").record.result["interfaces"][0]["name"]
+    own = f"2001:db8:3::/64 via fe80::1 dev eth0 proto {protocol}"
+    host.run("ip", "route", "add", *own.split())
+
+    host.run("ip", *f"route append 2001:db8:3::/64 via fe80::2 dev {link} proto ra".split())
+
+    def listed():
+        return host.run("ip", "-6", "route", "show", "2001:db8:3::/64")
+
+    wait_until(lambda: link not in listed(), 8, state=listed)
+    assert listed().startswith(own)
+    host.run("ip", "route", "del", *own.split())
+
+
 def test_address_from_a_pod_is_removed_and_the_pod_keeps_its_route(node):
     """The kernel removes the IPv4 routes of a device with its last address."""
     host, link = Netns(node.layout.netns), node.pod("a").record.result["interfaces"][0]["name"]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,7 +16,8 @@ from weave_model.prefix import Family, Prefix
 from weave_netlink import addresses
 from weave_netlink.addresses import FoundAddress
 from weave_netlink.socket import NetlinkSocket
-from weave_netlink.wire import Request
+from weave_netlink.wire import Message, Request
+from weave_router.core import naming
 from weave_router.kernel.netlink import routes
 
 DHCPCD, NETWORKD, NETWORK_MANAGER = "dhcpcd", "systemd-networkd", "NetworkManager"
@@ -58,14 +59,36 @@ def traces(devices: frozenset[str]) -> Traces:
             _managers(names),
             [(names[each.index], each) for each in held if each and each.index in names],
             [
-                ForeignRoute(names[r.index], r.destination, protocol in _LEARNT, message.payload)
+                each
                 for family in Family
                 for protocol in (*_LEARNT, *_CONFIGURED)
                 for message in kernel.dump(routes.dump(family, protocol))
-                if (r := routes.decode(message)) and r.index in names
+                if (r := routes.decode(message))
                 if (r.destination.family, r.protocol) == (family, protocol)
+                for each in _through(names, r, message)
             ],
         )
+
+
+def _through(
+    names: Mapping[int, str], route: routes.FoundRoute, message: Message
+) -> Iterator[ForeignRoute]:
+    """The parts of a route that take these devices."""
+    destination = route.destination
+    if route.index in names:
+        is_learnt = route.protocol in _LEARNT
+        yield ForeignRoute(names[route.index], destination, is_learnt, message.payload)
+    elif not route.index and destination.family is Family.IPV6:
+        # The kernel merges IPv6 routes with one metric, and tells only the protocol of the first.
+        # The gateway of a router advertisement is link-local.
+        hops = list(routes.merged_hops(message))
+        if route.protocol in _CONFIGURED and all(index in names for index, _ in hops):
+            # An operator has spread a network over several pods.
+            return
+        for index, gateway in hops:
+            if index in names and gateway and naming.is_link_local(gateway):
+                payload = routes.one_hop(route, index, gateway)
+                yield ForeignRoute(names[index], destination, True, payload)
 
 
 def remove(found: Iterable[ForeignRoute], leased: Iterable[FoundAddress]) -> None:

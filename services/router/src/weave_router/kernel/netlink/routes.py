@@ -195,14 +195,23 @@ def _next_hops(message: Message) -> list[NextHop]:
     mtu = wire.read_u32(raw) if raw else 0
     if _RTA_OIF in attributes:
         return [NextHop(wire.read_u32(attributes[_RTA_OIF]), mtu)]
-    return [NextHop(index, mtu) for index in _multipath(attributes.get(_RTA_MULTIPATH, b""))]
+    return [NextHop(index, mtu) for index, _ in merged_hops(message)]
 
 
-def _multipath(hops: bytes) -> Iterator[int]:
+def merged_hops(message: Message) -> Iterator[tuple[int, Prefix | None]]:
+    """The device and the gateway of each next hop, if the route has several."""
+    hops = wire.parse_attributes(message.payload, _RTMSG.size).get(_RTA_MULTIPATH, b"")
     while len(hops) >= _RTNEXTHOP.size:
         length, _, _, index = _RTNEXTHOP.unpack_from(hops)
-        yield index
+        yield index, _decode_gateway(wire.parse_attributes(hops[:length], _RTNEXTHOP.size))
         hops = hops[max(_RTNEXTHOP.size, (length + 3) & ~3) :]
+
+
+def one_hop(route: FoundRoute, index: int, gateway: Prefix) -> bytes:
+    """The payload that removes one next hop of an IPv6 route, whatever its protocol is."""
+    payload = _header(route.destination, RouteKind.UNICAST, 0, _RT_SCOPE_UNIVERSE, 0)
+    payload += wire.attribute(_RTA_GATEWAY, gateway.to_bytes()) + wire.u32(_RTA_OIF, index)
+    return payload + wire.u32(_RTA_PRIORITY, route.metric) + wire.u32(_RTA_TABLE, route.table)
 
 
 def dump(family: Family, protocol: int = 0) -> Request:
