@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bench import pod_objects
 from bench.pod_objects import Object
-from weave_npc.cluster import NAMESPACES, NETWORK_POLICIES, NODES, PODS
+from weave_npc.pods.cluster import NAMESPACES, NETWORK_POLICIES, NODES, PODS
 
 NODE = "node-0"
 TEAMS = 50

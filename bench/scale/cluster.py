@@ -17,7 +17,8 @@ from weave_ipam.codec.coordination import encode_genesis
 from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.survey import WORKS
 from weave_lab.spec import DEFAULT_RANGE
-from weave_npc import objects, pod_documents
+from weave_npc.cluster import objects
+from weave_npc.pods import pod_documents
 
 Object = dict[str, Any]
 HTTP = build_opener(ProxyHandler({}))

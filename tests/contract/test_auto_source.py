@@ -26,14 +26,15 @@ from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.testing.fixtures import server
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_npc import auto_source, cluster, pod_documents, publisher_annotation, turned_off
-from weave_npc.admission import Admission
-from weave_npc.cluster import NAMESPACES, NODES, Cluster
 from weave_npc.config import Config
 from weave_npc.core.cluster import source_choice
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod
-from weave_npc.pod_exchange import PodExchange
+from weave_npc.pods import auto_source, cluster, pod_documents, publisher_annotation
+from weave_npc.pods.admission import Admission
+from weave_npc.pods.cluster import NAMESPACES, NODES, Cluster
+from weave_npc.pods.pod_exchange import PodExchange
+from weave_npc.service import turned_off
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.server import Server
 from weave_runtime.store import open_store

@@ -18,8 +18,8 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
-from weave_npc.publisher import Publisher
-from weave_npc.remote_pods import RemotePods
+from weave_npc.pods.publisher import Publisher
+from weave_npc.pods.remote_pods import RemotePods
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing import serving
 from weave_runtime.testing.waiting import eventually

@@ -10,13 +10,13 @@ import pytest
 from services.npc.tests.core.test_answers import GOOD, SERVER
 from services.npc.tests.core.test_names_in_the_table import PODS, READING, enforcing, policy
 from tests.kernel.namespaces import join, netns
-from weave_npc.answer_listener import AnswerListener
 from weave_npc.core.enforcement.compiler import DROPPED
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod
 from weave_npc.core.names.reader import Reader
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Action, Direction, Rule
+from weave_npc.domain_names.answer_listener import AnswerListener
 from weave_npc.kernel import answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.table import PolicyTable

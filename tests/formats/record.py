@@ -2,7 +2,7 @@
 
     PYTHON tests/formats/record.py tests/formats/samples/NAME.json
 
-It uses only names that all releases have. The key of gossip in a sample belongs to a deleted lab.
+Run the copy of the release itself. The key of gossip in a sample belongs to a deleted lab.
 """
 
 import asyncio
@@ -149,8 +149,8 @@ def npc_and_sleeve():
     """What their encoders write for fixed values."""
     from weave_model import wireguard
     from weave_model.attachment import AttachmentKey
-    from weave_npc import admitted
     from weave_npc.core.facts import PodKey
+    from weave_npc.pods import admitted
 
     addresses = Prefix.parse("10.32.0.2"), Prefix.parse("fd00::2")
     pod = admitted.Admitted(PodKey("shop", "web"), "uid", addresses, {"app": "web"})
@@ -231,7 +231,7 @@ def record():
         module = runpy.run_path(str(Path(__file__).with_name("small_formats.py")))
         with tempfile.TemporaryDirectory() as folder:
             sample["small"] = asyncio.run(module["small_formats"](Path(folder)))
-    if importlib.util.find_spec("weave_npc.non_pods"):
+    if importlib.util.find_spec("weave_npc.pods"):
         module = runpy.run_path(str(Path(__file__).with_name("added_formats.py")))
         sample |= {part: module[part]() for part in ("fields", "lookups")}
     if importlib.util.find_spec("weave_router.policy_fallback"):

@@ -23,7 +23,8 @@ from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.subnets import network_of
-from weave_npc import node_addresses
+from weave_npc.cluster import node_addresses
+from weave_npc.pods import pod_space
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges
 from weave_runtime.testing.store import FakeStore
@@ -107,10 +108,7 @@ def files(folder):
         settings.save(msgspec.to_builtins(rest), folder / adoption.REST_FILE.name)
     peer = node_addresses._Peer("b", "uid-b", ("10.99.0.2",), True, ("10.40.0.1",))
     (folder / node_addresses.CACHE).write_bytes(msgspec.json.encode({str(PEER): peer}))
-    if importlib.util.find_spec("weave_npc.pod_space"):
-        from weave_npc import pod_space
-
-        pod_space.save(folder / pod_space.CACHE, RANGES)
+    pod_space.save(folder / pod_space.CACHE, RANGES)
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 

@@ -15,8 +15,8 @@ from weave_model.attachment import AttachmentKey
 from weave_model.subnets import origin_of
 from weave_netlink import policy_table
 from weave_netlink.transactions import TransactionSocket
-from weave_npc import pod_documents
 from weave_npc.kernel.table import PolicyTable
+from weave_npc.pods import pod_documents
 from weave_runtime.files import replace_file
 
 

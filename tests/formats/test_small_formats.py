@@ -20,10 +20,10 @@ from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.prefix import Prefix
 from weave_model.subnets import subnets_of
-from weave_npc import pod_space
+from weave_npc.cluster.node_addresses import NodeAddresses
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
-from weave_npc.node_addresses import NodeAddresses
+from weave_npc.pods import pod_space
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges
 from weave_runtime.testing.store import FakeStore

@@ -12,7 +12,7 @@ from tests.migration import stand_in
 from tests.migration.old_host import OldHost
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import Pod, PodKey
-from weave_npc.old_bridge import why_unfiltered
+from weave_npc.table.old_bridge import why_unfiltered
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.old_network import OldNetwork
 

@@ -22,12 +22,12 @@ from tests.kernel.namespaces import netns
 from tests.waiting import wait_until
 from weave_model.prefix import Prefix
 from weave_netlink.nftables import expression
-from weave_npc.answer_listener import AnswerListener
 from weave_npc.core.enforcement.table import diff
 from weave_npc.core.facts import Pod
 from weave_npc.core.names.lookups import Allowed, Limits, Lookup
 from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.reader import Reader
+from weave_npc.domain_names.answer_listener import AnswerListener
 from weave_npc.kernel import answer_queue, answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.table import PolicyTable
@@ -259,7 +259,7 @@ def test_answer_waits_for_a_writer_that_compares_large_sets(table, run):
 
 
 def test_answer_goes_on_if_the_writer_hangs(table, run, monkeypatch):
-    monkeypatch.setattr("weave_npc.answer_listener.HOLD_S", 0.5)
+    monkeypatch.setattr("weave_npc.domain_names.answer_listener.HOLD_S", 0.5)
 
     async def scene(ends):
         start_s = time.monotonic()

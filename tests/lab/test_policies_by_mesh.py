@@ -11,8 +11,8 @@ from tests.lab.kubernetes import Cluster, cluster_with_npc, passes
 from tests.waiting import wait_until
 from weave_lab import Node, Pod
 from weave_model.prefix import Prefix
-from weave_npc import pod_documents
 from weave_npc.core import facts
+from weave_npc.pods import pod_documents
 
 pytestmark = pytest.mark.lab
 

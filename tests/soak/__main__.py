@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.soak import judge
 from tests.soak.churn import churning
-from weave_npc.domain_names import ADOPTED_S
+from weave_npc.domain_names.enforcer import ADOPTED_S
 
 FOLDER = Path("build/soak")
 ROUND_S = 8

@@ -17,8 +17,8 @@ from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Place
-from weave_npc.drops import Drops
-from weave_npc.flows import Flows
+from weave_npc.flows.drops import Drops
+from weave_npc.flows.flows import Flows
 from weave_npc.kernel.connections import Alike
 from weave_npc.kernel.drop_log import Drop
 

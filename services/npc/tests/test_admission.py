@@ -14,10 +14,10 @@ from services.npc.tests.core.clusters import as_flow
 from services.npc.tests.core.interpreter import carry_out, empty, passes
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
-from weave_npc.admission import Admission
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.policies.network_policy import parse_network_policy
+from weave_npc.pods.admission import Admission
 from weave_runtime.store import Store, open_store
 
 NODE = "n1"

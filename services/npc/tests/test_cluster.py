@@ -14,11 +14,11 @@ from weave_kubernetes import follower
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_kubernetes.testing.fixtures import server
-from weave_npc.admission import Admission
-from weave_npc.cluster import NAMESPACES, NODES, Cluster
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import PodKey
+from weave_npc.pods.admission import Admission
+from weave_npc.pods.cluster import NAMESPACES, NODES, Cluster
 from weave_runtime.retried import failures
 from weave_runtime.store import open_store
 from weave_runtime.testing.waiting import eventually
@@ -147,7 +147,7 @@ def definitions(
 ) -> None:
     if request.param == "without the right":
         server.forbidden.add("customresourcedefinitions")
-        monkeypatch.setattr("weave_npc.cluster_policies.POLL_S", 0.01)
+        monkeypatch.setattr("weave_npc.policies.cluster_policies.POLL_S", 0.01)
 
 
 async def serve(server: FakeApiServer, version: str) -> None:

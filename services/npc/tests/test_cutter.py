@@ -16,8 +16,8 @@ from weave_netlink.conntrack import Ends, Group
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.cutter import Cutter
 from weave_npc.kernel.connections import Alike
+from weave_npc.table.cutter import Cutter
 from weave_runtime.testing.lost_errors import lost_errors
 from weave_runtime.testing.waiting import eventually
 
@@ -138,7 +138,7 @@ async def test_connection_of_a_pod_without_an_object_stays_cut(enforcement: Enfo
 
 async def test_connection_follows_the_owner_of_its_address(enforcement, monkeypatch):
     """The conntrack entry outlives the pod. The next pod with its address may use its ports."""
-    monkeypatch.setattr("weave_npc.cutter.REASSIGNED_S", 0.01)
+    monkeypatch.setattr("weave_npc.table.cutter.REASSIGNED_S", 0.01)
     spec = {"podSelector": {}, "ingress": [{"from": [{"podSelector": {}}]}]}
     policy = parse_network_policy({"metadata": {"namespace": "shop", "name": "own"}, "spec": spec})
     client = Pod(PodKey("shop", "web"), addresses=(RUNNING.flow.source,))

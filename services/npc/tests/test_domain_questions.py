@@ -19,12 +19,12 @@ from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts import staged_destinations
 from weave_npc.core.verdicts.observation import Amount, Observer, Seen, State
 from weave_npc.core.verdicts.staging import Staging, settle
-from weave_npc.drops import Drops
+from weave_npc.flows.drops import Drops
 from weave_npc.kernel.drop_log import Drop
-from weave_npc.manifests import Document, read_manifests
-from weave_npc.preview import preview
-from weave_npc.preview_codec import preview_message
-from weave_npc.service import NpcService
+from weave_npc.policies.manifests import Document, read_manifests
+from weave_npc.policies.preview import preview
+from weave_npc.service.preview_codec import preview_message
+from weave_npc.service.service import NpcService
 
 JOB, JOB6, OTHER, FAR, DNS = "10.1.0.2", "fd00::2", "10.1.0.3", "10.2.0.1", "10.2.0.53"
 SERVER, SERVER6, PRIVATE = "192.0.2.7", "2001:db8::7", "172.16.0.7"

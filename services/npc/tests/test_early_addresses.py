@@ -11,10 +11,10 @@ from weave.npc.v1 import documents_pb2 as pb
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc import pod_documents
 from weave_npc.core.cluster.early_addresses import EarlyAddresses
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Node, Pod, PodKey
+from weave_npc.pods import pod_documents
 
 A, B = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")
 LOW, HIGH = Prefix.parse("10.32.0.0/13"), Prefix.parse("10.40.0.0/13")

@@ -17,9 +17,9 @@ from services.npc.tests.fake_connections import (
     kernel,
     serving,
 )
-from weave_npc import flow_log
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.policy import Direction
+from weave_npc.flows import flow_log
 from weave_runtime.exports import FLOW_LOGGER
 from weave_runtime.logs import fields_of
 from weave_runtime.testing.waiting import in_virtual_time

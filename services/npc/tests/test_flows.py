@@ -26,7 +26,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Amount, End, Observed, State
-from weave_npc.flows import Flows, Found, Question
+from weave_npc.flows.flows import Flows, Found, Question
 from weave_runtime.testing.waiting import in_virtual_time
 
 __all__ = ["enforcement", "kernel"]

@@ -9,7 +9,7 @@ import pytest
 
 from weave_model.errors import Invalid
 from weave_npc.core.policies.policy import PolicyRef
-from weave_npc.manifests import Document, Manifests, read_manifests
+from weave_npc.policies.manifests import Document, Manifests, read_manifests
 
 NETWORK: dict[str, Any] = {
     "apiVersion": "networking.k8s.io/v1",

@@ -11,12 +11,13 @@ import pytest
 from services.npc.tests.test_manifests import network, read
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
-from weave_npc import connection_ends, preview
 from weave_npc.core.changes.change import Outcome, compare
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.verdicts import verdict
-from weave_npc.manifests import Manifests
+from weave_npc.policies import preview
+from weave_npc.policies.manifests import Manifests
+from weave_npc.service import connection_ends
 from weave_runtime.testing.waiting import PATIENCE_S
 
 

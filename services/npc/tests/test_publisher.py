@@ -11,9 +11,9 @@ import pytest
 
 from weave.gossip.v1 import gossip_pb2
 from weave_model.prefix import Prefix
-from weave_npc import pod_documents
 from weave_npc.core.facts import Pod, PodKey
-from weave_npc.publisher import GATHER_S, PAUSE_S, Publisher
+from weave_npc.pods import pod_documents
+from weave_npc.pods.publisher import GATHER_S, PAUSE_S, Publisher
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.retried import failures
 from weave_runtime.testing.waiting import eventually, in_virtual_time

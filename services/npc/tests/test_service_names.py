@@ -7,8 +7,8 @@ from typing import Any
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_kubernetes.testing.fixtures import server
 from weave_model.prefix import Prefix
+from weave_npc.cluster.service_names import ServiceNames
 from weave_npc.core.verdicts.observation import Place
-from weave_npc.service_names import ServiceNames
 
 __all__ = ["server"]
 

@@ -13,8 +13,8 @@ from weave_model.errors import Absent, Invalid
 from weave_npc.core.cluster.world import World
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.manifests import Document, read_manifests
-from weave_npc.preview import preview
+from weave_npc.policies.manifests import Document, read_manifests
+from weave_npc.policies.preview import preview
 
 PLAIN = """\
 apiVersion: networking.k8s.io/v1

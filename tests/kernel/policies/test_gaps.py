@@ -12,9 +12,9 @@ import uvloop
 from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, HOST, NETWORKING, OTHER, WEB, admit
 from tests.kernel.policy_host import first_packet, policy_host
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.fallback_file import FallbackFile
 from weave_npc.kernel.table import PolicyTable
-from weave_npc.writer import Writer
+from weave_npc.table.fallback_file import FallbackFile
+from weave_npc.table.writer import Writer
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 

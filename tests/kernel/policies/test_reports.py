@@ -10,7 +10,7 @@ from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, OTHER, WEB, Rig, adm
 from weave.npc.v1 import npc_pb2 as pb
 from weave_npc.core.verdicts.staging import Staging
 from weave_npc.metrics import PolicyCollector
-from weave_npc.service import NpcService
+from weave_npc.service.service import NpcService
 
 pytestmark = pytest.mark.kernel
 

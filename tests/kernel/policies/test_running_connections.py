@@ -10,7 +10,7 @@ import pytest
 
 from tests.kernel.policies.rig import CLOSED, DB, NETWORKING, OTHER, WEB, Rig, admit
 from weave.npc.v1 import npc_pb2 as pb
-from weave_npc.service import NpcService
+from weave_npc.service.service import NpcService
 
 pytestmark = pytest.mark.kernel
 

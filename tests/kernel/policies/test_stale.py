@@ -15,9 +15,9 @@ from weave_cni_shim.core.failure import Code, failure_of
 from weave_kubernetes import follower
 from weave_kubernetes.testing.api_server import TOKEN
 from weave_model.errors import DomainError
-from weave_npc import cluster
 from weave_npc.metrics import PolicyCollector
-from weave_npc.service import NpcService
+from weave_npc.pods import cluster
+from weave_npc.service.service import NpcService
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

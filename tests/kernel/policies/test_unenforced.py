@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from weave.npc.v1 import npc_pb2
-from weave_npc import unenforced
-from weave_npc.service import NpcService
+from weave_npc.policies import unenforced
+from weave_npc.service.service import NpcService
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

@@ -6,7 +6,7 @@ import os
 import sys
 
 from weave_npc.config import Config
-from weave_npc.turned_off import clean
+from weave_npc.service.turned_off import clean
 from weave_npc.wiring import run
 from weave_runtime import process
 from weave_runtime.config import load_or_exit

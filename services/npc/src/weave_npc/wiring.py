@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 
 from weave.npc.v1.npc_pb2_grpc import add_NpcServicer_to_server
 from weave_kubernetes.api import ApiClient
-from weave_npc import flow_log, old_bridge
-from weave_npc.admitted import STATE_FORMAT, prepare
-from weave_npc.assembly import PolicyNode
 from weave_npc.config import Config
-from weave_npc.service import NpcService, open_flows
+from weave_npc.flows import flow_log
+from weave_npc.pods.admitted import STATE_FORMAT, prepare
+from weave_npc.service.assembly import PolicyNode
+from weave_npc.service.service import NpcService, open_flows
+from weave_npc.table import old_bridge
 from weave_runtime import otlp_variables, removal
 from weave_runtime.exports import Signal
 from weave_runtime.http import HttpServer

@@ -1,0 +1,1 @@
+"""Objects of the Kubernetes API, and what npc adds to them."""

@@ -1,0 +1,1 @@
+"""Domain names in policies. Import it only when a policy has one."""

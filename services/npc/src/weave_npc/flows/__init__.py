@@ -1,0 +1,1 @@
+"""Shows the allowed and the blocked connections of this node's pods."""

@@ -1,0 +1,1 @@
+"""Connects `core.pods` to the API server, the mesh and the disk."""

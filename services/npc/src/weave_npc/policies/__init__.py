@@ -1,0 +1,1 @@
+"""Policies as objects: those of the cluster, and those of a file."""

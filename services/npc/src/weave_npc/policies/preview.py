@@ -1,0 +1,143 @@
+"""Computes what policies from a file would change, for pairs of pods and
+for running connections."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+
+from weave_model.errors import Absent
+from weave_npc.core.changes.change import Outcome, compare
+from weave_npc.core.changes.sides import Turn, Worlds
+from weave_npc.core.cluster.world import World
+from weave_npc.core.policies.policy import Parsed, Policy, PolicyRef
+from weave_npc.core.verdicts.explain import flow_text, judgement_text
+from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide, domains_of
+from weave_npc.kernel.connections import Alike
+from weave_npc.policies.manifests import Manifests
+from weave_runtime.cancelling import in_thread
+
+# About 10 s on one CPU. A change for 5,000 pods and 1,000 policies takes a tenth.
+_STEPS = 500_000
+_UNREAD = (
+    "a name keeps a running connection only if npc has seen its lookup, and it reads none of some "
+    "of these pods yet: stage the policy first"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """Connections between two ends to one port. All of them would get this verdict."""
+
+    allowed: bool
+    count: int
+    text: str
+    after: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """The answer. `policies` says what would happen to each of them."""
+
+    policies: list[str]
+    notes: list[str]
+    outcome: Outcome
+    connections: list[Running]
+
+
+async def preview(
+    world: World, manifests: Manifests, running: Iterable[Alike], *, delete: bool
+) -> Preview:
+    """Compares the world with one in which the policies are applied, or deleted.
+
+    Raises Absent for a policy to delete that is not there, and for a namespace that is not there.
+    """
+    known = {"", *world.namespaces, *manifests.namespaces}
+    for ref in (parsed.policy.ref for parsed in manifests.policies):
+        if ref.namespace not in known:
+            raise Absent(f"{ref}: there is no namespace {ref.namespace!r}")
+    policies = dict(world.policies)
+    said = [_change(policies, parsed, delete=delete) for parsed in manifests.policies]
+    notes = [
+        f"{each} is not a policy that weave-net enforces, and is left out"
+        for each in manifests.others
+    ]
+    notes += [f"{p.policy.ref}: {each}" for p in manifests.policies for each in p.problems]
+    facts = dict(world.namespaces), dict(world.nodes), list(world.pods.values())
+    before, pod_space = list(world.policies.values()), world.pod_space
+    live: Counter[Flow] = Counter()
+    for each in running:
+        if each.group.is_open:
+            # The copies of the world have no lookups.
+            live[replace(each.flow, names=tuple(domains_of(world, each.flow)))] += each.count
+    unread = {flow.source for flow in live if world.lookups.asker(flow.source) is None}
+
+    def work() -> tuple[Outcome, list[Running]]:
+        made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
+        worlds = made(before), made(policies.values())
+        notes.extend(
+            f"{policy.ref} selects no running pod"
+            for policy, _ in manifests.policies
+            if not delete and not any(worlds[1].members(policy.subject))
+        )
+        outcome = compare(worlds, _STEPS)
+        # Only running connections have ends whose pods are unknown.
+        for each in worlds:
+            each.pod_space = pod_space
+        if any(_lacks_lookup(worlds, flow) for flow in live if flow.source in unread):
+            notes.append(_UNREAD)
+        return outcome, _running(worlds, live)
+
+    # New pods must not wait for it.
+    return Preview(said, notes, *await in_thread(work))
+
+
+def turn_texts(turn: Turn) -> tuple[str, str]:
+    """The answers of one end before and after, as text."""
+    direction = next(judged.direction for judged in turn if judged is not None)
+    silent = Judgement(direction, allowed=True, reason=Reason.NOT_SELECTED)
+    before, after = (judgement_text(judged or silent) for judged in turn)
+    return before, after
+
+
+def _change(policies: dict[PolicyRef, Policy], parsed: Parsed, *, delete: bool) -> str:
+    """Applies or deletes one policy, and says what that is."""
+    policy = parsed.policy
+    present = policies.pop(policy.ref, None)
+    if delete:
+        if present is None:
+            raise Absent(f"there is no {policy.ref} to delete")
+        return f"{policy.ref}: deleted"
+    policies[policy.ref] = policy
+    if present is None:
+        return f"{policy.ref}: new"
+    return f"{policy.ref}: {'unchanged' if present == policy else 'changed'}"
+
+
+def _lacks_lookup(worlds: Worlds, flow: Flow) -> bool:
+    """Whether a connection would end that a domain name of the new policies might allow."""
+    after = worlds[1]
+    policies = (each for pod in after.pods_at(flow.source) for each in after.selecting(pod.key))
+    return (
+        any(policy.names for policy in policies)
+        and not after.pods_at(flow.destination)
+        and decide(worlds[0], flow).allowed
+        and not decide(after, flow).allowed
+    )
+
+
+def _running(worlds: Worlds, flows: Mapping[Flow, int]) -> list[Running]:
+    """The running connections that would change their verdict, most first."""
+    found = []
+    for flow, count in flows.items():
+        before, after = (decide(world, flow) for world in worlds)
+        if before.allowed is not after.allowed:
+            texts = tuple(
+                judgement_text(each)
+                for each in after.judgements
+                if each.allowed is after.allowed and each not in before.judgements
+            )
+            found.append(Running(after.allowed, count, flow_text(worlds[0], flow), texts))
+    return sorted(found, key=lambda each: (each.allowed, -each.count, each.text))

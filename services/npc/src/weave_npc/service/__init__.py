@@ -1,0 +1,1 @@
+"""The gRPC service and the metrics, over all other parts."""

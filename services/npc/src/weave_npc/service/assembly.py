@@ -1,0 +1,206 @@
+"""The policies of one node, put together."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from socket import if_nameindex
+from typing import TYPE_CHECKING
+
+from weave_kubernetes.api import ApiClient
+from weave_model.attachment import AttachmentKey, Workload
+from weave_model.errors import NotReady
+from weave_model.footprint import FOOTPRINT
+from weave_model.prefix import Prefix
+from weave_npc.cluster.events import EventWriter
+from weave_npc.config import Config
+from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.flows.drops import Drops
+from weave_npc.kernel.connections import Connections
+from weave_npc.kernel.drop_log import DropLog
+from weave_npc.kernel.table import PolicyTable
+from weave_npc.pods.admission import Admission
+from weave_npc.pods.cluster import Cluster
+from weave_npc.pods.pod_exchange import PodExchange
+from weave_npc.pods.unknown_pods import UnknownPods
+from weave_npc.policies.problem_events import tell_problems
+from weave_npc.policies.staged_reports import tell_staged
+from weave_npc.policies.unenforced import report_unenforced
+from weave_npc.table.cutter import Cutter
+from weave_npc.table.fallback_file import FallbackFile
+from weave_npc.table.gaps import Gaps
+from weave_npc.table.table_thread import TableInKernel
+from weave_npc.table.writer import Writer
+from weave_runtime import memory, removal
+from weave_runtime.boot import current_boot_id
+from weave_runtime.store import Store
+
+if TYPE_CHECKING:
+    from weave_npc.domain_names.enforcer import DomainNames
+    from weave_npc.policies.manifests import Document
+    from weave_npc.policies.preview import Preview
+
+
+@dataclass(frozen=True, slots=True)
+class KernelAccess:
+    """Opens what the service reads and changes in the kernel. Each part does this in its own
+    thread."""
+
+    table: Callable[[], TableInKernel] = PolicyTable
+    drop_log: Callable[[], DropLog] = DropLog
+    connections: Callable[[], Connections] = Connections
+
+
+class PolicyNode:
+    """Everything behind the service. Belongs to one event loop."""
+
+    def __init__(
+        self,
+        config: Config,
+        api: ApiClient,
+        store: Store,
+        rng: random.Random,
+        kernel: KernelAccess | None = None,
+    ) -> None:
+        kernel = kernel or KernelAccess(table=lambda: PolicyTable(config.migration_from))
+        self._run_dir = config.run_dir
+        self._is_migrating = bool(config.migration_from)
+        self.api = api
+        self.name = config.kube_node
+        self.enforcement = Enforcement(strict_node_egress=config.strict_node_egress)
+        self.admission = Admission(self.enforcement, store, config.kube_node, current_boot_id())
+        interval_s = config.verify_interval.total_seconds()
+        self.cutter = Cutter(self.enforcement, kernel.connections)
+        self.writer = Writer(
+            self.enforcement,
+            kernel.table,
+            FallbackFile(config.run_dir),
+            interval_s,
+            rng,
+            self.cutter.request,
+            self._start_names,
+        )
+        self.cluster = Cluster(api, self.enforcement, self.admission, self._request, rng, config)
+        self._unknown_pods = UnknownPods(
+            self.cluster, self.admission, self.enforcement.world, config.unknown_pods
+        )
+        self.exchange = PodExchange(
+            config, api, self.enforcement, self.cluster, self.writer.request, rng
+        )
+        self.drops = Drops(self.enforcement, kernel.drop_log)
+        self._config = config
+        self._events = EventWriter(api, self.name)
+        self.gaps = Gaps(self._events, self.name)
+        self.writer.on_gap = self.gaps.add
+        self._tasks = asyncio.TaskGroup()
+        # None until a policy names a domain.
+        self.names: DomainNames | None = None
+        self._is_loaded = False
+        # One at a time: each needs memory for two copies of the cluster's facts.
+        self._previewing = asyncio.Lock()
+
+    async def run(self) -> None:
+        """Enforces until it is cancelled. Until all objects are known the table stays as found."""
+        async with self._tasks as tasks:
+            self.cluster.nodes.load()
+            tasks.create_task(self.cluster.nodes.follow())
+            tasks.create_task(self.cluster.follow())
+            await self.cluster.synced()
+            await self.admission.load()
+            tasks.create_task(self.exchange.run())
+            await self.exchange.synced()
+            memory.settle()
+            self._is_loaded = True
+            tasks.create_task(self.writer.run())
+            tasks.create_task(self.drops.run())
+            tasks.create_task(self.cutter.run())
+            events = self._events
+            tasks.create_task(events.run())
+            policies, world = self.cluster.policies, self.enforcement.world
+            tasks.create_task(tell_problems(policies, world, events, self.name))
+            tasks.create_task(report_unenforced(self.api, policies))
+            tasks.create_task(tell_staged(policies, self.drops, events, self.name))
+
+    async def close(self) -> None:
+        """Ends the work. The table stays in force, except after an uninstall."""
+        # Old pods live on after `weave reset`, and must not keep policies that nothing updates.
+        is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
+        await self.writer.close(remove_table=is_reset or removal.is_marked(self._run_dir))
+        await self.exchange.close()
+
+    def not_ready(self) -> str:
+        """Why policies would not apply to a new pod; empty: they would."""
+        if missing := self.cluster.missing():
+            return f"waiting for the API server to list {missing}"
+        if missing := self.exchange.missing():
+            return f"waiting for {missing}"
+        return self.writer.failure
+
+    async def admit(
+        self, key: AttachmentKey, workload: Workload, addresses: tuple[Prefix, ...]
+    ) -> None:
+        """Returns when the policies of a pod are in the kernel. Raises NotReady, and Aborted if
+        the interface is retired in the meantime."""
+        is_pod = bool(workload.namespace and workload.name)
+        self.exchange.non_pods.admit(key, addresses, is_pod=is_pod)
+        if not is_pod:
+            # No policy can select it, and Deny rules must not take it for an unknown pod.
+            self.exchange.request()
+            return
+        self.require_policies()
+        pod = self.admission.find(workload) or await self._unknown_pods.find(key, workload)
+        replaced = self.admission.admit(key, pod, addresses)
+        try:
+            # In parallel: the store takes about as long as the kernel.
+            await asyncio.gather(
+                self.writer.settled(), *(self.admission.keep(each) for each in (key, *replaced))
+            )
+        finally:
+            # Afterwards, because gossip needs CPU time for it.
+            self.exchange.request()
+
+    def require_policies(self) -> None:
+        """Raises NotReady while not all policies are known."""
+        if not self._is_loaded:
+            raise NotReady(self.not_ready())
+
+    async def preview(
+        self, documents: Iterable[Document], namespace: str, *, delete: bool
+    ) -> Preview:
+        """What policies from a file would change. Raises Invalid, Absent and NotReady."""
+        from weave_npc.policies.manifests import read_manifests
+        from weave_npc.policies.preview import preview
+        from weave_runtime.cancelling import in_thread
+
+        self.require_policies()
+        async with self._previewing:
+            manifests = await in_thread(lambda: read_manifests(documents, namespace))
+            parts = self.cutter.involving(self.enforcement.local)
+            running = [each async for part in parts for each in part]
+            return await preview(self.enforcement.world, manifests, running, delete=delete)
+
+    async def retire(self, key: AttachmentKey) -> None:
+        """Forgets an interface. An unknown one changes nothing."""
+        self._unknown_pods.give_up(key)
+        if self.admission.retire(key) | self.exchange.non_pods.retire(key):
+            self._request()
+        # Also for an unknown one: the store may not be read yet, or an earlier removal has failed.
+        await self.admission.keep(key)
+
+    async def _start_names(self) -> None:
+        """Listens for DNS answers before the first rule with a domain name is in the kernel."""
+        if not self.enforcement.world.naming or (self.names and self.names.is_active):
+            return
+        from weave_npc.domain_names.enforcer import DomainNames
+
+        parts = self.enforcement, self.cluster.policies, self.writer, self.cutter, self._events
+        self.names = self.names or DomainNames(self._config, self.api, *parts)
+        await self.names.start()
+        self._tasks.create_task(self.names.run())
+
+    def _request(self) -> None:
+        """Something has changed that the kernel or other nodes have to know."""
+        self.writer.request()
+        self.exchange.request()

@@ -1,0 +1,51 @@
+"""The result of a dry run as a protobuf message."""
+
+from __future__ import annotations
+
+from weave.npc.v1 import npc_pb2 as pb
+from weave_npc.core.changes.change import Difference
+from weave_npc.core.changes.ends import ends_text
+from weave_npc.core.changes.traffic import traffic_text
+from weave_npc.policies.preview import Preview, turn_texts
+
+
+def preview_message(preview: Preview, limit: int, node: str) -> pb.DryRunResponse:
+    """The answer to a dry run, with at most `limit` differences and as many connections."""
+    outcome, running = preview.outcome, preview.connections
+    return pb.DryRunResponse(
+        policies=preview.policies,
+        notes=preview.notes,
+        differences=map(_difference_message, outcome.differences[:limit]),
+        differences_left_out=max(0, len(outcome.differences) - limit),
+        denied_pairs=outcome.denied_pairs,
+        allowed_pairs=outcome.allowed_pairs,
+        is_incomplete=not outcome.is_complete,
+        node=node,
+        connections=[
+            pb.DryRunResponse.Connections(
+                allowed=each.allowed, text=each.text, count=each.count, after=each.after
+            )
+            for each in running[:limit]
+        ],
+        connections_left_out=sum(each.count for each in running[limit:]),
+    )
+
+
+def _difference_message(each: Difference) -> pb.DryRunResponse.Difference:
+    before, after = zip(*map(turn_texts, each.turns), strict=True)
+    return pb.DryRunResponse.Difference(
+        allowed=each.allowed,
+        sources=ends_text(each.sources),
+        destinations=ends_text(each.destinations),
+        traffic=traffic_text(each.traffic) + _family_text(each),
+        before=before,
+        after=after,
+    )
+
+
+def _family_text(each: Difference) -> str:
+    """Names the family where both ends have another one, too."""
+    ends = each.sources[0], each.destinations[0]
+    if len(each.families) == 1 and all(len(end.addresses) > 1 for end in ends):
+        return f" over IPv{min(each.families)}"
+    return ""

@@ -1,0 +1,68 @@
+"""Removes what npc has left on a node (`--turned-off`).
+
+The table of npc stays in force without npc. If it stayed after network policies are turned off, new
+pods would get the old policies of their addresses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+
+from weave_kubernetes.api import ApiClient
+from weave_model.errors import DomainError
+from weave_npc.config import Config
+from weave_npc.kernel.table import PolicyTable
+from weave_npc.pods.publisher_annotation import annotate
+from weave_npc.table.fallback_file import FallbackFile
+from weave_runtime import removal
+from weave_runtime.process import Supervisor
+from weave_runtime.store import open_store
+
+# The agent starts only afterwards.
+_API_S = 3.0
+
+log = logging.getLogger(__name__)
+
+
+async def clean(config: Config, _supervisor: Supervisor) -> None:
+    """Removes the table and the state. A failure is only logged, because the network of the node
+    must start."""
+    is_settled = await _remove_annotation(config)
+    try:
+        FallbackFile(config.run_dir).remove()
+        table = PolicyTable()
+        try:
+            table.remove()
+        finally:
+            table.close()
+        if config.store_url:
+            owner = f"npc:{config.kube_node}"
+            store = await open_store(
+                config.store_url, config.state_dir, owner=owner, is_last_life=lambda: True
+            )
+            await store.close()
+        removal.empty(config.state_dir)
+        if not is_settled:
+            # Any file makes the next start try again.
+            (config.state_dir / "annotation-left").touch()
+    except (OSError, DomainError) as error:
+        log.warning("old network policies may still be in force: %s", error)
+    else:
+        log.info("network policies are turned off")
+
+
+async def _remove_annotation(config: Config) -> bool:
+    """The last document of this node stays in the mesh. It must not count when policies are turned
+    on again. Returns False if a later try may succeed."""
+    api = None
+    try:
+        if any(config.state_dir.glob("*")):
+            api = ApiClient.in_cluster(os.environ)
+            async with asyncio.timeout(_API_S):
+                await annotate(api, config.kube_node, None)
+    except (OSError, DomainError) as error:
+        log.warning("the Node may keep the annotation of npc: %s", str(error) or "no answer")
+        return api is None
+    return True

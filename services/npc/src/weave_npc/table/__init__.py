@@ -1,0 +1,1 @@
+"""Keeps the table and the running connections in line with the policies."""
