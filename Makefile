@@ -27,7 +27,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The library of the page of `weave web`. The lock file pins its version and hash.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -187,6 +187,9 @@ sim: setup ## Simulate faults in meshes of 50 peers: SEED=1234 SEEDS=50 runs the
 
 sim-paths: setup ## Simulate the paths of small clusters with firewalls, NAT, restarts and encryption: SEED=1 SEEDS=50
 	$(BIN)/python -m tests.sim_paths --seed $(or $(SEED),1) --seeds $(or $(SEEDS),50)
+
+sim-pods: setup ## Simulate which pods policies know, with restarts, partitions and lagging caches: SEED=1 SEEDS=50
+	$(BIN)/python -m tests.sim_pods --seed $(or $(SEED),1) --seeds $(or $(SEEDS),50) --workers $(WORKERS)
 
 sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/performance.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)

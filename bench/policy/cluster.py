@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from bench import pod_objects
 from bench.pod_objects import Object
-from weave_npc.pods.cluster import NAMESPACES, NETWORK_POLICIES, NODES, PODS
+from weave_npc.pods.api_watches import PODS
+from weave_npc.service.cluster import NAMESPACES, NETWORK_POLICIES, NODES
 
 NODE = "node-0"
 TEAMS = 50

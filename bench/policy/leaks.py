@@ -24,7 +24,7 @@ from tests.kernel.policy_host import PolicyHost, datagram, policy_host
 from weave_netlink.listener import Listener
 from weave_netlink.nftables import SUBSYSTEM
 from weave_netlink.socket import NETLINK_NETFILTER
-from weave_npc.pods.cluster import NAMESPACES
+from weave_npc.service.cluster import NAMESPACES
 
 CHANGES = 100_000
 _PODS = 300

@@ -18,6 +18,7 @@ from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.survey import WORKS
 from weave_lab.spec import DEFAULT_RANGE
 from weave_npc.cluster import objects
+from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
 
 Object = dict[str, Any]
@@ -64,13 +65,13 @@ def remote_pod(member: Member, index: int, role: str = "other") -> Object:
     return pod(f"{app}-7c9f6d5b8-{member.number}", member.node, member.pod_address(index), labels)
 
 
-def published_pods(member: Member, clients: int = 0) -> bytes:
+def published_pods(member: Member, clients: int = 0, version: int = 1) -> bytes:
     """The document of its npc. The first pods have the role `client`."""
     items = [
         remote_pod(member, n, "client" if n < clients else "other") for n in range(PODS_PER_NODE)
     ]
     text = json.dumps({"metadata": {"resourceVersion": "1"}, "items": items}).encode()
-    return pod_documents.write(member.node, objects.pods().page(text).items)[0]
+    return pod_documents.write(Head(member.node, version), objects.pods().page(text).items)[0]
 
 
 def of_members(members: Iterable[Member]) -> Iterator[Object]:
@@ -98,11 +99,16 @@ def policy(name: str, sources: dict[str, str]) -> Object:
     }
 
 
-def store(etcd: str, items: Iterable[Object]) -> None:
-    """Writes to etcd, which the API server watches. That spares it two requests for each pod."""
-    puts = map(_put, items)
+def store(etcd: str, items: Iterable[Object]) -> int:
+    """Writes to etcd, which the API server watches. That spares it two requests for each pod.
+
+    Returns the resource version of the last object.
+    """
+    puts, version = map(_put, items), 0
     while batch := list(islice(puts, _BATCH)):
-        HTTP.open(f"{etcd}/v3/kv/txn", json.dumps({"success": batch}).encode(), 120).close()
+        with HTTP.open(f"{etcd}/v3/kv/txn", json.dumps({"success": batch}).encode(), 120) as answer:
+            version = int(json.load(answer)["header"]["revision"])
+    return version
 
 
 def _put(item: Object) -> Object:

@@ -85,9 +85,9 @@ class Mesh:
                     self._links[here][there.name] = Link(there.name, here == member, tag)
         self._spread([*news, *map(self._write_links, linked), self._write_donor()])
 
-    def relabel(self, member: Member, clients: int) -> None:
+    def relabel(self, member: Member, clients: int, version: int) -> None:
         """Publishes that so many of its pods are clients."""
-        self._spread([self._write(member, "pods", "", published_pods(member, clients))])
+        self._spread([self._write(member, "pods", "", published_pods(member, clients, version))])
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answers a connection as the peer whose address the agent has dialled."""

@@ -114,8 +114,8 @@ class _Trial:
         ]
         used = self._meter(idle)
         for member, index in pods[:_CHANGED_PODS]:
-            await self._store([cluster.remote_pod(member, index, "client")])
-            self.mesh.relabel(member, index + 1)
+            version = await self._store([cluster.remote_pod(member, index, "client")])
+            self.mesh.relabel(member, index + 1, version)
             await asyncio.sleep(0.05)
         await self._until_allowed(pods[:_CHANGED_PODS])
         return {"": used(1000 / _CHANGED_PODS)["npc"]}
@@ -159,8 +159,8 @@ class _Trial:
         peers = self.agent.metric("gossip", 'weave_gossip_peers{reachable="yes"')
         return len(self.mesh.members) - min(paths, peers - 1)
 
-    async def _store(self, objects: list[cluster.Object]) -> None:
-        await asyncio.to_thread(cluster.store, self.etcd, objects)
+    async def _store(self, objects: list[cluster.Object]) -> int:
+        return await asyncio.to_thread(cluster.store, self.etcd, objects)
 
     async def _until_allowed(self, pods: list[tuple[Member, int]]) -> None:
         wanted = {member.pod_address(index) for member, index in pods}

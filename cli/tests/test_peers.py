@@ -8,6 +8,7 @@ import pytest
 
 from cli.tests.why_node import OF_N3, REMOTE, answer_of_n2, item
 from weave.gossip.v1 import gossip_pb2 as pb
+from weave.npc.v1 import npc_pb2
 from weave.router.v1.inspection_pb2 import InspectionAnswer, InspectionQuestion
 from weave_cli.answers import Answers
 from weave_cli.sidecar import peers
@@ -61,6 +62,30 @@ async def test_node_answers_one_question_at_a_time_and_takes_no_option(pods):
     assert "'--live' is not a port" in answers["a"]
     assert "try again" in answers["b"]
     assert b"br-x overlaps" in payloads(pods, "Publish")[0]
+
+
+async def test_agent_says_in_the_mesh_that_its_npc_is_away_until_it_is_back(pods, monkeypatch):
+    away, back = Answers(problems={"npc": "no answer"}), Answers(npc=npc_pb2.GetStatusResponse())
+    script, said = [away, away, back, away, away, away, away], []
+    monkeypatch.setattr(peers, "PERIOD_S", 0.001)
+    monkeypatch.setattr(peers, "ask", lambda *_, **__: script.pop(0) if script else back)
+
+    async def note(request, timeout):
+        if request.topic == "pods":
+            said.append((type(request).__name__, request.key, len(script)))
+
+    task = asyncio.create_task(
+        peers._publish(SimpleNamespace(Publish=note, Withdraw=note), pods.run_dir)
+    )
+    await eventually(lambda: len(said) == 3)
+    task.cancel()
+    await asyncio.wait([task])
+
+    assert said == [
+        ("WithdrawRequest", "npc-away", 4),
+        ("PublishRequest", "npc-away", 1),
+        ("WithdrawRequest", "npc-away", 0),
+    ]
 
 
 @pytest.mark.parametrize(("build", "text"), [("2", "npc: it waits"), ("3", "does not report")])

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 import tempfile
 import zlib
 from pathlib import Path
@@ -15,6 +14,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from services.npc.tests.drivers import running
 from tests.contract.gossip_pair import publish, side
 from tests.contract.test_pods_in_the_mesh import WEB, Ring
 from weave.gossip.v1 import gossip_pb2
@@ -24,20 +24,23 @@ from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh
 from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.testing.fixtures import server
+from weave_model.attachment import AttachmentKey
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.config import Config
-from weave_npc.core.cluster import source_choice
-from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod
-from weave_npc.pods import auto_source, cluster, pod_documents, publisher_annotation
-from weave_npc.pods.admission import Admission
-from weave_npc.pods.cluster import NAMESPACES, NODES, Cluster
-from weave_npc.pods.pod_exchange import PodExchange
+from weave_npc.core.pods import directory, watches
+from weave_npc.core.pods.documents import Head
+from weave_npc.pods import (
+    driver,
+    pod_documents,
+    publisher,
+    publisher_annotation,
+)
 from weave_npc.service import turned_off
-from weave_runtime.cancelling import cancel_until_done
+from weave_npc.service.cluster import NAMESPACES, NODES
+from weave_runtime.replication import NPC_AWAY
 from weave_runtime.server import Server
-from weave_runtime.store import open_store
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]
@@ -48,8 +51,12 @@ ONE, TWO = (PeerName(bytes([2, 0, 0, 0, 0, last])) for last in (1, 2))
 PUBLISHED = Pod(WEB.key, {"from": "mesh"}, WEB.addresses)
 
 
-def document(*pods, **changes):
-    message = documents_pb2.NodePods.FromString(zlib.decompress(pod_documents.write("n2", pods)[0]))
+async def document(scene, *pods, **changes):
+    """It is newer than all that the API server has said so far."""
+    await scene.put_node("n1", publisher_of_n1(scene))
+    version = int(scene.api.objects[f"{NODES}/n1"]["metadata"]["resourceVersion"])
+    payload, _ = pod_documents.write(Head("n2", version), pods)
+    message = documents_pb2.NodePods.FromString(zlib.decompress(payload))
     for name, value in changes.items():
         message.ClearField(name) if value is None else setattr(message, name, value)
     return zlib.compress(message.SerializeToString())
@@ -82,58 +89,36 @@ class Scene:
         for name in ("n3", "n4"):
             await self.api.delete(f"{NODES}/{name}")
 
-    async def publish(self, payload):
-        await publish(self.other, "pods", "", payload)
+    async def publish(self, *pods, **changes):
+        await publish(self.other, "pods", "", await document(self, *pods, **changes))
 
     def sources(self):
         return [pod.labels["from"] for pod in self.world.pods_at(ADDRESS)]
 
     async def until(self, source, *sources):
-        await eventually(
-            lambda: (self.exchange.source.value, self.sources()) == (source, list(sources))
-        )
+        await eventually(lambda: (self.pods.source[0], self.sources()) == (source, list(sources)))
 
     def lists_of_all_pods(self):
         return [each for each in self.api.requests if "/pods?" in each and "nodeName" not in each]
 
     @contextlib.asynccontextmanager
     async def npc(self, **options):
-        config = Config(kube_node="n1", run_dir=self.folder, state_dir=self.folder, **options)
-        enforcement, api, rng = Enforcement(), self.api.client(), random.Random(1)
-        self.world = enforcement.world
-
-        def changed():
+        def changed(known):
+            self.world = known.world
             asyncio.get_running_loop().call_soon(lambda: self.seen.append(self.sources()))
 
-        def on_event():
-            changed()
-            self.exchange.request()
-
-        async with await open_store("", self.folder / "state", owner="npc") as store:
-            admission = Admission(enforcement, store, "n1", "boot")
-            known = Cluster(api, enforcement, admission, on_event, rng, config)
-            self.exchange = PodExchange(config, api, enforcement, known, changed, rng)
-            tasks = [asyncio.create_task(known.follow())]
-            try:
-                async with asyncio.timeout(15):
-                    await known.synced()
-                    tasks.append(asyncio.create_task(self.exchange.run()))
-                    await self.exchange.synced()
-                self.seen = [self.sources()]
-                yield
-            finally:
-                await cancel_until_done(*tasks)
-                await self.exchange.close()
-            assert all(task.cancelled() for task in tasks)
+        async with running(self.api, self.folder, changed, **options) as known:
+            self.pods, self.seen = known.pods, [self.sources()]
+            yield
 
 
 @pytest.fixture
 async def scene(server, monkeypatch):
     for module, values in {
-        source_choice: {"LARGE": 3, "SMALL": 3, "SETTLE_S": 0, "RESTART_S": 0},
-        cluster: {"LARGE": 3},
-        publisher_annotation: {"SMALL": 3, "_RETRY_S": 0.01},
-        auto_source: {"SMALL": 3, "PAUSE_S": 0.005, "LEAVE_MESH_S": (0, 0)},
+        watches: {"RESTART_S": 0, "CALM_S": 0.05},
+        directory: {"LARGE": 3},
+        publisher_annotation: {"LARGE": 3, "_LOOK_S": 0.01},
+        driver: {"TICK_S": 0.01, "SPREAD_S": (0, 0)},
     }.items():
         for name, value in values.items():
             monkeypatch.setattr(module, name, value)
@@ -153,7 +138,7 @@ async def scene(server, monkeypatch):
         made.mesh, made.stop_gossip = mesh, own_gossip.aclose
         await made.put_node("n1")
         await made.put_node("n2", TWO)
-        await made.publish(document(PUBLISHED))
+        await made.publish(PUBLISHED)
         pod = {
             "metadata": {"namespace": "shop", "labels": {"from": "api"}},
             "spec": {"containers": [{}], "nodeName": "n2"},
@@ -172,13 +157,15 @@ async def test_pod_is_known_all_the_time_while_a_cluster_grows_and_shrinks(scene
         first = scene.sources(), publisher_of_n1(scene)
 
         await scene.grow()
-        await scene.until("mesh", "mesh")
+        await scene.until("mesh", "api")
         await eventually(lambda: publisher_of_n1(scene) == str(ONE))
+        await scene.publish(PUBLISHED)
+        await scene.until("mesh", "mesh")
         await scene.shrink()
         await scene.until("api", "api")
         # The mesh corrects addresses again.
         seen = list(scene.seen)
-        await scene.publish(document())
+        await scene.publish()
         await scene.until("api")
 
     assert first == (["api"], None)
@@ -190,7 +177,7 @@ async def test_start_in_a_large_cluster_never_lists_all_pods(scene):
 
     async with scene.npc():
         assert scene.sources() == ["mesh"]
-        assert scene.exchange.source_reason == "the cluster has 4 nodes"
+        assert scene.pods.source[1] == "the cluster has 4 nodes"
 
     assert not scene.lists_of_all_pods()
     # Otherwise the API server searches all pods in etcd, which takes longer than a request may.
@@ -199,22 +186,23 @@ async def test_start_in_a_large_cluster_never_lists_all_pods(scene):
 
 
 @pytest.mark.parametrize(
-    "payload",
+    ("pods", "changes"),
     [
-        document(is_partial=True),
-        document(is_partial=None),
-        document(Pod(WEB.key, addresses=(Prefix.parse("10.244.0.5"),))),
-        document(Pod(WEB.key, addresses=WEB.addresses * 3)),
+        ((), {"is_partial": True}),
+        ((), {"version": None}),
+        ((PUBLISHED,), {"is_outdated": True}),
+        ((Pod(WEB.key, addresses=(Prefix.parse("10.244.0.5"),)),), {}),
+        ((Pod(WEB.key, addresses=WEB.addresses * 3),), {}),
     ],
-    ids=["partial", "old agent", "other network", "unreadable"],
+    ids=["partial", "old agent", "outdated", "other network", "unreadable"],
 )
-async def test_node_that_does_not_publish_all_pods_is_watched_until_it_does(scene, payload):
+async def test_node_that_does_not_publish_all_pods_is_watched_until_it_does(scene, pods, changes):
     await scene.grow()
-    await scene.publish(payload)
+    await scene.publish(*pods, **changes)
 
     async with scene.npc():
-        reason = scene.exchange.source_reason
-        await scene.publish(document(PUBLISHED))
+        reason = scene.pods.source[1]
+        await scene.publish(PUBLISHED)
         await scene.until("mesh", "mesh")
 
     assert reason == "the cluster has 4 nodes; the API server for n2"
@@ -230,6 +218,7 @@ async def test_pods_of_a_peer_that_no_node_names_do_not_count(scene):
     async with scene.npc():
         assert scene.sources() == []
         await scene.put_node("n2", TWO)
+        await scene.publish(PUBLISHED)
         await scene.until("mesh", "mesh")
 
 
@@ -247,7 +236,7 @@ async def test_api_server_replaces_the_document_of_an_agent_that_is_down(scene):
 
 @pytest.mark.parametrize("ready", ["True", "Unknown"])
 async def test_start_does_not_take_the_document_of_an_agent_that_is_down(scene, monkeypatch, ready):
-    monkeypatch.setattr(source_choice, "RESTART_S", 60)
+    monkeypatch.setattr(watches, "RESTART_S", 60)
     await scene.grow()
     await scene.put_node("n2", TWO, ready, taints=["weave-net.io/not-ready"])
 
@@ -264,18 +253,20 @@ async def test_outdated_document_does_not_return_when_the_kubelet_goes_silent(sc
     async with scene.npc():
         await scene.put_node("n2", TWO, "Unknown", taints=["weave-net.io/not-ready"])
         await scene.put_node("n5", ready="False")
-        await eventually(lambda: "5 nodes" in scene.exchange.source_reason)
+        await eventually(lambda: "5 nodes" in scene.pods.source[1])
 
-        assert scene.exchange.source_reason.endswith("the API server for n2")
+        assert scene.pods.source[1].endswith("the API server for n2")
         assert scene.sources() == ["api"]
 
 
-@pytest.mark.parametrize("fault", ["partition", "own gossip down", "document lost"])
+@pytest.mark.parametrize("fault", ["partition", "own gossip down", "document lost", "npc away"])
 async def test_api_server_replaces_a_mesh_that_has_stopped_delivering(scene, fault):
     await scene.grow()
     async with scene.npc():
         if fault == "partition":
             scene.mesh.cut(ONE, TWO)
+        elif fault == "npc away":
+            await publish(scene.other, "pods", NPC_AWAY, b"")
         elif fault == "own gossip down":
             await scene.stop_gossip()
         else:
@@ -289,8 +280,7 @@ async def test_api_server_replaces_a_mesh_that_has_stopped_delivering(scene, fau
 
 
 async def test_many_nodes_without_documents_bring_back_the_api_server(scene, monkeypatch):
-    monkeypatch.setattr(source_choice, "MANY", 1)
-    monkeypatch.setattr(source_choice, "FEW", 0)
+    monkeypatch.setattr(watches, "MOST_WATCHED", 1)
     await scene.grow()
     async with scene.npc():
         await scene.put_node("n2")
@@ -305,7 +295,7 @@ async def test_migration_keeps_the_api_server(scene):
     await scene.grow()
 
     async with scene.npc(migration_from=(Prefix.parse("10.244.0.0/16"),)):
-        found = scene.sources(), scene.exchange.source_reason
+        found = scene.sources(), scene.pods.source[1]
 
     assert found == (["api"], "a migration is running")
     assert publisher_of_n1(scene) is None
@@ -335,3 +325,26 @@ async def test_failed_removal_of_the_annotation_is_tried_again(scene, monkeypatc
 
     assert publisher_of_n1(scene) is None
     assert not list(config.state_dir.iterdir())
+
+
+async def test_node_whose_documents_are_refused_names_no_publisher(scene, monkeypatch):
+    await scene.grow()
+    monkeypatch.setattr(publisher, "_MOST_FAILURES", 1)
+    async with scene.npc():
+        await eventually(lambda: publisher_of_n1(scene))
+        await scene.stop_gossip()
+        await scene.pods.add(AttachmentKey("weave", "c", "eth0"), None, WEB.addresses)
+        scene.pods.changed()
+
+        await eventually(lambda: not publisher_of_n1(scene))
+
+
+async def test_node_that_has_lost_the_api_server_says_so_in_the_mesh(scene, monkeypatch):
+    monkeypatch.setattr(driver, "OUTDATED_S", 0.01)
+    async with scene.npc():
+        documents = scene.pods.directory.documents.of_peer
+        await eventually(lambda: ONE in documents and not documents[ONE].head.is_outdated)
+        scene.api.is_away = True
+        scene.api.cut()
+
+        await eventually(lambda: documents[ONE].head.is_outdated)

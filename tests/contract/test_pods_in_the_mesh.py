@@ -10,16 +10,17 @@ from typing import Any
 
 import pytest
 
+from services.npc.tests.directories import Scene
 from tests.contract.gossip_pair import Pair, fake_pair, publish, real_pair
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.types.v1 import types_pb2
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
+from weave_npc.core.pods.other_pods import PodSource
+from weave_npc.pods.mesh import Mesh
 from weave_npc.pods.publisher import Publisher
-from weave_npc.pods.remote_pods import RemotePods
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing import serving
 from weave_runtime.testing.waiting import eventually
@@ -57,11 +58,9 @@ class Ring(ipam_pb2_grpc.IpamServicer):
 class Reader:
     """The first node, which reads the pods of other nodes in the mesh."""
 
-    def __init__(
-        self, enforcement: Enforcement, remote: RemotePods, changed: asyncio.Event
-    ) -> None:
-        self.remote = remote
-        self._pods = enforcement.world.pods
+    def __init__(self, scene: Scene, changed: asyncio.Event) -> None:
+        self.documents = scene.directory.documents
+        self._pods = scene.world.pods
         self._changed = changed
 
     async def until(self, is_so: Callable[[list[Pod]], bool]) -> None:
@@ -73,31 +72,31 @@ class Reader:
 
 @contextlib.asynccontextmanager
 async def reading(pair: Pair) -> AsyncIterator[Reader]:
-    enforcement, changed = Enforcement(), asyncio.Event()
+    scene, changed = Scene(PodSource.MESH), asyncio.Event()
     ring = Ring(pair.one.name, pair.other.name)  # type: ignore[abstract]
     async with serving(ipam_pb2_grpc.add_IpamServicer_to_server, ring) as channel:
         ipam = ipam_pb2_grpc.IpamStub(channel)
-        remote = RemotePods(pair.one.stub, ipam, enforcement, changed.set, "n1")
+        remote = Mesh(pair.one.stub, ipam, scene.directory, changed.set)
         task = asyncio.create_task(remote.follow())
         try:
             async with asyncio.timeout(15):
-                await remote.synced()
-            yield Reader(enforcement, remote, changed)
+                await remote.is_synced.wait()
+            yield Reader(scene, changed)
         finally:
             await cancel_until_done(task)
 
 
 async def test_other_node_learns_pods_and_their_changes(pair: Pair) -> None:
-    pods = [WEB]
-    publisher = Publisher(pair.other.stub, "n2", lambda: tuple(pods))
-    publishing = asyncio.create_task(publisher.run())
+    writer = Scene(node="n2").start(WEB)
+    publisher = Publisher(pair.other.stub, writer.directory)
+    publishing = asyncio.create_task(publisher.run(tuple))
     async with reading(pair) as reader:
         await reader.until(lambda found: [pod.labels for pod in found] == [{"app": "web"}])
 
-        pods[0] = Pod(WEB.key, {"app": "db"}, WEB.addresses)
+        writer.api(Pod(WEB.key, {"app": "db"}, WEB.addresses, node="n2"))
         publisher.request()
         await reader.until(lambda found: [pod.labels for pod in found] == [{"app": "db"}])
-        pods.clear()
+        writer.api(WEB, is_deleted=True)
         publisher.request()
         await reader.until(lambda found: not found)
     await cancel_until_done(publishing)
@@ -105,12 +104,12 @@ async def test_other_node_learns_pods_and_their_changes(pair: Pair) -> None:
 
 async def test_pod_at_an_address_of_another_node_stays_unknown(pair: Pair) -> None:
     forged = Pod(PodKey("shop", "forged"), {"app": "web"}, (Prefix.parse("10.32.0.5"),))
-    publisher = Publisher(pair.other.stub, "n2", lambda: (forged, WEB))
-    publishing = asyncio.create_task(publisher.run())
+    publisher = Publisher(pair.other.stub, Scene(node="n2").start(forged, WEB).directory)
+    publishing = asyncio.create_task(publisher.run(tuple))
     async with reading(pair) as reader:
         await reader.until(lambda found: [pod.key.name for pod in found] == ["web"])
 
-        assert reader.remote.foreign == 1
+        assert reader.documents.foreign == {pair.other.name: forged.addresses}
     await cancel_until_done(publishing)
 
 
@@ -146,7 +145,7 @@ async def test_pods_are_not_known_while_ipam_has_no_ring():
         serving(ipam_pb2_grpc.add_IpamServicer_to_server, NoRing()) as channel,
     ):
         ipam = ipam_pb2_grpc.IpamStub(channel)
-        remote = RemotePods(pair.one.stub, ipam, Enforcement(), lambda: None, "n1")
+        remote = Mesh(pair.one.stub, ipam, Scene().directory, lambda: None)
         task = asyncio.create_task(remote.follow())
         await eventually(lambda: len(calls) > 1)
         await cancel_until_done(task)

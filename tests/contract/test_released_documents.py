@@ -10,6 +10,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Block, Claim, Ended, Epoch, Genesis, Grant, Received, RingDocument
 from weave_npc.core.facts import Pod, PodKey
+from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
 from weave_router import codec
 from weave_router.core.encryption import Mode, Offer
@@ -62,7 +63,7 @@ def test_pods_of_a_node() -> None:
         "789ce362ca3314d2e56229cec82f10622e4f4d92624e2c289002b19458b81418989404fe32a00026000f1f0842"
     )
 
-    node, pods = pod_documents.Reader().read(ONE, bytes.fromhex(written))
+    pods = pod_documents.Reader().pods(ONE, bytes.fromhex(written))
 
-    assert node == "n1"
+    assert pod_documents.Reader().head(bytes.fromhex(written)) == Head("n1")
     assert pods == [Pod(PodKey("shop", "web", str(ONE)), {"app": "web"}, ADDRESSES, (), "n1")]

@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 from weave.host.v1.state_pb2 import Container
 from weave_gossip.codec.facts import FactsCodec
@@ -18,6 +19,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Reading
 from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.core.names.lookups import Allowed, Lookup
+from weave_npc.core.pods.documents import Head
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.kernel.answer_rules import has_own_queue
 from weave_npc.kernel.table import PolicyTable
@@ -42,8 +44,8 @@ CONTAINERS = {
     ),
 }
 POD = Pod(PodKey("shop", "web"), {"app": "web"}, tuple(map(Prefix.parse, ("10.32.0.2", "fd00::2"))))
-RETIRED = Pod(PodKey("shop", "job"), addresses=(Prefix.parse("10.32.0.3"),), uid="uid-job")
-NON_PODS = (Prefix.parse("10.32.0.4"),)
+RETIRED = {("shop", "job", "uid-job"): (Prefix.parse("10.32.0.3"),)}
+HEAD = Head("n1", 7, is_outdated=True, non_pods=(Prefix.parse("10.32.0.4"),), retired=RETIRED)
 LOOKUPS = {
     Allowed(Lookup(POD.addresses[0], "a.example.org", Prefix.parse("192.0.2.1")), is_open=True),
     Allowed(Lookup(POD.addresses[0], "b.example.org", Prefix.parse("2001:db8::1")), is_open=False),
@@ -56,7 +58,7 @@ def fields():
         "isolated": [list(each.within((SUBNET,))) for each in ORIGINS],
         "names": codec.write_names(*NAMES).hex(),
         "state": codec.write_state(CONTAINERS).hex(),
-        "pods": pod_documents.write("n1", [POD], None, NON_PODS, [RETIRED])[0].hex(),
+        "pods": pod_documents.write(HEAD, [replace(POD, uid="uid-web")])[0].hex(),
     }
 
 

@@ -12,7 +12,7 @@ PROTOS = {
     "router store": ("router/src/*/records.py", "router.state"),
     "ipam store": ("ipam/src/*/codec/store.py", "ipam.state ipam.ring"),
     "gossip store": ("gossip/src/*/state.py", ""),
-    "npc store": ("npc/src/*/admitted.py", ""),
+    "npc store": ("npc/src/*/pods/admitted.py", ""),
     "coordination file": ("gossip/src/*/coordination/file.py", ""),
     "coordination": ("gossip/src/*/coordination/backend.py", ""),
     "host": ("host/src/*/codec.py", "host.state"),

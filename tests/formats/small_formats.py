@@ -24,7 +24,9 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.subnets import network_of
 from weave_npc.cluster import node_addresses
+from weave_npc.core.pods.marks import Mark
 from weave_npc.pods import pod_space
+from weave_npc.pods.marks_file import MarksFile
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges
 from weave_runtime.testing.store import FakeStore
@@ -32,6 +34,7 @@ from weave_runtime.testing.store import FakeStore
 MAPS = "/api/v1/namespaces/ns/configmaps"
 PEER = PeerName(bytes.fromhex("020000000002"))
 RANGES = Prefix.parse("10.32.0.0/12"), Prefix.parse("fd00::/64")
+MARK = Mark(7, {("shop", "job", "uid-job"): (Prefix.parse("10.40.0.3"),)}, (1, 2), 6, (1, 3))
 OLD_RANGES = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
 CLUSTER_RANGES = cluster_ranges.ClusterRanges(
     RANGES, (Prefix.parse("10.43.0.0/16"),), (("service-overlap", "Services are inside"),)
@@ -109,6 +112,9 @@ def files(folder):
     peer = node_addresses._Peer("b", "uid-b", ("10.99.0.2",), True, ("10.40.0.1",))
     (folder / node_addresses.CACHE).write_bytes(msgspec.json.encode({str(PEER): peer}))
     pod_space.save(folder / pod_space.CACHE, RANGES)
+    marks = MarksFile(folder)
+    marks.marks["b"] = MARK
+    marks.save()
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 

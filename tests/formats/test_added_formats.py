@@ -45,14 +45,12 @@ def test_projects_and_isolated_subnets_are_read(sample):
 
 @each_sample("fields")
 def test_document_of_pods_is_read(sample):
-    document, retired = bytes.fromhex(sample["fields"]["pods"]), given.RETIRED
+    document, reader = bytes.fromhex(sample["fields"]["pods"]), pod_documents.Reader()
 
-    node, [pod] = pod_documents.Reader().read(PEER, document)
-    news = pod_documents.read_news(None, document)
+    head, [pod] = reader.head(document), reader.pods(PEER, document)
 
-    assert (node, pod.labels, pod.addresses) == ("n1", given.POD.labels, given.POD.addresses)
-    assert pod_documents.read_head(document) == (given.NON_PODS, True)
-    assert news.retired == {(retired.key, retired.uid): retired.addresses}
+    assert (pod.labels, pod.addresses) == (given.POD.labels, given.POD.addresses)
+    assert head in (given.HEAD, given.HEAD._replace(version=0, is_outdated=False))
 
 
 @pytest.mark.kernel

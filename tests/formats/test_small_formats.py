@@ -23,7 +23,7 @@ from weave_model.subnets import subnets_of
 from weave_npc.cluster.node_addresses import NodeAddresses
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
-from weave_npc.pods import pod_space
+from weave_npc.pods import marks_file, pod_space
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges
 from weave_runtime.testing.store import FakeStore
@@ -81,6 +81,13 @@ def test_npc_knows_the_pod_ranges_from_its_cache(folder):
     path = folder / pod_space.CACHE
 
     assert pod_space.load(path) == (given.RANGES if path.exists() else ())
+
+
+@of_each_release
+def test_npc_knows_the_versions_of_pods(folder):
+    is_stored = (folder / marks_file.NAME).exists()
+
+    assert marks_file.MarksFile(folder).marks.all == ({"b": given.MARK} if is_stored else {})
 
 
 @of_each_release

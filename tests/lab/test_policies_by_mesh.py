@@ -12,6 +12,7 @@ from tests.waiting import wait_until
 from weave_lab import Node, Pod
 from weave_model.prefix import Prefix
 from weave_npc.core import facts
+from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
 
 pytestmark = pytest.mark.lab
@@ -66,7 +67,7 @@ def publish(node: Node, *pods: Pod) -> None:
         facts.Pod(facts.PodKey("default", pod.name), {"app": "web"}, (Prefix.parse(pod.address),))
         for pod in pods
     ]
-    document, _ = pod_documents.write(node.name, claimed)
+    document, _ = pod_documents.write(Head(node.name), claimed)
     done = node.exec([sys.executable, "-c", PUBLISH, document.hex()])
     assert done.returncode == 0, done.stderr
 

@@ -70,7 +70,7 @@ async def test_open_watch_that_carries_nothing_is_a_lapse(server, checked, monke
     monkeypatch.setattr(api, "TIMEOUT_S", 0.5)
     # The wait for the next event has the new limit.
     await server.put(f"{NODES}/a", node("a"))
-    await eventually(lambda: checked.has_reached("101"))
+    await eventually(lambda: checked.version >= 101)
     heard = time.time()
 
     with monkeypatch.context() as patch:

@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
-import random
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from services.npc.tests.drivers import Known, running
 from weave_kubernetes import follower
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_kubernetes.testing.fixtures import server
-from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import PodKey
-from weave_npc.pods.admission import Admission
-from weave_npc.pods.cluster import NAMESPACES, NODES, Cluster
+from weave_npc.service.cluster import NAMESPACES, NODES
 from weave_runtime.retried import failures
-from weave_runtime.store import open_store
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]
@@ -40,29 +36,18 @@ def pod(phase: str = "Running", **spec: Any) -> dict[str, Any]:
     }
 
 
-class Known:
-    """The world of a node that follows a server."""
-
-    def __init__(self, api: ApiClient, admission: Admission, enforcement: Enforcement) -> None:
-        self.world = enforcement.world
-        config = Config(kube_node="n1")
-        rng = random.Random(1)
-        self.cluster = Cluster(api, enforcement, admission, lambda: None, rng, config)
-
-
 @pytest.fixture
 async def known(
     server: FakeApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Known]:
     monkeypatch.setattr(follower, "FIRST_RETRY_S", 0.01)
-    enforcement = Enforcement()
-    async with await open_store("", tmp_path / "state", owner="npc") as store:
-        made = Known(server.client(), Admission(enforcement, store, "n1", "boot"), enforcement)
-        task = asyncio.ensure_future(made.cluster.follow())
-        await made.cluster.synced()
+    async with running(server, tmp_path) as made:
         yield made
-        task.cancel()
-        await asyncio.wait({task})
+
+
+async def fetch(known: Known) -> object:
+    await known.pods.watches.fetch(DB)
+    return known.pods.directory.own.find(DB)
 
 
 async def test_pod_that_ends_while_it_is_asked_for_does_not_come_back(
@@ -80,7 +65,7 @@ async def test_pod_that_ends_while_it_is_asked_for_does_not_come_back(
 
     monkeypatch.setattr(ApiClient, "_request", late)
 
-    found = await known.cluster.fetch_pod(DB)
+    found = await fetch(known)
 
     assert found is None
     assert DB not in known.world.pods
@@ -93,7 +78,7 @@ async def test_pod_that_the_watch_does_not_report_is_not_fetched(
     """Its end would not be reported either."""
     await server.put(PATH, ended)
 
-    assert await known.cluster.fetch_pod(DB) is None
+    assert await fetch(known) is None
     assert DB not in known.world.pods
 
 
@@ -104,10 +89,10 @@ async def test_pod_is_fetched_before_its_event_comes(server: FakeApiServer, know
     server.objects[PATH] = made
     await server.put(f"{NAMESPACES}/shop/configmaps/later", {})
 
-    found = await known.cluster.fetch_pod(DB)
+    found = await fetch(known)
 
     assert found is not None
-    assert known.world.pods[DB] == found
+    assert DB in known.world.pods
 
 
 async def test_one_wrong_address_does_not_hide_the_other_nodes(

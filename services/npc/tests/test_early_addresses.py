@@ -7,53 +7,24 @@ import zlib
 
 import pytest
 
+from services.npc.tests.directories import RING, A, B, Scene, document
 from weave.npc.v1 import documents_pb2 as pb
-from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc.core.cluster.early_addresses import EarlyAddresses
-from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Node, Pod, PodKey
-from weave_npc.pods import pod_documents
+from weave_npc.core.facts import Pod, PodKey
 
-A, B = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")
-LOW, HIGH = Prefix.parse("10.32.0.0/13"), Prefix.parse("10.40.0.0/13")
-RING = RingView(Prefix.parse("10.32.0.0/12"), (OwnedBlock(LOW, A), OwnedBlock(HIGH, B)))
 ONE, TWO, AT_B = map(Prefix.parse, ("10.32.0.1", "10.32.0.2", "10.40.0.1"))
 
 
-def pod(name, *addresses, app="web", uid=""):
+def pod(name, *addresses, app="web", uid="0"):
     return Pod(PodKey("shop", name), {"app": app}, addresses, node="a", uid=uid)
-
-
-class Reader:
-    """A third node. The peer A is the node a, and B is b."""
-
-    def __init__(self):
-        self.world = World()
-        self.early = EarlyAddresses(self.world, self.world.put_pod, "c")
-        self.early.learn_ring(RING)
-        self.world.put_node(Node("a", peer=str(A)))
-        self.world.put_node(Node("b", peer=str(B)))
-        self._documents = {}
-
-    def api(self, item):
-        self.world.put_pod(self.early.corrected(item))
-
-    def mesh(self, peer, *pods, retired=()):
-        self.document(peer, pod_documents.write("a", pods, retired=retired)[0])
-
-    def document(self, peer, document):
-        self.early.hear(str(peer), pod_documents.read_news(self._documents.get(peer), document))
-        self._documents[peer] = document
-
-    def addresses(self):
-        return {key.name: each.addresses for key, each in self.world.pods.items()}
 
 
 @pytest.fixture
 def reader():
-    return Reader()
+    scene = Scene().start().with_mesh()
+    scene.list()
+    return scene
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -63,7 +34,7 @@ def test_pod_has_its_address_before_its_status_and_keeps_its_labels(reader, orde
     for step in steps[::order]:
         step()
 
-    assert list(reader.world.pods.values()) == [pod("web", ONE)]
+    assert (reader.addresses(), reader.labels()) == ({"web": (ONE,)}, [{"app": "web"}])
 
 
 def test_node_cannot_invent_a_pod(reader):
@@ -76,7 +47,7 @@ def test_node_cannot_invent_a_pod(reader):
 def test_address_counts_only_from_the_node_that_has_both(reader, peer, address):
     reader.api(pod("web"))
 
-    reader.mesh(peer, pod("web", address))
+    reader.hear(peer, document("a", pod("web", address)))
 
     assert reader.addresses() == {"web": ()}
 
@@ -85,21 +56,20 @@ def test_node_cannot_take_an_address_from_a_pod_of_another_node(reader):
     reader.api(pod("web", ONE))
     reader.api(pod("other"))
 
-    reader.mesh(B, pod("web", ONE))
-    reader.mesh(B, pod("other", ONE))
+    reader.hear(B, document("a", pod("web", ONE)))
+    reader.hear(B, document("a", pod("other", ONE)))
 
     assert reader.addresses() == {"web": (ONE,), "other": ()}
 
 
 def test_address_counts_once_the_ring_and_the_peer_of_the_node_are_known(reader):
-    reader.world.put_node(Node("a"))
+    reader.node("a")
     reader.api(pod("web"))
     reader.mesh(A, pod("web", ONE, AT_B))
 
-    reader.world.put_node(Node("a", peer=str(A)))
-    reader.early.look_again(str(A))
+    reader.node("a", peer=str(A))
     first = reader.addresses()
-    reader.early.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, A),)))
+    reader.directory.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, A),)))
 
     assert (first, reader.addresses()) == ({"web": (ONE,)}, {"web": (ONE, AT_B)})
 
@@ -119,7 +89,7 @@ def test_reused_address_belongs_to_the_new_pod_alone(reader):
     reader.api(pod("old", ONE))
     reader.api(pod("new"))
 
-    reader.mesh(A, pod("new", ONE))
+    reader.mesh(A, pod("new", ONE), retired=[pod("old", ONE)])
 
     assert reader.addresses() == {"old": (), "new": (ONE,)}
 
@@ -165,15 +135,15 @@ def test_next_pod_with_the_name_inherits_no_loss(reader):
 
 
 @pytest.mark.parametrize(
-    "document",
-    [None, b"text", zlib.compress(pb.NodePods(is_partial=True).SerializeToString())],
+    "payload",
+    [None, b"text", zlib.compress(pb.NodePods(node="a", is_partial=True).SerializeToString())],
     ids=["removed", "unreadable", "partial"],
 )
-def test_status_stays_when_a_document_says_nothing(reader, document):
+def test_status_stays_when_a_document_says_nothing(reader, payload):
     reader.api(pod("web", ONE))
     reader.mesh(A, pod("web", ONE))
 
-    reader.document(A, document)
+    reader.hear(A, payload) if payload else reader.directory.lose(A)
 
     assert reader.addresses() == {"web": (ONE,)}
 
@@ -207,20 +177,19 @@ def test_pod_that_no_document_has_listed_loses_its_address(reader, order):
 def test_retired_pod_takes_no_address_from_a_running_one(reader, peer, running, retired):
     reader.api(running)
 
-    reader.mesh(peer, retired=[retired])
+    reader.hear(peer, document("a", retired=[retired]))
 
     assert reader.addresses() == {"web": running.addresses}
 
 
 def test_del_counts_once_the_ring_and_the_peer_of_the_node_are_known(reader):
-    reader.world.put_node(Node("a"))
+    reader.node("a")
     reader.api(pod("web", ONE, AT_B))
     reader.mesh(A, retired=[pod("web", ONE, AT_B)])
 
-    reader.world.put_node(Node("a", peer=str(A)))
-    reader.early.look_again(str(A))
+    reader.node("a", peer=str(A))
     first = reader.addresses()
-    reader.early.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, A),)))
+    reader.directory.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, A),)))
 
     assert (first, reader.addresses()) == ({"web": (AT_B,)}, {"web": ()})
 
@@ -234,3 +203,40 @@ def test_huge_retired_pod_displaces_no_running_one(reader):
     reader.mesh(A, pod("web", ONE), retired=[huge, pod("old", TWO)])
 
     assert reader.addresses() == {"web": (ONE,), "old": ()}
+
+
+def test_new_pod_does_not_get_the_address_of_a_former_one_with_its_name(reader):
+    reader.mesh(A, pod("web", ONE, uid="1"))
+
+    reader.api(pod("web", uid="2"))
+
+    assert reader.addresses() == {"web": ()}
+
+
+def test_address_that_a_status_has_taken_does_not_return_to_an_old_document(reader):
+    reader.api(pod("old"))
+    reader.mesh(A, pod("old", ONE))
+
+    reader.api(pod("new", ONE))
+    assert reader.addresses() == {"old": (), "new": (ONE,)}
+    reader.api(pod("new", ONE), is_deleted=True)
+    assert reader.addresses() == {"old": ()}
+
+
+def test_former_release_takes_addresses_and_gives_them_back(reader):
+    def former(*addresses):
+        pods = [
+            {
+                "namespace": "shop",
+                "name": "web",
+                "labels": ["app", "web"],
+                "addresses": [a.to_bytes()],
+            }
+            for a in addresses
+        ]
+        reader.hear(A, zlib.compress(pb.NodePods(node="a", pods=pods).SerializeToString()))
+        return reader.addresses()["web"]
+
+    reader.api(pod("web", ONE))
+
+    assert [former(ONE), former(), former(ONE)] == [(ONE,), (), (ONE,)]

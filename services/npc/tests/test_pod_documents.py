@@ -13,8 +13,10 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import NamedPort, Pod, PodKey, Protocol
+from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
 
+HEAD = Head("n1", 7)
 PEER = PeerName(b"\x02\0\0\0\0\x0a")
 WEB = Pod(
     PodKey("shop", "web"),
@@ -33,54 +35,54 @@ def labelled(number: int, labels: int) -> Pod:
 
 
 def test_pods_come_back_as_they_were_under_the_name_of_their_peer() -> None:
-    document, left_out = pod_documents.write("n1", [WEB])
+    document, left_out = pod_documents.write(HEAD, [WEB])
 
-    node, pods = pod_documents.Reader().read(PEER, document)
+    pods = pod_documents.Reader().pods(PEER, document)
 
     assert left_out == []
-    assert node == "n1"
+    assert pod_documents.Reader().head(document) == HEAD
     assert pods == [replace(WEB, key=PodKey("shop", "web", str(PEER)))]
 
 
 def test_same_pods_give_the_same_document() -> None:
     other = replace(WEB, labels=dict(reversed(list(WEB.labels.items()))))
 
-    assert pod_documents.write("n1", [WEB]) == pod_documents.write("n1", [other])
+    assert pod_documents.write(HEAD, [WEB]) == pod_documents.write(HEAD, [other])
 
 
 @pytest.mark.parametrize("labels", [3000, 60000])
 def test_pod_with_too_many_labels_is_left_out_alone(labels: int) -> None:
     pods = [labelled(1, 5), labelled(2, labels), labelled(3, 5)]
 
-    document, left_out = pod_documents.write("n1", pods)
+    document, left_out = pod_documents.write(HEAD, pods)
 
     assert left_out == [pods[1]]
     assert len(document) <= pod_documents.MAX_DOCUMENT_BYTES
-    _, read = pod_documents.Reader().read(PEER, document)
+    read = pod_documents.Reader().pods(PEER, document)
     assert [pod.key.name for pod in read] == ["pod-1", "pod-3"]
 
 
 def test_document_holds_the_pods_of_a_full_node() -> None:
     pods = [replace(WEB, key=PodKey("shop", f"web-{number}")) for number in range(1100)]
 
-    document, _ = pod_documents.write("n1", pods)
+    document, _ = pod_documents.write(HEAD, pods)
 
-    assert len(pod_documents.Reader().read(PEER, document)[1]) == len(pods)
+    assert len(pod_documents.Reader().pods(PEER, document)) == len(pods)
 
 
 def test_encoded_pods_follow_changes() -> None:
     encoded: pod_documents.Encoded = {}
-    pod_documents.write("n1", [WEB, labelled(1, 1), labelled(2, 1)], encoded)
+    pod_documents.write(HEAD, [WEB, labelled(1, 1), labelled(2, 1)], encoded)
     pods = [WEB, labelled(1, 2)]
 
-    assert pod_documents.write("n1", pods, encoded) == pod_documents.write("n1", pods)
+    assert pod_documents.write(HEAD, pods, encoded) == pod_documents.write(HEAD, pods)
     assert len(encoded) == len(pods)
 
 
 def test_node_without_pods_has_a_document() -> None:
-    document, _ = pod_documents.write("n1", [])
+    document, _ = pod_documents.write(HEAD, [])
 
-    assert pod_documents.Reader().read(PEER, document) == ("n1", [])
+    assert pod_documents.Reader().pods(PEER, document) == []
 
 
 def packed(*pods: pb.NodePods.Pod) -> bytes:
@@ -110,4 +112,4 @@ def packed(*pods: pb.NodePods.Pod) -> bytes:
 )
 def test_unreadable_document_is_refused(document: bytes) -> None:
     with pytest.raises(Invalid):
-        pod_documents.Reader().read(PEER, document)
+        pod_documents.Reader().pods(PEER, document)

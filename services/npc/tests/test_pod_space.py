@@ -11,6 +11,7 @@ from weave_model.ring import OwnedBlock, RingView
 from weave_npc.cluster import node_addresses
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
+from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_space
 from weave_npc.pods.pod_space import CACHE, PodSpace
 
@@ -22,9 +23,11 @@ ASKED = "10.32.0.1", "10.32.0.2", "10.40.0.1", "10.48.0.1"
 
 def unknown(folder, *, hosts=(), non_pods=None, has_ring=True, missing=""):
     rings = {Family.IPV4: RING} if has_ring else {}
-    mesh = SimpleNamespace(rings=rings, non_pods=non_pods or {}, missing=lambda: missing)
+    heads = {peer: Head(non_pods=each) for peer, each in (non_pods or {}).items()}
+    of_peer = {peer: SimpleNamespace(head=head) for peer, head in heads.items()}
+    mesh = SimpleNamespace(rings=rings, of_peer=of_peer)
     enforcement = Enforcement()
-    PodSpace(folder, enforcement, mesh, lambda: hosts, lambda: None).update()
+    PodSpace(folder, enforcement, mesh, lambda: missing, lambda: hosts, lambda: None).update()
     return [each for each in ASKED if enforcement.world.is_unknown(Prefix.parse(each))]
 
 

@@ -45,7 +45,7 @@ def main() -> None:
         if not options.running:
             cluster.up([ROOT / "build" / "images" / "weave-net.tar"])
         if not _CELLS.exists():
-            _prepare(cluster, options.proxy)
+            _prepare(cluster, options.proxy, options.pod_source)
         with kills_of_npc(cluster) if mode.with_kills else nullcontext():
             results = [_run(name, cluster, mode) for name in options.suites or _SUITES]
         tested = _CELLS.read_text()
@@ -68,6 +68,7 @@ def _parser() -> argparse.ArgumentParser:
         "--first-case", type=int, default=1, help="number of the first case of cyclonus to run"
     )
     parser.add_argument("--proxy", choices=proxy.MODES, default=proxy.MODES[0])
+    parser.add_argument("--pod-source", choices=("auto", "api", "mesh"), default="auto")
     parser.add_argument(
         "--running",
         action="store_true",
@@ -76,14 +77,17 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _prepare(cluster: Cluster, proxy_mode: str) -> None:
+def _prepare(cluster: Cluster, proxy_mode: str, pod_source: str) -> None:
     with tempfile.TemporaryDirectory(prefix="weave-conformance-") as folder:
         image.load(cluster, Path(folder))
     suites.define_cluster_policies(cluster)
-    cluster.helm("install", "weave-net", str(ROOT / CHART))
+    cluster.helm(
+        "install", "weave-net", str(ROOT / CHART), "--set", f"networkPolicy.podSource={pod_source}"
+    )
     wait_ready(cluster)
     proxy.start(cluster, proxy_mode)
     _CELLS.write_text(f"`{_commit()}` | {proxy_mode}")
+    print(f"networkPolicy.podSource={pod_source}", flush=True)
 
 
 def _run(name: str, cluster: Cluster, mode: suites.Mode) -> Result:

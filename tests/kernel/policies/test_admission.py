@@ -13,7 +13,7 @@ from weave_model.attachment import Workload
 from weave_model.errors import Aborted
 from weave_model.prefix import Prefix
 from weave_npc.config import Unknown
-from weave_npc.core.facts import PodKey
+from weave_npc.core.facts import Pod, PodKey
 from weave_runtime.store import StoreError
 from weave_runtime.store.sqlite import SqliteBackend
 
@@ -78,7 +78,7 @@ async def test_repeated_removal_is_stored_after_a_full_disk(
         await rig.delete_pod(name)
     async with rig.service() as made:
         await admit(made, "web", WEB)
-        assert len(made.admission) == 1
+        assert len(made.pods.directory.own.interfaces.all) == 1
 
 
 async def test_admission_that_its_removal_has_overtaken_changes_nothing(rig: Rig) -> None:
@@ -87,7 +87,8 @@ async def test_admission_that_its_removal_has_overtaken_changes_nothing(rig: Rig
     async with rig.service() as made:
         await admit(made, "web", WEB)
         for name in ("db", "other"):
-            made.admission.remove_pod(PodKey("shop", name))
+            known = made.pods.directory
+            known.changed("n1", Pod(PodKey("shop", name)), known.own.version, is_deleted=True)
         await made.writer.settled()
         late = asyncio.ensure_future(
             made.admit(key("db"), Workload("shop", "db", "uid-db"), (Prefix.parse(DB),))
@@ -98,7 +99,7 @@ async def test_admission_that_its_removal_has_overtaken_changes_nothing(rig: Rig
         with pytest.raises(Aborted):
             await late
 
-        assert len(made.admission) == 1
+        assert len(made.pods.directory.own.interfaces.all) == 1
         assert await rig.passes(OTHER, DB)
 
 

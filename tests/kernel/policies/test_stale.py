@@ -16,7 +16,7 @@ from weave_kubernetes import follower
 from weave_kubernetes.testing.api_server import TOKEN
 from weave_model.errors import DomainError
 from weave_npc.metrics import PolicyCollector
-from weave_npc.pods import cluster
+from weave_npc.service import cluster
 from weave_npc.service.service import NpcService
 from weave_runtime.testing.waiting import eventually
 

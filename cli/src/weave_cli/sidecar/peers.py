@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 PERIOD_S = 10.0
 # A text may count something, and each new document goes to all nodes.
 _REWORD_S = 60.0
+# Longer than a restart of npc takes.
+_AWAY_LOOKS = 3
 _PAUSE_S = 1.0
 _MAX_ANSWER_BYTES = 10_000
 _MAX_QUESTION_BYTES = 1000
@@ -62,6 +64,8 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
     now = asyncio.get_running_loop().time
     document = replication.OwnDocument(gossip, problems.TOPIC)
     told, reword_at = problems.Published(VERSION, ()), 0.0
+    # The looks in a row without a ready npc, and what gossip has of that. None: not known.
+    looks, said = 0, None
     with Node(run_dir) as node:
         while True:
             brief = "gossip", "ipam", "router"
@@ -70,7 +74,26 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
             if now() >= reword_at or {p.part for p in found} != {p.part for p in told.problems}:
                 told, reword_at = problems.Published(VERSION, found), now() + _REWORD_S
             await document.publish(passing.encode(told))
+            has_failed = "npc" in answers.problems or bool(answers.npc and answers.npc.reason)
+            looks = looks + 1 if has_failed else 0
+            is_away, is_back = looks >= _AWAY_LOOKS, answers.npc and not looks
+            if said is not is_away and (is_away or is_back):
+                said = await _say_npc_away(gossip, is_away=is_away)
             await pulse(PERIOD_S)
+
+
+async def _say_npc_away(gossip: GossipAsyncStub, *, is_away: bool) -> bool | None:
+    """Other nodes then do not rely on the pods that npc has published. The taint says so, too, but
+    needs the API server. None: gossip has not taken it."""
+    topic, key = replication.PODS_TOPIC, replication.NPC_AWAY
+    with contextlib.suppress(DomainError):
+        await (
+            replication.publish(gossip, topic, b"", key)
+            if is_away
+            else replication.withdraw(gossip, topic, key)
+        )
+        return is_away
+    return None
 
 
 async def _answer(

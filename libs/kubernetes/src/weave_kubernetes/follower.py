@@ -67,21 +67,24 @@ class Follower(Generic[T]):
         codec: Codec[T],
         listener: Listener[T],
         rng: random.Random,
+        after: int = 0,
     ) -> None:
+        """`after`: the first list is not older than this version, unless etcd was restored."""
         self._api = api
         self._path = path
         self._codec = codec
         self._listener = listener
         # The listener has seen all events up to this one.
-        self._version = ""
+        self._version = str(after or "")
         self._backoff = Pauses(FIRST_RETRY_S, LONGEST_RETRY_S, rng)
         self._must_list = True
         self._was_away = False
         self._following = Retried("follow the API server")
 
-    def has_reached(self, version: str) -> bool:
-        """Whether the listener has seen everything that happened up to a version."""
-        return bool(self._version) and int(self._version) >= int(version)
+    @property
+    def version(self) -> int:
+        """The listener has seen everything that happened up to it."""
+        return int(self._version or 0)
 
     async def run(self, *, until: Collection[int] = ()) -> None:
         """Follows until cancelled. Continues after outages of the API server.

@@ -51,12 +51,27 @@ class CheckedFollower(Follower[T]):
     """`lapse` is None while the objects are current."""
 
     def __init__(
-        self, api: ApiClient, path: str, codec: Codec[T], listener: Listener[T], rng: random.Random
+        self,
+        api: ApiClient,
+        path: str,
+        codec: Codec[T],
+        listener: Listener[T],
+        rng: random.Random,
+        *,
+        after: int = 0,
+        lasts_s: int = 0,
     ) -> None:
-        super().__init__(api, path, codec, listener, rng)
+        """`lasts_s` asks for shorter watches, so that one that hangs is noticed sooner."""
+        super().__init__(api, path, codec, listener, rng, after)
+        self._lasts_s = lasts_s
         self.lapse: Lapse | None = None
         self._heard_unix_s = time.time()
         self._is_in_doubt = False
+
+    @property
+    def silent_s(self) -> float:
+        """During a lapse, the time since the last proof that the objects were current."""
+        return time.time() - self._heard_unix_s if self.lapse else 0.0
 
     async def run(self, *, until: Collection[int] = ()) -> None:
         """See `Follower`."""
@@ -73,7 +88,7 @@ class CheckedFollower(Follower[T]):
         is_short = True
         while is_short:
             is_short = self._is_in_doubt
-            watch = self._open(SHORT_WATCH_S if is_short else 0)
+            watch = self._open(SHORT_WATCH_S if is_short else self._lasts_s)
             async with aclosing(watch) as lines:  # type: ignore[type-var]
                 while line := await _next_in_time(lines):
                     yield line

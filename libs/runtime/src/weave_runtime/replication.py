@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 TIMEOUT_S = 5.0
 # Gossip may have lost its state. For gossip that still has the document, this changes nothing.
 REPEAT_S = 60.0
+# npc publishes the pods of its node here. The agent adds this key while npc does not answer.
+PODS_TOPIC, NPC_AWAY = "pods", "npc-away"
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +33,12 @@ async def publish(gossip: GossipAsyncStub, topic: str, payload: bytes, key: str 
     request = gossip_pb2.PublishRequest(topic=topic, key=key, payload=payload)
     with domain_errors():
         await gossip.Publish(request, timeout=TIMEOUT_S)
+
+
+async def withdraw(gossip: GossipAsyncStub, topic: str, key: str) -> None:
+    """Withdraws a document of this node, if there is one. Raises DomainError."""
+    with domain_errors():
+        await gossip.Withdraw(gossip_pb2.WithdrawRequest(topic=topic, key=key), timeout=TIMEOUT_S)
 
 
 class OwnDocument:

@@ -16,6 +16,7 @@ from weave_model.options import option, parse_duration, parse_int, parse_interva
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_npc.core.names.lookups import Limits
+from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.core.policies.policy import normal_name
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
 from weave_runtime.addresses import parse_listener, parse_socket
@@ -29,14 +30,6 @@ class Unknown(enum.Enum):
     RETRY = "retry"
     ISOLATE = "isolate"
     OPEN = "open"
-
-
-class PodSource(enum.Enum):
-    """The source of the pods of other nodes."""
-
-    AUTO = "auto"
-    API = "api"
-    MESH = "mesh"
 
 
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"

@@ -86,11 +86,11 @@ class PolicyCollector(Collector):
             "Policies with problems, which `weave status` describes.",
             len(node.cluster.policies.problems),
         )
-        if not node.cluster.has_all_pods:
+        if node.pods.source[0] == "mesh":
             yield _gauge(
                 "weavenpc_foreign_pod_addresses",
                 "Addresses that other nodes publish for their pods and do not own; ignored.",
-                node.exchange.remote_pods.foreign,
+                sum(map(len, node.pods.directory.documents.foreign.values())),
             )
         yield _counter(
             "weavenpc_transactions", "Changes of the table.", node.writer.transactions.count

@@ -54,9 +54,10 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             await stack.enter_async_context(http)
         supervisor.start("policies", node.run())
         if old := config.migration_from:
-            world, own = node.enforcement.world, node.cluster.own_pods
+            world, own = node.enforcement.world, node.pods.directory.own.published
             supervisor.start(
-                "old bridge", old_bridge.check(old, lambda: own() if world.policies else ())
+                "old bridge",
+                old_bridge.check(old, lambda: tuple(own.values()) if world.policies else ()),
             )
         if Signal.FLOWS in config.otlp_signals and otlp_variables.collector(
             "logs", config.otlp_endpoint

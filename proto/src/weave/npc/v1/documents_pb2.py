@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cweave/npc/v1/documents.proto\x12\x0cweave.npc.v1\"\xa8\x03\n\x08NodePods\x12\x0c\n\x04node\x18\x01 \x01(\t\x12(\n\x04pods\x18\x02 \x03(\x0b\x32\x1a.weave.npc.v1.NodePods.Pod\x12\x10\n\x08non_pods\x18\x03 \x03(\x0c\x12\x17\n\nis_partial\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12/\n\x07retired\x18\x05 \x03(\x0b\x32\x1e.weave.npc.v1.NodePods.Retired\x1a\x36\n\x04Port\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08protocol\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\r\x1au\n\x03Pod\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06labels\x18\x03 \x03(\t\x12\x11\n\taddresses\x18\x04 \x03(\x0c\x12*\n\x05ports\x18\x05 \x03(\x0b\x32\x1b.weave.npc.v1.NodePods.Port\x1aJ\n\x07Retired\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\x11\n\taddresses\x18\x04 \x03(\x0c\x42\r\n\x0b_is_partialb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cweave/npc/v1/documents.proto\x12\x0cweave.npc.v1\"\xe5\x03\n\x08NodePods\x12\x0c\n\x04node\x18\x01 \x01(\t\x12(\n\x04pods\x18\x02 \x03(\x0b\x32\x1a.weave.npc.v1.NodePods.Pod\x12\x10\n\x08non_pods\x18\x03 \x03(\x0c\x12\x17\n\nis_partial\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12/\n\x07retired\x18\x05 \x03(\x0b\x32\x1e.weave.npc.v1.NodePods.Retired\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\x13\n\x0bis_outdated\x18\x07 \x01(\x08\x1a\x36\n\x04Port\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08protocol\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\r\x1a\x8b\x01\n\x03Pod\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06labels\x18\x03 \x03(\t\x12\x11\n\taddresses\x18\x04 \x03(\x0c\x12*\n\x05ports\x18\x05 \x03(\x0b\x32\x1b.weave.npc.v1.NodePods.Port\x12\x14\n\x0cuid_checksum\x18\x06 \x01(\x07\x1aJ\n\x07Retired\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\x11\n\taddresses\x18\x04 \x03(\x0c\x42\r\n\x0b_is_partialb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,11 +32,11 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'weave.npc.v1.documents_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_NODEPODS']._serialized_start=47
-  _globals['_NODEPODS']._serialized_end=471
-  _globals['_NODEPODS_PORT']._serialized_start=207
-  _globals['_NODEPODS_PORT']._serialized_end=261
-  _globals['_NODEPODS_POD']._serialized_start=263
-  _globals['_NODEPODS_POD']._serialized_end=380
-  _globals['_NODEPODS_RETIRED']._serialized_start=382
-  _globals['_NODEPODS_RETIRED']._serialized_end=456
+  _globals['_NODEPODS']._serialized_end=532
+  _globals['_NODEPODS_PORT']._serialized_start=245
+  _globals['_NODEPODS_PORT']._serialized_end=299
+  _globals['_NODEPODS_POD']._serialized_start=302
+  _globals['_NODEPODS_POD']._serialized_end=441
+  _globals['_NODEPODS_RETIRED']._serialized_start=443
+  _globals['_NODEPODS_RETIRED']._serialized_end=517
 # @@protoc_insertion_point(module_scope)

@@ -22,6 +22,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 class NodePods(_message.Message):
     """Topic "pods", key "": the running pods of the writer's node that have a network of their own.
     The payload is this message, compressed with zlib (RFC 1950). Uncompressed it has at most 1 MiB.
+    An empty document with the key "npc-away" says that nothing keeps this one up to date.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -59,8 +60,11 @@ class NodePods(_message.Message):
         LABELS_FIELD_NUMBER: _builtins.int
         ADDRESSES_FIELD_NUMBER: _builtins.int
         PORTS_FIELD_NUMBER: _builtins.int
+        UID_CHECKSUM_FIELD_NUMBER: _builtins.int
         namespace: _builtins.str
         name: _builtins.str
+        uid_checksum: _builtins.int
+        """CRC-32 of the kubelet's id of the pod. 0: unknown."""
         @_builtins.property
         def labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """Alternating keys and values, sorted by key. A map takes twice as long to read."""
@@ -81,10 +85,11 @@ class NodePods(_message.Message):
             labels: _abc.Iterable[_builtins.str] | None = ...,
             addresses: _abc.Iterable[_builtins.bytes] | None = ...,
             ports: _abc.Iterable[Global___NodePods.Port] | None = ...,
+            uid_checksum: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "labels", b"labels", "name", b"name", "namespace", b"namespace", "ports", b"ports"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "labels", b"labels", "name", b"name", "namespace", b"namespace", "ports", b"ports", "uid_checksum", b"uid_checksum"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -123,12 +128,18 @@ class NodePods(_message.Message):
     NON_PODS_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
     RETIRED_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    IS_OUTDATED_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """Name of the Node in the Kubernetes cluster."""
     is_partial: _builtins.bool
     """Some pods did not fit. So a pod that is missing may still have its addresses.
     Absent: the writer is of a release that leaves pods out without saying so.
     """
+    version: _builtins.int
+    """The resource version of the API server that the labels are of. 0: the writer does not say."""
+    is_outdated: _builtins.bool
+    """The writer has not followed the API server for 45 s, so later changes may be missing."""
     @_builtins.property
     def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodePods.Pod]: ...
     @_builtins.property
@@ -151,10 +162,12 @@ class NodePods(_message.Message):
         non_pods: _abc.Iterable[_builtins.bytes] | None = ...,
         is_partial: _builtins.bool | None = ...,
         retired: _abc.Iterable[Global___NodePods.Retired] | None = ...,
+        version: _builtins.int = ...,
+        is_outdated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods", "retired", b"retired"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_outdated", b"is_outdated", "is_partial", b"is_partial", "node", b"node", "non_pods", b"non_pods", "pods", b"pods", "retired", b"retired", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
     _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015

@@ -66,10 +66,10 @@ class NodeAddresses:
         config: Config,
         enforcement: Enforcement,
         on_change: Callable[[], None],
-        on_other_peer: Callable[[str, str], None] = lambda *_: None,
+        on_node: Callable[[Node | None, Node | None], None] = lambda *_: None,
     ) -> None:
-        """`on_other_peer` gets the former and the new peer of a node."""
-        self._on_other_peer = on_other_peer
+        """`on_node` gets each node before and after its change."""
+        self._on_node = on_node
         self._config = config
         self._enforcement = enforcement
         self._on_change = on_change
@@ -94,11 +94,16 @@ class NodeAddresses:
         # Pods reach their own node at all its addresses.
         others = host_addresses() if node.name == self._config.kube_node else hosts(peer.underlay)
         overlay = tuple(hosts(peer.overlay))
-        former = self._enforcement.world.nodes.get(node.name, Node(node.name)).peer
+        former = self._enforcement.world.nodes.get(node.name)
         node = replace(node, other_addresses=tuple(others), overlay=overlay, peer=name)
         self._enforcement.put_node(node)
-        if name != former:
-            self._on_other_peer(former, name)
+        self._on_node(former, node)
+
+    def remove(self, name: str) -> None:
+        """Takes the end of a node."""
+        former = self._enforcement.world.nodes.get(name)
+        self._enforcement.remove_node(name)
+        self._on_node(former, None)
 
     def plain_hosts(self) -> set[str]:
         """The names of the peers that are not nodes of the cluster."""

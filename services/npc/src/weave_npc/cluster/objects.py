@@ -187,17 +187,18 @@ class ObjectCodec(Generic[R, T]):
             raise HttpError(f"an event cannot be read: {error}") from error
 
 
-def pods() -> ObjectCodec[Any, Pod]:
+def pods(*, are_remote: bool = False) -> ObjectCodec[Any, Pod]:
     """Reads pods; those with equal labels or ports share them."""
 
     def convert(raw: _Pod) -> Pod:
         metadata, labels = raw.metadata, raw.metadata.labels or {}
+        node = sys.intern(raw.spec.node_name)
         return Pod(
-            PodKey(sys.intern(metadata.namespace), metadata.name),
+            PodKey(sys.intern(metadata.namespace), metadata.name, node if are_remote else ""),
             shared_labels(tuple(sorted(labels.items()))),
             tuple(hosts(each.ip for each in raw.status.addresses or ())),
             shared(tuple(_named_ports(raw.spec))),
-            sys.intern(raw.spec.node_name),
+            node,
             (metadata.annotations and metadata.annotations.mirror) or metadata.uid,
         )
 

@@ -33,8 +33,8 @@ class PodKey(NamedTuple):
 
     namespace: str
     name: str
-    # The peer that published the pod, or the node whose own watch reported it. Otherwise empty. So
-    # no node can replace the pod of another one by using its name.
+    # The peer that published the pod, or its node if it comes from the API server. Empty for this
+    # node. So no node can replace the pod of another one by using its name.
     peer: str = ""
 
     def __str__(self) -> str:

@@ -1,69 +1,68 @@
-"""The admitted interfaces, and their entries in the store."""
+"""The entries of the admitted interfaces in the store."""
 
 from __future__ import annotations
 
+import asyncio
 import json
-from dataclasses import dataclass
 from pathlib import Path
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import PodKey
+from weave_npc.core.pods.directory import PodDirectory
+from weave_npc.core.pods.interfaces import Admitted
+from weave_runtime.boot import current_boot_id
+from weave_runtime.retried import Retried
 from weave_runtime.store import Format, Store, unreadable
+from weave_runtime.waits import is_set_within
 
 STATE_FORMAT = Format(version=1, oldest_reader=1)
 
 
-@dataclass(frozen=True, slots=True)
-class Admitted:
-    """One interface of a pod, with everything that a restart needs even
-    without the pod's object."""
+class StoredInterfaces:
+    """Keeps the store equal to the interfaces of the directory."""
 
-    pod: PodKey
-    uid: str
-    addresses: tuple[Prefix, ...]
-    labels: dict[str, str]
+    def __init__(self, store: Store, directory: PodDirectory) -> None:
+        self._store = store
+        self._directory = directory
+        self._boot = current_boot_id()
+        self._saving = asyncio.Lock()
+        self._wanted = asyncio.Event()
+        self.is_loaded = asyncio.Event()
 
+    async def load(self) -> None:
+        """Takes over what was admitted before a restart."""
+        entries = {key_of(name): value for name, value in (await self._store.load()).items()}
+        # No pod survives a boot. The removal of its entry may be lost in a power cut.
+        ended = [key for key, value in entries.items() if boot_of(value) not in ("", self._boot)]
+        self._directory.restore({key: decode(value) for key, value in entries.items()}, ended)
+        self.is_loaded.set()
 
-class Interfaces:
-    """The admitted interfaces. An index keeps the cost of a search independent of their number."""
+    async def save(self) -> None:
+        """A restart knows all changes so far when this returns. Raises StoreError."""
+        own = self._directory.own
+        async with self._saving:
+            found = {key: own.interfaces.all.get(key) for key in own.unstored}
+            values = {entry_name(k): encode(v, self._boot) if v else None for k, v in found.items()}
+            if values:
+                await self._store.commit(values, until_boot=True)
+            own.unstored -= {
+                key for key, each in found.items() if own.interfaces.all.get(key) is each
+            }
 
-    def __init__(self) -> None:
-        self._by_key: dict[AttachmentKey, Admitted] = {}
-        self._index: dict[PodKey | Prefix, dict[AttachmentKey, Admitted]] = {}
+    def request(self) -> None:
+        """Labels may have changed. Never blocks."""
+        if self._directory.own.unstored:
+            self._wanted.set()
 
-    def __len__(self) -> int:
-        return len(self._by_key)
-
-    def get(self, key: AttachmentKey) -> Admitted | None:
-        """One interface."""
-        return self._by_key.get(key)
-
-    def of(self, *items: PodKey | Prefix) -> dict[AttachmentKey, Admitted]:
-        """Those with one of these pods or addresses. Later changes do not affect the result."""
-        return {key: each for item in items for key, each in self._index.get(item, {}).items()}
-
-    def put(self, key: AttachmentKey, admitted: Admitted) -> None:
-        """Adds or replaces one. It keeps its place among those of its pod."""
-        self._unlist(key, _items(admitted))
-        self._by_key[key] = admitted
-        for item in _items(admitted):
-            self._index.setdefault(item, {})[key] = admitted
-
-    def pop(self, key: AttachmentKey) -> Admitted | None:
-        """Removes one and returns it."""
-        self._unlist(key, set())
-        return self._by_key.pop(key, None)
-
-    def _unlist(self, key: AttachmentKey, kept: set[PodKey | Prefix]) -> None:
-        for item in _items(self._by_key[key]) - kept if key in self._by_key else ():
-            del self._index[item][key]
-            if not self._index[item]:
-                del self._index[item]
-
-
-def _items(admitted: Admitted) -> set[PodKey | Prefix]:
-    return {admitted.pod, *admitted.addresses}
+    async def run(self) -> None:
+        """Saves on request until it is cancelled."""
+        saving = Retried("store the pods of this node")
+        while True:
+            await is_set_within(self._wanted, saving.retry_s)
+            self._wanted.clear()
+            with saving.attempt():
+                await self.save()
 
 
 async def prepare(store: Store, state_dir: Path) -> None:

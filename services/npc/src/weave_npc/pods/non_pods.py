@@ -42,9 +42,9 @@ class NonPods:
         if not is_pod:
             self._attached[key] = addresses
 
-    def retire(self, key: AttachmentKey) -> bool:
-        """Forgets an interface. False: it was unknown."""
-        return self._attached.pop(key, None) is not None
+    def retire(self, key: AttachmentKey) -> None:
+        """Forgets an interface."""
+        self._attached.pop(key, None)
 
     def addresses(self) -> tuple[Prefix, ...]:
         """All of them, sorted."""

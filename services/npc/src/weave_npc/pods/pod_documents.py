@@ -4,8 +4,9 @@ documents.proto describes it."""
 from __future__ import annotations
 
 import functools
+import sys
 import zlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from google.protobuf.message import DecodeError
@@ -14,11 +15,12 @@ from weave.npc.v1 import documents_pb2 as pb
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, address_from_bytes
-from weave_npc.core.cluster.early_addresses import News
 from weave_npc.core.facts import Labels, NamedPort, Pod, PodKey, Protocol
+from weave_npc.core.pods.addresses import checksum
+from weave_npc.core.pods.documents import Head, Listing
+from weave_npc.core.pods.marks import Addresses
 from weave_npc.core.sharing import shared_labels
 
-TOPIC = "pods"
 # A node with 250 pods writes 11 KiB. Gossip has 64 MiB for the large documents of all peers.
 MAX_DOCUMENT_BYTES = 64 << 10
 MAX_TEXT_BYTES = 1 << 20
@@ -38,29 +40,25 @@ Encoded = dict[PodKey, tuple[Pod, bytes]]
 
 
 def write(
-    node: str,
-    pods: Sequence[Pod],
-    encoded: Encoded | None = None,
-    non_pods: Sequence[Prefix] = (),
-    retired: Sequence[Pod] = (),
+    head: Head, pods: Sequence[Pod], encoded: Encoded | None = None
 ) -> tuple[bytes, list[Pod]]:
     """The document, and the pods that are left out because it would be too large with them.
 
     The largest pods are left out first, so a pod with very many labels harms no other pod.
     `encoded` saves the next call the work for pods that have not changed.
-    `retired` are pods with the addresses that they have lost. They displace no running pod.
+    Retired pods displace no running pod.
     """
     parts = _parts(pods, {} if encoded is None else encoded)
     count = len(pods)
     by_size = sorted(range(count), key=lambda index: len(parts[index]))
-    others = [address.to_bytes() for address in non_pods[:_MAX_NON_PODS]]
-    ended = sorted(map(_retired_message, retired[-_MAX_RETIRED:]), key=lambda each: each.ByteSize())
+    others = [address.to_bytes() for address in head.non_pods[:_MAX_NON_PODS]]
+    retired = (_retired_message(*each) for each in list(head.retired.items())[-_MAX_RETIRED:])
+    ended = sorted(retired, key=lambda each: each.ByteSize())
     while True:
         kept = sorted(by_size[: min(count, MAX_PODS)])
-        head = pb.NodePods(
-            node=node, non_pods=others, is_partial=len(kept) < len(pods), retired=ended
-        )
-        text = head.SerializeToString() + b"".join(parts[i] for i in kept)
+        first = pb.NodePods(node=head.node, non_pods=others, retired=ended, version=head.version)
+        first.is_partial, first.is_outdated = len(kept) < len(pods), head.is_outdated
+        text = first.SerializeToString() + b"".join(parts[i] for i in kept)
         if len(text) <= MAX_TEXT_BYTES:
             document = zlib.compress(text)
             if len(document) <= MAX_DOCUMENT_BYTES:
@@ -77,12 +75,25 @@ class Reader:
 
     def __init__(self) -> None:
         self._port = functools.lru_cache(maxsize=_SHARED)(_port)
+        # The events of a node come in bursts.
+        self.listing = functools.lru_cache(maxsize=32)(_listing)
 
-    def read(self, peer: PeerName, document: bytes) -> tuple[str, list[Pod]]:
-        """Name of the node, and its pods. Raises Invalid."""
-        message, peer_text = _unpack(document), str(peer)
+    def head(self, payload: bytes) -> Head:
+        """Raises Invalid."""
+        message = _unpack(payload)
+        retired = {
+            (each.namespace, each.name, each.uid): _addresses(each.addresses[:_MAX_EARLY_ADDRESSES])
+            for each in message.retired[:_MAX_RETIRED]
+        }
+        others, node = _addresses(message.non_pods[:_MAX_NON_PODS]), sys.intern(message.node)
+        return Head(node, message.version, message.is_partial, message.is_outdated, others, retired)
+
+    def pods(self, peer: PeerName, payload: bytes) -> list[Pod]:
+        """Raises Invalid."""
+        message = _unpack(payload)
+        node, peer_text = message.node, str(peer)
         try:
-            return message.node, [self._pod(each, message.node, peer_text) for each in message.pods]
+            return [self._pod(each, node, peer_text) for each in message.pods]
         except ValueError as error:
             raise Invalid(f"the pods of a node cannot be read: {error}") from error
 
@@ -98,37 +109,14 @@ class Reader:
         )
 
 
-def read_head(document: bytes | None) -> tuple[tuple[Prefix, ...], bool]:
-    """The addresses that a node has given to something else than a pod, and whether it says that
-    the document has all its pods."""
-    message = _unpack_leniently(document)
-    is_whole = message.HasField("is_partial") and not message.is_partial
-    return tuple(_addresses(message.non_pods[:_MAX_NON_PODS])), is_whole
-
-
-def read_news(before: bytes | None, after: bytes | None) -> News:
-    """The addresses that differ between two documents of a node. It reads no labels."""
-    message = _unpack_leniently(after)
-    old, new = (
-        {(pod.namespace, pod.name): pod.addresses[:_MAX_EARLY_ADDRESSES] for pod in each.pods}
-        for each in (_unpack_leniently(before), message)
-    )
-    addresses, lost = {}, {}
-    for name in old | new:
-        had, has = old.get(name, []), new.get(name, [])
-        if had != has:
-            addresses[PodKey(*name)] = tuple(_addresses(has))
-            if has or not message.is_partial:
-                lost[PodKey(*name)] = tuple(_addresses(each for each in had if each not in has))
-    retired = {
-        (PodKey(each.namespace, each.name), each.uid): tuple(
-            _addresses(each.addresses[:_MAX_EARLY_ADDRESSES])
-        )
-        for each in message.retired[:_MAX_RETIRED]
-    }
-    return News(
-        addresses, lost, lambda key, address: address.to_bytes() in new.get(key[:2], ()), retired
-    )
+def _listing(payload: bytes) -> Listing:
+    """Empty for an unreadable document."""
+    found: dict[tuple[str, str], tuple[int | Labels, Addresses]] = {}
+    with suppress(Invalid, ValueError):
+        for pod in _unpack(payload).pods:
+            sign = pod.uid_checksum or _labels(tuple(pod.labels))
+            found[pod.namespace, pod.name] = sign, _addresses(pod.addresses[:_MAX_EARLY_ADDRESSES])
+    return found
 
 
 def _unpack(document: bytes) -> pb.NodePods:
@@ -146,17 +134,13 @@ def _unpack(document: bytes) -> pb.NodePods:
     return message
 
 
-def _unpack_leniently(document: bytes | None) -> pb.NodePods:
-    """A missing or unreadable document says nothing about any pod."""
-    with suppress(Invalid):
-        return _unpack(document or b"")
-    return pb.NodePods(is_partial=True)
+def _addresses(listed: Iterable[bytes]) -> tuple[Prefix, ...]:
+    return tuple([_address(each) for each in listed if len(each) in (4, 16)])
 
 
-def _addresses(listed: Iterable[bytes]) -> Iterator[Prefix]:
-    for each in listed:
-        with suppress(ValueError):
-            yield Prefix.host(*address_from_bytes(each))
+@functools.lru_cache(maxsize=2048)
+def _address(raw: bytes) -> Prefix:
+    return Prefix.host(*address_from_bytes(raw))
 
 
 def _parts(pods: Sequence[Pod], encoded: Encoded) -> list[bytes]:
@@ -180,16 +164,13 @@ def _message(pod: Pod) -> pb.NodePods.Pod:
             pb.NodePods.Port(name=port.name, protocol=port.protocol, number=port.number)
             for port in pod.ports
         ],
+        uid_checksum=checksum(pod.uid),
     )
 
 
-def _retired_message(pod: Pod) -> pb.NodePods.Retired:
-    return pb.NodePods.Retired(
-        namespace=pod.key.namespace,
-        name=pod.key.name,
-        uid=pod.uid,
-        addresses=[address.to_bytes() for address in pod.addresses],
-    )
+def _retired_message(pod: tuple[str, str, str], lost: Addresses) -> pb.NodePods.Retired:
+    addresses = [address.to_bytes() for address in lost]
+    return pb.NodePods.Retired(namespace=pod[0], name=pod[1], uid=pod[2], addresses=addresses)
 
 
 def _port(name: str, protocol: str, number: int) -> NamedPort:

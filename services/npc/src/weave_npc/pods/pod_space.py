@@ -17,8 +17,8 @@ import msgspec
 
 from weave_model.prefix import Family, Prefix, subtract
 from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.core.pods.documents import Documents
 from weave_npc.core.policies.policy import Networks
-from weave_npc.pods.remote_pods import RemotePods
 from weave_runtime.cancelling import in_thread
 from weave_runtime.files import replace_file
 from weave_runtime.retried import Retried
@@ -39,13 +39,15 @@ class PodSpace:
         self,
         state_dir: Path,
         enforcement: Enforcement,
-        mesh: RemotePods,
+        mesh: Documents,
+        missing: Callable[[], str],
         plain_hosts: Callable[[], Collection[str]],
         on_change: Callable[[], None],
     ) -> None:
         self._cache = state_dir / CACHE
         self._enforcement = enforcement
         self._mesh = mesh
+        self._missing = missing
         self._plain_hosts = plain_hosts
         self._on_change = on_change
         self._wanted = asyncio.Event()
@@ -79,7 +81,7 @@ class PodSpace:
     def _of_family(self, family: Family) -> list[Prefix]:
         ring = self._mesh.rings.get(family)
         last = [block for block in self._blocks if block.family is family]
-        if ring is None or (last and self._mesh.missing()):
+        if ring is None or (last and self._missing()):
             return last
         return subtract([ring.universe], self._without_pods(family))
 
@@ -87,7 +89,8 @@ class PodSpace:
         ring = self._mesh.rings[family]
         if hosts := self._plain_hosts():
             yield from (block.prefix for block in ring.blocks if str(block.owner) in hosts)
-        for peer, addresses in self._mesh.non_pods.items():
+        for peer, document in self._mesh.of_peer.items():
+            addresses = document.head.non_pods
             yield from (a for a in addresses if a.family is family and ring.owner_of(a) == peer)
 
 

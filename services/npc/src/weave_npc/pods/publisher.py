@@ -8,9 +8,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Pod, PodKey
+from weave_npc.core.facts import Pod
+from weave_npc.core.pods.directory import PodDirectory
+from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
-from weave_runtime.replication import REPEAT_S, OwnDocument
+from weave_runtime.replication import PODS_TOPIC, REPEAT_S, OwnDocument
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
@@ -24,61 +26,59 @@ _PAUSE_PER_POD_S = 0.0005
 # The ADD of a new pod ends first, because it needs the CPU time.
 GATHER_S = 0.01
 _RETRY_S = 1.0
+# After so many, the Node no longer names this peer, so other nodes watch its pods.
+_MOST_FAILURES = 10
 
 log = logging.getLogger(__name__)
 
 
 class Publisher:
-    """Belongs to one event loop. `pods` gives all pods of this node that have addresses."""
+    """Belongs to one event loop."""
 
     def __init__(
-        self,
-        gossip: GossipAsyncStub,
-        node: str,
-        pods: Callable[[], tuple[Pod, ...]],
-        non_pods: Callable[[], tuple[Prefix, ...]] = tuple,
-        retired: Callable[[], tuple[Pod, ...]] = tuple,
-        *,
-        is_only_source: bool = False,
+        self, gossip: GossipAsyncStub, directory: PodDirectory, *, is_only_source: bool = False
     ) -> None:
         """`is_only_source`: other nodes do not ask the API server for pods that are left out."""
         self._is_only_source = is_only_source
         self._fitting = Retried("tell the policies of other nodes about all pods")
-        self._document = OwnDocument(gossip, pod_documents.TOPIC)
-        self._node = node
-        self._pods = pods
-        self._non_pods = non_pods
-        self._retired = retired
+        self._document = OwnDocument(gossip, PODS_TOPIC)
+        self._directory = directory
         self._wanted = asyncio.Event()
         self._encoded: pod_documents.Encoded = {}
         self._left_out: list[Pod] = []
+        self._is_outdated = False
+        self.is_failing = False
 
     def request(self) -> None:
         """Pods may have changed. Never blocks."""
         self._wanted.set()
 
-    async def run(self) -> None:
+    def say_outdated(self, is_outdated: bool) -> None:
+        """Whether other nodes must not rely on the document. Never blocks."""
+        if is_outdated is not self._is_outdated:
+            self._is_outdated = is_outdated
+            self._wanted.set()
+
+    async def run(self, non_pods: Callable[[], tuple[Prefix, ...]]) -> None:
         """Publishes until it is cancelled. Call it once all pods of this node are known."""
-        written, payload = None, b""
-        told: dict[PodKey, Pod] = {}
+        written, payload, failures, own = None, b"", 0, self._directory.own
         while True:
             self._wanted.clear()
-            pods, _ = present = self._pods(), self._non_pods()
-            retired = self._retired()
-            # The entry of a deleted object does no harm, so its removal waits for another change.
-            if present != written or any(told.get(pod.key) != pod for pod in retired):
-                written, payload = present, self._write(*present, retired)
-                told = {pod.key: pod for pod in retired}
+            if written != (written := (own.edition, self._is_outdated, non_pods())):
+                payload = self._write(
+                    Head(self._directory.node, own.version, False, *written[1:], own.lost)
+                )
             is_published = await self._document.publish(payload)
-            pause_s = max(PAUSE_S, _PAUSE_PER_POD_S * len(pods))
+            failures = 0 if is_published else failures + 1
+            self.is_failing = failures >= _MOST_FAILURES
+            pause_s = max(PAUSE_S, _PAUSE_PER_POD_S * len(own.published))
             await asyncio.sleep(pause_s if is_published else _RETRY_S)
             if await is_set_within(self._wanted, REPEAT_S if is_published else 0):
                 await asyncio.sleep(GATHER_S)
 
-    def _write(
-        self, pods: tuple[Pod, ...], non_pods: tuple[Prefix, ...], retired: tuple[Pod, ...]
-    ) -> bytes:
-        payload, left_out = pod_documents.write(self._node, pods, self._encoded, non_pods, retired)
+    def _write(self, head: Head) -> bytes:
+        pods = [pod for _, pod in sorted(self._directory.own.published.items())]
+        payload, left_out = pod_documents.write(head, pods, self._encoded)
         names = ", ".join(str(pod.key) for pod in left_out[:5])
         text = f"{len(left_out)} pods are not published, for too many labels or pods: {names}"
         if not left_out:

@@ -21,20 +21,17 @@ from weave_npc.flows.drops import Drops
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
 from weave_npc.kernel.table import PolicyTable
-from weave_npc.pods.admission import Admission
-from weave_npc.pods.cluster import Cluster
-from weave_npc.pods.pod_exchange import PodExchange
-from weave_npc.pods.unknown_pods import UnknownPods
+from weave_npc.pods.driver import PodDriver
 from weave_npc.policies.problem_events import tell_problems
 from weave_npc.policies.staged_reports import tell_staged
 from weave_npc.policies.unenforced import report_unenforced
+from weave_npc.service.cluster import Cluster
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.gaps import Gaps
 from weave_npc.table.table_thread import TableInKernel
 from weave_npc.table.writer import Writer
 from weave_runtime import memory, removal
-from weave_runtime.boot import current_boot_id
 from weave_runtime.store import Store
 
 if TYPE_CHECKING:
@@ -70,7 +67,6 @@ class PolicyNode:
         self.api = api
         self.name = config.kube_node
         self.enforcement = Enforcement(strict_node_egress=config.strict_node_egress)
-        self.admission = Admission(self.enforcement, store, config.kube_node, current_boot_id())
         interval_s = config.verify_interval.total_seconds()
         self.cutter = Cutter(self.enforcement, kernel.connections)
         self.writer = Writer(
@@ -82,13 +78,16 @@ class PolicyNode:
             self.cutter.request,
             self._start_names,
         )
-        self.cluster = Cluster(api, self.enforcement, self.admission, self._request, rng, config)
-        self._unknown_pods = UnknownPods(
-            self.cluster, self.admission, self.enforcement.world, config.unknown_pods
+        self.pods = PodDriver(
+            config,
+            api,
+            store,
+            self.enforcement,
+            self._plain_hosts,
+            self.writer.request,
+            rng,
         )
-        self.exchange = PodExchange(
-            config, api, self.enforcement, self.cluster, self.writer.request, rng
-        )
+        self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
         self.drops = Drops(self.enforcement, kernel.drop_log)
         self._config = config
         self._events = EventWriter(api, self.name)
@@ -107,10 +106,9 @@ class PolicyNode:
             self.cluster.nodes.load()
             tasks.create_task(self.cluster.nodes.follow())
             tasks.create_task(self.cluster.follow())
+            tasks.create_task(self.pods.run(self.cluster.has_nodes))
             await self.cluster.synced()
-            await self.admission.load()
-            tasks.create_task(self.exchange.run())
-            await self.exchange.synced()
+            await self.pods.synced()
             memory.settle()
             self._is_loaded = True
             tasks.create_task(self.writer.run())
@@ -128,13 +126,13 @@ class PolicyNode:
         # Old pods live on after `weave reset`, and must not keep policies that nothing updates.
         is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
         await self.writer.close(remove_table=is_reset or removal.is_marked(self._run_dir))
-        await self.exchange.close()
+        await self.pods.close()
 
     def not_ready(self) -> str:
         """Why policies would not apply to a new pod; empty: they would."""
         if missing := self.cluster.missing():
             return f"waiting for the API server to list {missing}"
-        if missing := self.exchange.missing():
+        if missing := self.pods.missing():
             return f"waiting for {missing}"
         return self.writer.failure
 
@@ -144,22 +142,17 @@ class PolicyNode:
         """Returns when the policies of a pod are in the kernel. Raises NotReady, and Aborted if
         the interface is retired in the meantime."""
         is_pod = bool(workload.namespace and workload.name)
-        self.exchange.non_pods.admit(key, addresses, is_pod=is_pod)
-        if not is_pod:
-            # No policy can select it, and Deny rules must not take it for an unknown pod.
-            self.exchange.request()
-            return
-        self.require_policies()
-        pod = self.admission.find(workload) or await self._unknown_pods.find(key, workload)
-        replaced = self.admission.admit(key, pod, addresses)
+        if is_pod:
+            self.require_policies()
+        # No policy can select anything else, and Deny rules must not take it for an unknown pod.
+        await self.pods.add(key, workload if is_pod else None, addresses)
         try:
-            # In parallel: the store takes about as long as the kernel.
-            await asyncio.gather(
-                self.writer.settled(), *(self.admission.keep(each) for each in (key, *replaced))
-            )
+            if is_pod:
+                # In parallel: the store takes about as long as the kernel.
+                await asyncio.gather(self.writer.settled(), self.pods.stored.save())
         finally:
             # Afterwards, because gossip needs CPU time for it.
-            self.exchange.request()
+            self.pods.changed()
 
     def require_policies(self) -> None:
         """Raises NotReady while not all policies are known."""
@@ -183,11 +176,10 @@ class PolicyNode:
 
     async def retire(self, key: AttachmentKey) -> None:
         """Forgets an interface. An unknown one changes nothing."""
-        self._unknown_pods.give_up(key)
-        if self.admission.retire(key) | self.exchange.non_pods.retire(key):
-            self._request()
-        # Also for an unknown one: the store may not be read yet, or an earlier removal has failed.
-        await self.admission.keep(key)
+        await self.pods.delete(key)
+
+    def _plain_hosts(self) -> set[str]:
+        return self.cluster.nodes.plain_hosts()
 
     async def _start_names(self) -> None:
         """Listens for DNS answers before the first rule with a domain name is in the kernel."""
@@ -199,8 +191,3 @@ class PolicyNode:
         self.names = self.names or DomainNames(self._config, self.api, *parts)
         await self.names.start()
         self._tasks.create_task(self.names.run())
-
-    def _request(self) -> None:
-        """Something has changed that the kernel or other nodes have to know."""
-        self.writer.request()
-        self.exchange.request()

@@ -54,11 +54,12 @@ class NpcService(NpcServicer):
         reason = node.not_ready()
         policies = node.enforcement.world.policies
         problems = sorted(node.cluster.policies.problems.items())
+        source, source_reason = node.pods.source
         status = pb.GetStatusResponse(
             ready=not reason,
             reason=reason,
             policies=len(policies),
-            attachments=len(node.admission),
+            attachments=len(node.pods.directory.own.interfaces.all),
             problems=[
                 pb.GetStatusResponse.Problem(policy=str(ref), texts=problem.texts)
                 for ref, problem in problems
@@ -66,8 +67,8 @@ class NpcService(NpcServicer):
             repairs=node.writer.repairs,
             staged_policies=len(node.cluster.policies.staged),
             stale=codec.stale_message(node.cluster.lapse()),
-            pod_source=node.exchange.source.value,
-            pod_source_reason=node.exchange.source_reason,
+            pod_source=source,
+            pod_source_reason=source_reason,
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )

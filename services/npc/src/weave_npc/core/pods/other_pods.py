@@ -1,0 +1,194 @@
+"""The pods of other nodes. For each node, the newer of two sources counts.
+
+When a watch ends, its objects stay in force until the node publishes a later version. So a change
+of the source never goes back in time, and never leaves a gap.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from weave_model.peer import PeerName
+from weave_npc.core.facts import Node, Pod, PodKey
+from weave_npc.core.pods.addresses import corrected, identity, listed
+from weave_npc.core.pods.documents import Document, Documents
+from weave_npc.core.pods.marks import Mark, Marks, joined, without
+from weave_npc.core.pods.watches import ALL, Doubt
+
+Pods = dict[PodKey, Pod]
+
+
+class PodSource(enum.Enum):
+    """The source of the pods of other nodes."""
+
+    AUTO = "auto"
+    API = "api"
+    MESH = "mesh"
+
+
+class Snapshot(NamedTuple):
+    """All pods of a node at the API server, as of a version."""
+
+    pods: Pods
+    version: int
+
+
+class OtherPods:
+    """The directory writes the attributes without an underscore, and then calls `settle`."""
+
+    def __init__(
+        self, source: PodSource, nodes: Mapping[str, Node], documents: Documents, marks: Marks
+    ) -> None:
+        self._trusts_all = source is PodSource.MESH
+        self._nodes = nodes
+        self._documents = documents
+        self._marks = marks
+        self.takes_labels = self._trusts_all
+        # The scopes whose watches have delivered.
+        self.listed: set[str] = set()
+        self.snapshots: dict[str, Snapshot] = {}
+        self.reached: set[PeerName] = set()
+        # The peers whose agents say that their npc does not answer.
+        self.away: set[PeerName] = set()
+        self.in_force: dict[str, Pods] = {}
+        self.doubts: dict[str, Doubt] = {}
+
+    def is_watched(self, node: str) -> bool:
+        """Whether events of the API server keep its snapshot current."""
+        return ALL in self.listed or node in self.listed
+
+    def settle(self, node: str) -> Pods:
+        """Works out the pods of a node, and returns those that were in force before."""
+        before, mark, documents = self.in_force.pop(node, {}), self._marks[node], self._documents
+        document, snapshot = self._own_document(node), self.snapshots.get(node)
+        if document is not None and document.is_behind:
+            document = None
+        may_read = self.takes_labels and not self.is_watched(node)
+        if may_read and not self._trusts_all and node not in self._nodes:
+            self.snapshots.pop(node, None)
+            pods: Pods = {}
+        elif may_read and self._may_replace(node, snapshot):
+            self.snapshots.pop(node, None)
+            pods, mark = self._from_documents(node, document, mark)
+        elif snapshot is not None and snapshot.version >= mark.version:
+            pods, mark = self._from_snapshot(snapshot, document, mark)
+            if may_read and document and _agree(documents.pods(document), pods.values()):
+                mark = mark._replace(agreed=document.stamp)
+        else:
+            pods, mark = before, mark._replace(lost=joined(mark.lost, documents.retired(document)))
+        self._marks[node] = mark
+        if pods:
+            self.in_force[node] = pods
+        self.judge(node)
+        return before
+
+    def note_losses(self, former: Document, present: Document) -> None:
+        """An address that a node no longer lists is lost, also if the node does not say so."""
+        node, documents = present.head.node, self._documents
+        if node not in self.snapshots or present is not self._own_document(node):
+            return
+        had, has, more = documents.listing(former), documents.listing(present), {}
+        for pod in self.snapshots[node].pods.values():
+            old, new = (each.get(pod.key[:2], (0, ()))[1] for each in (had, has))
+            if old != new and (new or not present.head.is_partial):
+                more[identity(pod)] = documents.owned(present.peer, without(old, new))
+        mark = self._marks[node]
+        # Without a version, a new document is the only sign that the node has caught up.
+        at = mark.contradicted if present.head.version else 0
+        self._marks[node] = mark._replace(lost=joined(mark.lost, more), contradicted=at)
+
+    def judge(self, node: str) -> None:
+        """Works out whether a node is in doubt."""
+        if doubt := self._doubt(node) if self.takes_labels else None:
+            self.doubts[node] = doubt
+        else:
+            self.doubts.pop(node, None)
+
+    def _doubt(self, name: str) -> Doubt | None:
+        document, node = self._own_document(name), self._nodes.get(name)
+        if node and document and name not in self.snapshots and not self._is_recent(document):
+            return Doubt.LATE if document.is_behind else Doubt.WRONG
+        if node is None or self._trusts_all:
+            return None
+        if node.is_kubelet_silent:
+            return Doubt.WRONG
+        if node.publisher is None:
+            # A node that joins starts no pods until its agent runs.
+            has_pods = any(pod.addresses for pod in self.in_force.get(name, {}).values())
+            return Doubt.UNRELIABLE if has_pods or not node.is_kubelet_unready else None
+        if document is None or document.peer != node.publisher:
+            return Doubt.LATE
+        if document.head.is_partial or document.head.is_outdated or document.peer in self.away:
+            return Doubt.WRONG
+        if node.is_agent_unready or not document.head.version:
+            return Doubt.UNRELIABLE
+        is_late = document.is_behind or document.is_lost or document.peer not in self.reached
+        return Doubt.LATE if is_late or not self._documents.is_whole(document) else None
+
+    def _own_document(self, name: str) -> Document | None:
+        """That of the node's own peer. Any member can claim to describe the node."""
+        node, found = self._nodes.get(name, Node(name)), self._documents.of_node(name)
+        # A small cluster does not keep the annotation up to date.
+        names = (str(node.publisher), node.peer)[:: 1 if self.takes_labels else -1]
+        own = next((each for peer in names for each in found if str(each.peer) == peer), None)
+        if own is None and self._trusts_all:
+            return max(found, key=lambda each: each.head.version, default=None)
+        return own
+
+    def _is_recent(self, document: Document) -> bool:
+        """Whether it is not older than the pods in force. A former release does not say."""
+        version, mark = document.head.version, self._marks[document.head.node]
+        is_recent = not version or version >= mark.version or document.stamp == mark.agreed
+        return is_recent and not document.is_behind
+
+    def _may_replace(self, node: str, snapshot: Snapshot | None) -> bool:
+        document = self._own_document(node)
+        if document is None or not self._is_recent(document):
+            return document is None and self._trusts_all
+        version = document.head.version
+        if self._trusts_all:
+            return snapshot is None or not version or version > snapshot.version
+        if document.peer != self._nodes[node].publisher or not version:
+            return False
+        return not snapshot or (version > snapshot.version and self._documents.is_whole(document))
+
+    def _from_documents(self, node: str, own: Document | None, mark: Mark) -> tuple[Pods, Mark]:
+        counted = (
+            each
+            for each in self._documents.of_node(node)
+            if each is own or (self._trusts_all and self._is_recent(each))
+        )
+        pods = {pod.key: pod for each in counted for pod in self._documents.pods(each)}
+        version = max(mark.version, own.head.version if own else 0)
+        return pods, mark._replace(version=version, lost=self._documents.retired(own))
+
+    def _from_snapshot(
+        self, snapshot: Snapshot, document: Document | None, mark: Mark
+    ) -> tuple[Pods, Mark]:
+        if document is None and not mark.lost:
+            return dict(snapshot.pods), Mark(snapshot.version, contradicted=mark.contradicted)
+        pods, listing = snapshot.pods.values(), self._documents.listing(document)
+        owned = partial(self._documents.owned, document.peer) if document else tuple
+        # A loss outlasts its entry in the document, whose writer may see the end of a pod first.
+        earlier = {
+            identity(pod): without(had, owned(listed(pod, listing)))
+            for pod in pods
+            if (had := mark.lost.get(identity(pod)))
+        }
+        lost = joined(self._documents.retired(document), earlier)
+        if document and document.head.version < mark.contradicted:
+            listing = {}
+        found, is_contradicted = corrected(pods, lost, listing, owned)
+        contradicted = snapshot.version if is_contradicted else mark.contradicted
+        return found, Mark(snapshot.version, lost, contradicted=contradicted)
+
+
+def _agree(*sources: Iterable[Pod]) -> bool:
+    one, other = (
+        {p.key[:2]: (p.labels, p.addresses, p.ports) for p in pods if p.addresses}
+        for pods in sources
+    )
+    return one == other

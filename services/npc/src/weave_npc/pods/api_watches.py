@@ -1,0 +1,95 @@
+"""Keeps the watches that the directory wants, and gives it their events."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+
+from weave_kubernetes.api import ApiClient, WatchEvent, with_query
+from weave_kubernetes.freshness import CheckedFollower
+from weave_npc.cluster import objects
+from weave_npc.core.facts import Pod, PodKey
+from weave_npc.core.pods.directory import PodDirectory
+from weave_runtime.cancelling import cancel_until_done
+
+PODS = "/api/v1/pods"
+# The API server itself says that a pod is gone as soon as it has completed.
+_RUNNING = "status.phase!=Succeeded,status.phase!=Failed,spec.hostNetwork=false"
+# The timely end of a watch proves that it works, so one that hangs is noticed 10 s after this time.
+WATCH_S = 32
+# If the network is broken, no refusal arrives. cni-shim gives the whole admission 10 s.
+FETCH_S = 3.0
+
+
+class ApiWatches:
+    """Belongs to one event loop. Calls `on_event` after each event."""
+
+    def __init__(
+        self,
+        api: ApiClient,
+        directory: PodDirectory,
+        on_event: Callable[[], None],
+        rng: random.Random,
+    ) -> None:
+        self._api = api
+        self._directory = directory
+        self._on_event = on_event
+        self._rng = rng
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self.followers: dict[str, CheckedFollower[Pod]] = {}
+
+    async def update(self, tasks: asyncio.TaskGroup) -> None:
+        """Starts and ends watches."""
+        wanted = self._directory.wanted
+        for scope in wanted.keys() - self.followers.keys():
+            watch = _Watch(scope, self._directory, self._on_event)
+            path = with_query(PODS, {"fieldSelector": _selector(scope)})
+            codec = objects.pods(are_remote=scope != self._directory.node)
+            self.followers[scope] = watch.follower = CheckedFollower(
+                self._api, path, codec, watch, self._rng, after=wanted[scope], lasts_s=WATCH_S
+            )
+            self._tasks[scope] = tasks.create_task(watch.follower.run())
+        for scope in self.followers.keys() - wanted.keys():
+            del self.followers[scope]
+            await cancel_until_done(self._tasks.pop(scope))
+
+    async def fetch(self, key: PodKey) -> None:
+        """Asks for a pod of this node whose event has not come. Raises ApiAway and ApiRefused."""
+        # The same selection as that of the watch, which reports the end of the pod.
+        query = {"fieldSelector": f"metadata.name={key.name},{_selector(self._directory.node)}"}
+        path = with_query(f"/api/v1/namespaces/{key.namespace}/pods", query)
+        try:
+            async with asyncio.timeout(FETCH_S):
+                found, version = await self._api.pages(path, objects.pods().page)
+        except TimeoutError as error:
+            raise self._api.away(error) from error
+        for pod in found:
+            self._directory.fetched(pod, int(version))
+
+
+class _Watch:
+    """The listener of one scope."""
+
+    follower: CheckedFollower[Pod]
+
+    def __init__(self, scope: str, directory: PodDirectory, on_event: Callable[[], None]) -> None:
+        self._scope = scope
+        self._directory = directory
+        self._on_event = on_event
+
+    def listed(self, items: list[Pod]) -> None:
+        self._directory.listed(self._scope, items, self.follower.version)
+        self._on_event()
+
+    def changed(self, event: WatchEvent[Pod]) -> None:
+        is_deleted = event.kind == "DELETED"
+        self._directory.changed(self._scope, event.item, int(event.version), is_deleted=is_deleted)
+        self._on_event()
+
+    def away(self) -> None:
+        """The last known pods stay."""
+
+
+def _selector(scope: str) -> str:
+    return f"{_RUNNING},spec.nodeName={scope}" if scope else _RUNNING
