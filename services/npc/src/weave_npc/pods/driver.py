@@ -83,13 +83,14 @@ class PodDriver:
         reason = "a migration is running" if self._is_migrating else self.directory.reason
         return "mesh" if is_mesh else "api", reason
 
-    def missing(self) -> str:
-        """What is still unknown. Empty: nothing."""
-        if self.directory.is_settled:
-            return ""
-        if self.directory.wanted.keys() - self.directory.others.listed:
-            return "the API server to list pods"
-        return self._mesh.missing() or "the pods of other nodes"
+    def missing(self, kinds: str) -> str:
+        """What a start waits for, if the API server has not listed `kinds`. Empty: nothing."""
+        is_settled, unlisted = self.directory.is_settled, [kinds] if kinds else []
+        if not is_settled and self.directory.wanted.keys() - self.directory.others.listed:
+            unlisted.insert(0, "pods")
+        if unlisted:
+            return f"the API server to list {', '.join(unlisted)}"
+        return "" if is_settled else self._mesh.missing() or "the pods of other nodes"
 
     async def run(self, has_nodes: asyncio.Event) -> None:
         """Runs until it is cancelled."""

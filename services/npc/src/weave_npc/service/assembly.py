@@ -130,9 +130,7 @@ class PolicyNode:
 
     def not_ready(self) -> str:
         """Why policies would not apply to a new pod; empty: they would."""
-        if missing := self.cluster.missing():
-            return f"waiting for the API server to list {missing}"
-        if missing := self.pods.missing():
+        if missing := self.pods.missing(self.cluster.missing()):
             return f"waiting for {missing}"
         return self.writer.failure
 
