@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import random
 import zlib
+from dataclasses import replace
 
 import pytest
 
 from services.npc.tests.directories import RING, A, B, Scene, document
 from weave.npc.v1 import documents_pb2 as pb
+from weave_model.attachment import AttachmentKey
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_npc.core.facts import Pod, PodKey
@@ -240,3 +242,28 @@ def test_former_release_takes_addresses_and_gives_them_back(reader):
     reader.api(pod("web", ONE))
 
     assert [former(ONE), former(), former(ONE)] == [(ONE,), (), (ONE,)]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_pod_of_a_dead_node_loses_an_address_that_another_node_has_taken_over(reader, order):
+    guest = replace(pod("guest", ONE), node="b")
+    reader.directory.learn_ring(RingView(RING.universe, (OwnedBlock(RING.universe, B),)))
+    reader.mesh(B, guest)
+
+    for each in (pod("admin", ONE), guest)[::order]:
+        reader.api(each)
+    assert reader.addresses() == {"admin": (), "guest": (ONE,)}
+
+    reader.api(guest, is_deleted=True)
+    reader.api(pod("admin", ONE, app="other"))
+    assert reader.addresses() == {"admin": ()}
+
+
+def test_pod_of_a_dead_node_loses_an_address_that_this_node_has_taken_over(reader):
+    guest = replace(pod("guest"), node="n1")
+    reader.api(pod("admin", ONE))
+    reader.api(guest)
+
+    reader.add(AttachmentKey("weave", "c1", "eth0"), guest, ONE)
+
+    assert reader.addresses() == {"admin": (), "guest": (ONE,)}

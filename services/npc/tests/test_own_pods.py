@@ -257,3 +257,26 @@ def test_late_events_do_not_replace_a_pod_that_was_asked_for(host):
         opened.append(host.is_open())
 
     assert opened == [False, False, False, True]
+
+
+def test_loss_is_forgotten_when_the_status_has_the_next_address(host):
+    """After a boot all pods have one."""
+    host.add(KEY, POD, ADDRESS)
+    host.directory.delete(KEY)
+    host.add(OTHER_KEY, POD, SECOND)
+    host.api(RUNNING)
+    assert host.directory.own.lost
+
+    host.api(replace(POD, addresses=(SECOND,)))
+
+    assert not host.directory.own.lost
+
+
+def test_found_pod_gets_its_policies_when_a_stale_interface_has_left_its_address(host):
+    host.add(KEY, Pod(PodKey("shop", "gone"), uid="u0"), ADDRESS)
+    host.api(RUNNING)
+
+    host.directory.delete(KEY)
+    host.api(RUNNING)
+
+    assert not host.is_open()

@@ -161,7 +161,7 @@ def test_file_of_marks_stays_small_and_recovers_from_a_failure(tmp_path):
             (tmp_path / NAME).rmdir()
 
     assert MarksFile(tmp_path).marks["a"].version == 4999
-    assert (tmp_path / NAME).read_text().count("\n") < 2100
+    assert (tmp_path / NAME).stat().st_size < 70_000
 
 
 def test_documents_count_again_after_a_restore_of_etcd(auto):
@@ -248,3 +248,21 @@ def test_families_are_judged_by_their_own_ring(mesh):
     mesh.directory.learn_ring(RingView(universe, (OwnedBlock(universe, A),)))
 
     assert mesh.addresses() == {"web": (AT_A, address)}
+
+
+@pytest.mark.parametrize("names", ["az", "za"])
+def test_peer_keeps_its_pods_under_another_name_of_its_node(mesh, names):
+    for name in names:
+        mesh.hear(A, document(name, WEB))
+
+    assert mesh.addresses() == {"web": (AT_A,)}
+
+
+def test_pods_are_read_once_and_kept_once(auto, monkeypatch):
+    """A large cluster has 150,000 of them."""
+    auto.mesh(A, WEB)
+    [[pod]] = (each.values() for each in auto.directory.others.in_force.values())
+    assert pod is auto.world.pods[pod.key]
+
+    monkeypatch.setattr(auto.directory.documents, "pods", pytest.fail)
+    auto.node("a", publisher=A)

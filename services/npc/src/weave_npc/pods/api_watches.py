@@ -16,7 +16,7 @@ from weave_runtime.cancelling import cancel_until_done
 PODS = "/api/v1/pods"
 # The API server itself says that a pod is gone as soon as it has completed.
 _RUNNING = "status.phase!=Succeeded,status.phase!=Failed,spec.hostNetwork=false"
-# The timely end of a watch proves that it works, so one that hangs is noticed 10 s after this time.
+# Other nodes rely on the watch of this node's pods. If it hangs, it fails 10 s after this time.
 WATCH_S = 32
 # If the network is broken, no refusal arrives. cni-shim gives the whole admission 10 s.
 FETCH_S = 3.0
@@ -45,9 +45,10 @@ class ApiWatches:
         for scope in wanted.keys() - self.followers.keys():
             watch = _Watch(scope, self._directory, self._on_event)
             path = with_query(PODS, {"fieldSelector": _selector(scope)})
-            codec = objects.pods(are_remote=scope != self._directory.node)
+            is_own = scope == self._directory.node
+            codec, lasts_s = objects.pods(are_remote=not is_own), WATCH_S if is_own else 0
             self.followers[scope] = watch.follower = CheckedFollower(
-                self._api, path, codec, watch, self._rng, after=wanted[scope], lasts_s=WATCH_S
+                self._api, path, codec, watch, self._rng, after=wanted[scope], lasts_s=lasts_s
             )
             self._tasks[scope] = tasks.create_task(watch.follower.run())
         for scope in self.followers.keys() - wanted.keys():

@@ -16,7 +16,7 @@ from weave_runtime.retried import Retried
 
 # Another form needs another name.
 NAME = "pod-marks-1.jsonl"
-_SPARE_LINES = 2000
+_SPARE_BYTES = 64 << 10
 # The name, and then the fields of a mark.
 _Line = tuple[str, int, list[tuple[str, str, str, list[str]]], Stamp, int, Stamp]
 
@@ -27,7 +27,7 @@ class MarksFile:
     def __init__(self, state_dir: Path) -> None:
         self._path = state_dir / NAME
         self._writing = Retried("store the versions of pods")
-        # The number of lines that may be appended before the file is written anew.
+        # The number of bytes that may be appended before the file is written anew.
         self._room = 0
         stored = {}
         with self._writing.attempt(), suppress(FileNotFoundError):
@@ -44,16 +44,16 @@ class MarksFile:
         if not (tries_again if self._writing.failure else changed):
             return
         with self._writing.attempt():
-            room, self._room = self._room - len(changed), 0
+            lines = _lines(changed)
+            room, self._room = self._room - len(lines), 0
             if room > 0:
                 with self._path.open("ab") as file:
-                    file.write(_lines(changed))
+                    file.write(lines)
             else:
                 self._path.parent.mkdir(parents=True, exist_ok=True)
                 temporary = self._path.with_suffix(".tmp")
-                temporary.write_bytes(_lines(self.marks.all))
+                room = _SPARE_BYTES + 2 * temporary.write_bytes(_lines(self.marks.all))
                 temporary.rename(self._path)
-                room = _SPARE_LINES + 2 * len(self.marks.all)
             self._room = room
 
 

@@ -60,9 +60,8 @@ class Mesh:
     async def follow(self) -> None:
         """Follows the ring and the documents until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow_ring())
-            tasks.create_task(self._follow_documents())
-            tasks.create_task(self._log_foreign())
+            for work in self._follow_ring, self._follow_documents, self._log_foreign:
+                tasks.create_task(work())
 
     def follow_reach(self, tasks: asyncio.TaskGroup) -> None:
         """Also follows the peers from now on. A small cluster does not need them."""
@@ -105,10 +104,10 @@ class Mesh:
                     peer, document = PeerName.parse(writer), state.items.get((writer, key))
                     if key == NPC_AWAY:
                         self._directory.hear_away(peer, is_away=document is not None)
-                    elif not key and document is None:
-                        self._directory.lose(peer)
-                    elif not key and document is not None:
+                    elif not key and document:
                         self._directory.hear(peer, document[:2], document[2])
+                    elif not key:
+                        self._directory.lose(peer)
                 await self._has(_PODS)
 
     async def _has(self, part: str) -> None:

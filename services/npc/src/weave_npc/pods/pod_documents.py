@@ -134,13 +134,8 @@ def _unpack(document: bytes) -> pb.NodePods:
     return message
 
 
-def _addresses(listed: Iterable[bytes]) -> tuple[Prefix, ...]:
-    return tuple([_address(each) for each in listed if len(each) in (4, 16)])
-
-
-@functools.lru_cache(maxsize=2048)
-def _address(raw: bytes) -> Prefix:
-    return Prefix.host(*address_from_bytes(raw))
+def _addresses(listed: Iterable[bytes]) -> Addresses:
+    return tuple([Prefix.host(*address_from_bytes(raw)) for raw in listed if len(raw) in (4, 16)])
 
 
 def _parts(pods: Sequence[Pod], encoded: Encoded) -> list[bytes]:

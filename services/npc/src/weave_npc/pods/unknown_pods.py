@@ -75,8 +75,6 @@ class UnknownPods:
             return stand_in(key, is_isolated=False)
         if self._answer is Unknown.RETRY:
             raise NotReady(f"the policies of pod {key} are not known: {error}") from error
-        is_isolated = self._answer is Unknown.ISOLATE
-        log.warning(
-            "pod %s starts %s: %s", key, "isolated" if is_isolated else "without policies", error
-        )
-        return stand_in(key, is_isolated=is_isolated)
+        how = "isolated" if self._answer is Unknown.ISOLATE else "without policies"
+        log.warning("pod %s starts %s: %s", key, how, error)
+        return stand_in(key, is_isolated=self._answer is Unknown.ISOLATE)

@@ -82,7 +82,7 @@ class Cluster:
         rng: random.Random,
         config: Config,
     ) -> None:
-        self.policies = Policies(enforcement, config.staging)
+        self.policies = policies = Policies(enforcement, config.staging)
         self.nodes = NodeAddresses(config, enforcement, pods.changed, pods.directory.follow_node)
         self._pods = pods
         self._synced = asyncio.Event()
@@ -93,14 +93,9 @@ class Cluster:
             NODES: Kind(name, nodes.put, nodes.remove, tell),
         }
         for path in NETWORK_POLICIES, RESOURCE:
-            self._kinds[path] = Kind(
-                attrgetter("about.ref"), self.policies.put, self.policies.remove, tell
-            )
-        codecs: dict[str, Codec[Any]] = {
-            NAMESPACES: objects.namespaces(),
-            NODES: objects.nodes(),
-            NETWORK_POLICIES: objects.network_policies(),
-        }
+            self._kinds[path] = Kind(attrgetter("about.ref"), policies.put, policies.remove, tell)
+        codecs: dict[str, Codec[Any]] = {NAMESPACES: objects.namespaces(), NODES: objects.nodes()}
+        codecs[NETWORK_POLICIES] = objects.network_policies()
         self._followers: list[CheckedFollower[Any] | ClusterPolicies] = [
             *(CheckedFollower(api, path, codecs[path], self._kinds[path], rng) for path in codecs),
             ClusterPolicies(api, self._kinds[RESOURCE], lambda: len(enforcement.world.nodes), rng),

@@ -37,15 +37,13 @@ def corrected(
 ) -> tuple[dict[PodKey, Pod], bool]:
     """The pods of one node with their addresses, and whether a status contradicts the listing."""
     kept = [(pod, without(pod.addresses, lost.get(identity(pod), ()))) for pod in pods]
-    found, is_contradicted = {}, False
+    found, is_contradicted, taken = {}, False, {each for _, status in kept for each in status}
     for pod, status in kept:
         addresses, early = status, listed(pod, listing)
         # A status with quite other addresses is newer than the document.
         if early != status and (not status or not set(early).isdisjoint(status)):
             early = owned(without(early, status))
-            if any(each in others for each in early for _, others in kept):
-                is_contradicted = True
-            else:
-                addresses += early
+            is_contradicted |= not (is_free := taken.isdisjoint(early))
+            addresses += early if is_free else ()
         found[pod.key] = pod if addresses == pod.addresses else replace(pod, addresses=addresses)
     return found, is_contradicted

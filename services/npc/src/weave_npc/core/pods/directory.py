@@ -51,7 +51,7 @@ class PodDirectory:
         spread_s: float,
     ) -> None:
         self._enforcement = enforcement
-        self._nodes = enforcement.world.nodes
+        self._world, self._nodes = enforcement.world, enforcement.world.nodes
         self._source = source
         self._marks = marks
         self._watches = Watches(spread_s)
@@ -78,8 +78,8 @@ class PodDirectory:
         """Why these scopes are watched."""
         if self._source is PodSource.AUTO and len(self._nodes) <= LARGE:
             return f"the cluster has at most {LARGE} nodes"
-        if ALL in self.wanted and (doubted := self._watches.doubted):
-            return f"the mesh may lack pods of {len(doubted)} nodes, such as {doubted[0]}"
+        if ALL in self.wanted and self.others.takes_labels and (doubted := self.others.doubts):
+            return f"the mesh may lack pods of {len(doubted)} nodes, such as {min(doubted)}"
         reason = f"the cluster has {len(self._nodes)} nodes" if self.is_large else "as configured"
         watched = ", ".join(sorted(self.wanted.keys() - {ALL, self.node}))
         return f"{reason}; the API server for {watched}" if watched else reason
@@ -110,10 +110,11 @@ class PodDirectory:
             for scope in (self.node, *sorted(scopes))
         }
         self.is_settled |= others.listed >= self.wanted.keys()
-        if has_mesh and self.is_settled and now >= self._prune_at:
+        if has_mesh and not is_starting and now >= self._prune_at:
+            peers = map(str, self.documents.of_peer)
+            self._marks.keep_only({self.node, *self._nodes, *others.in_force, *peers})
+        if is_starting or now >= self._prune_at:
             self._prune_at = now + _PRUNE_S
-            known = {self.node, *self._nodes, *others.in_force, *self.documents.writers()}
-            self._marks.keep_only(known.__contains__)
 
     def listed(self, scope: str, pods: Iterable[Pod], version: int) -> None:
         """Takes all pods of a scope. Only after a restore of etcd is the version too low."""
@@ -125,8 +126,10 @@ class PodDirectory:
         if scope == self.node:
             self.own.listed(pods, version)
             self._settle_own()
-            if is_restored:
-                self._forget_snapshots()
+            # No later version would replace these. Their nodes come in doubt instead.
+            for node in [n for n in others.snapshots if is_restored and not others.is_watched(n)]:
+                del others.snapshots[node]
+                self._settle([node])
             return
         by_node: defaultdict[str, Pods] = defaultdict(dict)
         for pod in pods:
@@ -164,13 +167,13 @@ class PodDirectory:
         self.own.fetched(pod, version)
         self._settle_own()
 
-    def follow_node(self, before: Node | None, after: Node | None) -> None:
+    def follow_node(self, old: Node | None, new: Node | None) -> None:
         """A Node has changed in the enforcement."""
-        if before and after and (before.peer, before.publisher) == (after.peer, after.publisher):
-            if after.name != self.node:
-                self.others.judge(after.name)
-        else:
-            self._settle({each.name for each in (before, after) if each})
+        peer_of = self.others.peer_of
+        if not (old and new) or old.publisher != new.publisher or peer_of(old) != peer_of(new):
+            self._settle({each.name for each in (old, new) if each})
+        elif new.name != self.node:
+            self.others.judge(new.name)
 
     def hear(self, peer: PeerName, stamp: Stamp, payload: bytes) -> None:
         """Takes the document of a peer."""
@@ -228,12 +231,6 @@ class PodDirectory:
         marks = self._marks.all.values() if scope == ALL else [self._marks[scope]]
         return max((mark.version for mark in marks), default=0)
 
-    def _forget_snapshots(self) -> None:
-        """No later version would replace them. Their nodes come in doubt instead."""
-        for node in [each for each in self.others.snapshots if not self.others.is_watched(each)]:
-            del self.others.snapshots[node]
-            self._settle([node])
-
     def _judge(self, peers: Iterable[PeerName]) -> None:
         for node in self.documents.nodes_of(peers) - {"", self.node}:
             self.others.judge(node)
@@ -244,10 +241,22 @@ class PodDirectory:
             before = self.others.settle(node)
             after = self.others.in_force.get(node, {})
             for key, pod in after.items():
-                if (former := before.get(key)) is not pod and former != pod:
+                if (former := before.get(key)) is pod or former == pod:
+                    # Otherwise it would be in memory twice.
+                    after[key] = former
+                else:
                     self._enforcement.put_pod(pod)
             for key in before.keys() - after.keys():
-                self._enforcement.remove_pod(key)
+                # Its peer may have another node name now.
+                if self._world.pods.get(key, before[key]).node == node:
+                    self._enforcement.remove_pod(key)
+            self._displace(after.values())
+
+    def _displace(self, pods: Iterable[Pod]) -> None:
+        """The status of a dead node's pod keeps an address that another node has taken over."""
+        for address in (each for pod in pods for each in pod.addresses):
+            if len(holders := self._world.pods_at(address)) > 1:
+                self._settle(self.others.displace(holders, address, self.node))
 
     def _settle_own(self) -> None:
         while self.own.touched and self.node in self.others.listed:
@@ -262,6 +271,7 @@ class PodDirectory:
                 self._enforcement.remove_pod(key)
             if after:
                 self._locals[name] = after
+            self._displace(local.pod for local in after.values())
 
     def _put_local(self, local: Local, former: Local | None) -> None:
         enforcement, pod = self._enforcement, local.pod

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from itertools import chain
 from typing import NamedTuple, Protocol
 
 from weave_model.errors import Invalid
@@ -118,10 +117,6 @@ class Documents:
             if self.of_peer[peer].is_lost:
                 self.lose(peer)
         return nodes
-
-    def writers(self) -> set[str]:
-        """The peers that have a document or own addresses."""
-        return set(map(str, chain(self.of_peer, *self._owned.values())))
 
     def owned(self, peer: PeerName, addresses: Iterable[Prefix]) -> Addresses:
         """Those of these addresses that the ring gives to a peer."""

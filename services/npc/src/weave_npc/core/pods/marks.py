@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -49,9 +49,15 @@ class Marks:
             if mark == _EMPTY:
                 del self.all[name]
 
-    def keep_only(self, exists: Callable[[str], bool]) -> None:
+    def lose(self, name: str, more: Lost) -> bool:
+        """Adds losses. Returns whether one is new."""
+        before = self[name]
+        self[name] = before._replace(lost=joined(before.lost, more))
+        return self[name] != before
+
+    def keep_only(self, names: set[str]) -> None:
         """Drops those of nodes and peers that are gone."""
-        for name in [name for name in self.all if not exists(name)]:
+        for name in self.all.keys() - names:
             self[name] = _EMPTY
 
     def take_changes(self) -> dict[str, Mark]:

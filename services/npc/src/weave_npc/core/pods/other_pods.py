@@ -7,11 +7,12 @@ of the source never goes back in time, and never leaves a gap.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
 from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 from weave_npc.core.facts import Node, Pod, PodKey
 from weave_npc.core.pods.addresses import corrected, identity, listed
 from weave_npc.core.pods.documents import Document, Documents
@@ -60,6 +61,11 @@ class OtherPods:
         """Whether events of the API server keep its snapshot current."""
         return ALL in self.listed or node in self.listed
 
+    def peer_of(self, node: Node) -> str:
+        """The peer that speaks for a node. A small cluster does not keep the annotation current."""
+        named = str(node.publisher or "")
+        return (named or node.peer) if self.takes_labels else (node.peer or named)
+
     def settle(self, node: str) -> Pods:
         """Works out the pods of a node, and returns those that were in force before."""
         before, mark, documents = self.in_force.pop(node, {}), self._marks[node], self._documents
@@ -75,7 +81,7 @@ class OtherPods:
             pods, mark = self._from_documents(node, document, mark)
         elif snapshot is not None and snapshot.version >= mark.version:
             pods, mark = self._from_snapshot(snapshot, document, mark)
-            if may_read and document and _agree(documents.pods(document), pods.values()):
+            if may_read and document and _facts(documents.pods(document)) == _facts(pods.values()):
                 mark = mark._replace(agreed=document.stamp)
         else:
             pods, mark = before, mark._replace(lost=joined(mark.lost, documents.retired(document)))
@@ -95,17 +101,25 @@ class OtherPods:
             old, new = (each.get(pod.key[:2], (0, ()))[1] for each in (had, has))
             if old != new and (new or not present.head.is_partial):
                 more[identity(pod)] = documents.owned(present.peer, without(old, new))
-        mark = self._marks[node]
+        self._marks.lose(node, more)
         # Without a version, a new document is the only sign that the node has caught up.
-        at = mark.contradicted if present.head.version else 0
-        self._marks[node] = mark._replace(lost=joined(mark.lost, more), contradicted=at)
+        if not present.head.version:
+            self._marks[node] = self._marks[node]._replace(contradicted=0)
+
+    def displace(self, holders: Sequence[Pod], address: Prefix, own_node: str) -> set[str]:
+        """Takes an address from the pods of nodes that do not own it, and returns these nodes."""
+        losers = [pod for pod in holders if pod.node != own_node and not self._owns(pod, address)]
+        has_owner, nodes = len(losers) < len(holders), set()
+        for pod in (each for each in losers if has_owner and each.node in self.snapshots):
+            if self._marks.lose(pod.node, {identity(pod): (address,)}):
+                nodes.add(pod.node)
+        return nodes
 
     def judge(self, node: str) -> None:
         """Works out whether a node is in doubt."""
-        if doubt := self._doubt(node) if self.takes_labels else None:
+        self.doubts.pop(node, None)
+        if self.takes_labels and (doubt := self._doubt(node)):
             self.doubts[node] = doubt
-        else:
-            self.doubts.pop(node, None)
 
     def _doubt(self, name: str) -> Doubt | None:
         document, node = self._own_document(name), self._nodes.get(name)
@@ -131,12 +145,14 @@ class OtherPods:
     def _own_document(self, name: str) -> Document | None:
         """That of the node's own peer. Any member can claim to describe the node."""
         node, found = self._nodes.get(name, Node(name)), self._documents.of_node(name)
-        # A small cluster does not keep the annotation up to date.
-        names = (str(node.publisher), node.peer)[:: 1 if self.takes_labels else -1]
-        own = next((each for peer in names for each in found if str(each.peer) == peer), None)
+        own = next((each for each in found if str(each.peer) == self.peer_of(node)), None)
         if own is None and self._trusts_all:
             return max(found, key=lambda each: each.head.version, default=None)
         return own
+
+    def _owns(self, pod: Pod, address: Prefix) -> bool:
+        document = self._own_document(pod.node)
+        return bool(document and self._documents.owned(document.peer, [address]))
 
     def _is_recent(self, document: Document) -> bool:
         """Whether it is not older than the pods in force. A former release does not say."""
@@ -186,9 +202,5 @@ class OtherPods:
         return found, Mark(snapshot.version, lost, contradicted=contradicted)
 
 
-def _agree(*sources: Iterable[Pod]) -> bool:
-    one, other = (
-        {p.key[:2]: (p.labels, p.addresses, p.ports) for p in pods if p.addresses}
-        for pods in sources
-    )
-    return one == other
+def _facts(pods: Iterable[Pod]) -> object:
+    return {p.key[:2]: (p.labels, p.addresses, p.ports) for p in pods if p.addresses}

@@ -14,7 +14,7 @@ from weave_model.attachment import AttachmentKey, ContainerId
 from weave_npc.core.facts import ISOLATED, OPEN, Pod, PodKey
 from weave_npc.core.pods.addresses import identity
 from weave_npc.core.pods.interfaces import Admitted, Interfaces
-from weave_npc.core.pods.marks import Addresses, Lost, Marks, joined, without
+from weave_npc.core.pods.marks import Lost, Marks, joined, without
 
 # The network of interfaces that no service has admitted. Their removal comes under another name.
 _FOUND = "found"
@@ -101,7 +101,13 @@ class OwnPods:
         """Ends an interface. An unknown one changes nothing."""
         if admitted := self.interfaces.all.get(key):
             self._put(key, None)
-            self._lose(_name(admitted), admitted.uid, admitted.addresses)
+            name = _name(admitted)
+            of_pod, pod = (name.namespace, name.name, admitted.uid), self.find(name)
+            lost = joined(self.lost, {of_pod: admitted.addresses}).get(of_pod, ())
+            shown = tuple(each for each in lost[:-_MOST_LOST] if pod and each in pod.addresses)
+            self._set_lost({**self.lost, of_pod: shown + lost[-_MOST_LOST:]})
+            self.touched[name] = None
+            self.edition += 1
 
     def settle(self, name: PodKey) -> dict[PodKey, Local]:
         """The pods in force that have this name."""
@@ -116,9 +122,12 @@ class OwnPods:
             has = replace(had, addresses=had.addresses + each.addresses)
             locals_[at] = Local(has, is_orphan, key.network == _FOUND)
         watched = self._objects.get(name)
-        uids = {each.uid for each in (pod, watched) if each}
-        self._set_lost({k: v for k, v in self.lost.items() if k[:2] != name[:2] or k[2] in uids})
         self._publish(name, watched)
+        uids = {each.uid for each in (pod, watched) if each}
+        if watched and watched == self.published.get(name):
+            # Its status has the present addresses.
+            uids.remove(watched.uid)
+        self._set_lost({k: v for k, v in self.lost.items() if k[:2] != name[:2] or k[2] in uids})
         return locals_
 
     def _tie(self, name: PodKey, pod: Pod | None) -> None:
@@ -135,11 +144,9 @@ class OwnPods:
             return
         # It may have started without npc, or the store was lost.
         addresses = without(pod.addresses, self.lost.get(identity(pod), ()))
-        if not (holders := self.interfaces.of(*addresses)) and addresses:
+        if addresses and not self.interfaces.of(*addresses):
             key = AttachmentKey(_FOUND, ContainerId(f"{name.namespace}.{name.name}"), "eth0")
             self._put(key, Admitted(name, pod.uid, addresses, dict(pod.labels)))
-        elif any(key.network != _FOUND for key in holders):
-            self._lose(name, pod.uid, addresses)
 
     def _publish(self, name: PodKey, pod: Pod | None) -> None:
         own = (each for each in self.interfaces.of(name).values() if pod and each.uid == pod.uid)
@@ -155,14 +162,6 @@ class OwnPods:
             self.interfaces.put(key, admitted)
             if key.network != _FOUND:
                 self.unstored.add(key)
-
-    def _lose(self, name: PodKey, uid: str, addresses: Addresses) -> None:
-        key, pod = (name.namespace, name.name, uid), self.find(name)
-        lost = joined(self.lost, {key: addresses}).get(key, ())
-        shown = tuple(each for each in lost[:-_MOST_LOST] if pod and each in pod.addresses)
-        self._set_lost({**self.lost, key: shown + lost[-_MOST_LOST:]})
-        self.touched[name] = None
-        self.edition += 1
 
     def _set_lost(self, lost: Lost) -> None:
         self._marks[self._node] = self._marks[self._node]._replace(lost=lost)

@@ -59,11 +59,6 @@ class Watches:
         self._not_before = 0.0
         self._scopes: set[str] = set()
 
-    @property
-    def doubted(self) -> list[str]:
-        """The nodes that are in doubt, or were so a moment ago."""
-        return sorted(self._timers)
-
     def is_waiting(
         self, now: float, doubts: Mapping[str, Doubt], *, has_mesh: bool, has_pods: bool
     ) -> bool:
