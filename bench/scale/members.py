@@ -22,6 +22,7 @@ from weave_router import codec
 from weave_router.core import naming
 from weave_router.core.planner.inputs import Endpoint
 from weave_runtime.messages import read_prefix
+from weave_runtime.replication import NPC_AWAY
 
 UNDERLAY = IPv4Network("172.20.0.0/16")
 UNIVERSE = read_prefix(DEFAULT_RANGE, "range")
@@ -70,7 +71,7 @@ class Member:
             self._seed[:16],
             MESH_PORT,
             uid,
-            features=(TCP_PATH_TLS,),
+            features=(TCP_PATH_TLS, NPC_AWAY),
             universes=(DEFAULT_RANGE,),
             underlay_addresses=(self.address.packed,),
             software_version=VERSION,

@@ -132,7 +132,8 @@ class Agent:
             self._ring = self.cluster.ring
             directory.learn_ring(self._ring)
         is_down = self.has("gossip_down")
-        directory.reach({p for p, at in self.met.items() if now - at < REACH_S and not is_down})
+        reached = {p for p, at in self.met.items() if now - at < REACH_S and not is_down}
+        directory.reach(reached - {each.peer for each in self.cluster.agents if each.is_former})
         if is_down or self._told == self.documents:
             return
         for peer, key in sorted(self._told.keys() | self.documents.keys()):

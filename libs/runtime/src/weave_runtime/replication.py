@@ -23,6 +23,7 @@ TIMEOUT_S = 5.0
 # Gossip may have lost its state. For gossip that still has the document, this changes nothing.
 REPEAT_S = 60.0
 # npc publishes the pods of its node here. The agent adds this key while npc does not answer.
+# It is also the feature of a peer whose release does so.
 PODS_TOPIC, NPC_AWAY = "pods", "npc-away"
 
 log = logging.getLogger(__name__)

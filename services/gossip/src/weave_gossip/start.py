@@ -19,6 +19,7 @@ from weave_gossip.settings import Settings
 from weave_gossip.signing import Ed25519Signer
 from weave_gossip.state import Loaded
 from weave_model.target import Target, parse_target
+from weave_runtime.replication import NPC_AWAY
 
 log = logging.getLogger(__name__)
 
@@ -56,7 +57,7 @@ def make_facts(
 ) -> PeerFacts:
     """What this peer publishes about itself."""
     return PeerFacts(
-        features=(TCP_PATH_TLS, *features),
+        features=(TCP_PATH_TLS, NPC_AWAY, *features),
         nickname=settings.nickname,
         instance=os.urandom(INSTANCE_BYTES),
         listen_port=settings.port,

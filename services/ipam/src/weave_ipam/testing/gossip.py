@@ -10,6 +10,7 @@ from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_ipam.testing.mesh import Coordinated, Document, MeshPeer, Peer
 from weave_model.errors import Invalid, NotReady
 from weave_model.peer import PeerName
+from weave_runtime.replication import NPC_AWAY
 from weave_runtime.server import Server
 from weave_runtime.watch import Upsert
 from weave_runtime.watch_messages import event_encoder
@@ -214,6 +215,7 @@ def _peer(peer: Peer, own: PeerName) -> gossip_pb2.Peer:
         incarnation=peer.incarnation,
         node_uid=peer.node_uid,
         collision=peer.collision,
+        features=[NPC_AWAY],
     )
 
 

@@ -1,5 +1,4 @@
-"""Converts the pods of one node to a document of the mesh and back.
-documents.proto describes it."""
+"""Converts the pods of one node to a document of the mesh (documents.proto) and back."""
 
 from __future__ import annotations
 

@@ -65,9 +65,8 @@ class Publisher:
         while True:
             self._wanted.clear()
             if written != (written := (own.edition, self._is_outdated, non_pods())):
-                payload = self._write(
-                    Head(self._directory.node, own.version, False, *written[1:], own.lost)
-                )
+                head = Head(self._directory.node, own.version, False, *written[1:], own.lost)
+                payload = self._write(head)
             is_published = await self._document.publish(payload)
             failures = 0 if is_published else failures + 1
             self.is_failing = failures >= _MOST_FAILURES

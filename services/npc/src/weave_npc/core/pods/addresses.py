@@ -8,7 +8,7 @@ may be older than the pod.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from weave_npc.core.facts import Pod, PodKey
@@ -30,6 +30,12 @@ def listed(pod: Pod, listing: Listing) -> Addresses:
     """The addresses that a document gives to this pod, and not to another one with its name."""
     sign, addresses = listing.get(pod.key[:2], (0, ()))
     return addresses if sign in (checksum(pod.uid), pod.labels) else ()
+
+
+def held(pods: Mapping[PodKey, Pod], listing: Listing) -> Listing:
+    """The entries that are in force already, whatever the labels of their pods are now."""
+    entries = {key[:2]: (checksum(pod.uid), pod.addresses) for key, pod in pods.items() if pod.uid}
+    return {k: each for k, each in entries.items() if k in listing and listing[k][1] == each[1]}
 
 
 def corrected(

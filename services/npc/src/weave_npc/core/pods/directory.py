@@ -90,18 +90,20 @@ class PodDirectory:
         `has_mesh`: gossip and ipam have answered. `is_following`: the API server does.
         """
         others, watches, is_starting = self.others, self._watches, not self.is_settled
+        doubts, has_pods = others.doubts, bool(self.own.interfaces.all)
         if self.is_large and not others.takes_labels:
             others.takes_labels = True
             self._settle(list(self._nodes))
         if not self.is_large and self._source is not PodSource.MESH:
             scopes = watches.follow_all()
             others.takes_labels &= ALL not in others.listed
-        elif is_starting and self._is_waiting(now, has_mesh=has_mesh):
+        elif is_starting and (
+            (self._source is PodSource.MESH and not has_mesh)
+            or watches.is_waiting(now, doubts, has_mesh=has_mesh, has_pods=has_pods)
+        ):
             return
         else:
-            scopes = watches.plan(
-                now, others.doubts, is_starting=is_starting, is_following=is_following
-            )
+            scopes = watches.plan(now, doubts, is_starting=is_starting, is_following=is_following)
         ended = self.wanted.keys() - scopes - {self.node}
         others.listed -= ended
         self._settle(list(others.snapshots) if ALL in ended else ended)
@@ -220,12 +222,6 @@ class PodDirectory:
         """Takes a DEL."""
         self.own.delete(key)
         self._settle_own()
-
-    def _is_waiting(self, now: float, *, has_mesh: bool) -> bool:
-        if self._source is PodSource.MESH and not has_mesh:
-            return True
-        doubts, has_pods = self.others.doubts, bool(self.own.interfaces.all)
-        return self._watches.is_waiting(now, doubts, has_mesh=has_mesh, has_pods=has_pods)
 
     def _oldest(self, scope: str) -> int:
         marks = self._marks.all.values() if scope == ALL else [self._marks[scope]]

@@ -51,8 +51,7 @@ class Marks:
 
     def lose(self, name: str, more: Lost) -> bool:
         """Adds losses. Returns whether one is new."""
-        before = self[name]
-        self[name] = before._replace(lost=joined(before.lost, more))
+        self[name] = (before := self[name])._replace(lost=joined(before.lost, more))
         return self[name] != before
 
     def keep_only(self, names: set[str]) -> None:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import Node, Pod, PodKey
-from weave_npc.core.pods.addresses import corrected, identity, listed
+from weave_npc.core.pods.addresses import corrected, held, identity, listed
 from weave_npc.core.pods.documents import Document, Documents
 from weave_npc.core.pods.marks import Mark, Marks, joined, without
 from weave_npc.core.pods.watches import ALL, Doubt
@@ -70,8 +70,7 @@ class OtherPods:
         """Works out the pods of a node, and returns those that were in force before."""
         before, mark, documents = self.in_force.pop(node, {}), self._marks[node], self._documents
         document, snapshot = self._own_document(node), self.snapshots.get(node)
-        if document is not None and document.is_behind:
-            document = None
+        document = None if document and document.is_behind else document
         may_read = self.takes_labels and not self.is_watched(node)
         if may_read and not self._trusts_all and node not in self._nodes:
             self.snapshots.pop(node, None)
@@ -80,7 +79,7 @@ class OtherPods:
             self.snapshots.pop(node, None)
             pods, mark = self._from_documents(node, document, mark)
         elif snapshot is not None and snapshot.version >= mark.version:
-            pods, mark = self._from_snapshot(snapshot, document, mark)
+            pods, mark = self._from_snapshot(snapshot, document, mark, before)
             if may_read and document and _facts(documents.pods(document)) == _facts(pods.values()):
                 mark = mark._replace(agreed=document.stamp)
         else:
@@ -126,7 +125,8 @@ class OtherPods:
         if node and document and name not in self.snapshots and not self._is_recent(document):
             return Doubt.LATE if document.is_behind else Doubt.WRONG
         if node is None or self._trusts_all:
-            return None
+            is_lost = node and not document and any(self._marks[self.peer_of(node)].newest)
+            return Doubt.LATE if is_lost else None
         if node.is_kubelet_silent:
             return Doubt.WRONG
         if node.publisher is None:
@@ -178,11 +178,12 @@ class OtherPods:
             if each is own or (self._trusts_all and self._is_recent(each))
         )
         pods = {pod.key: pod for each in counted for pod in self._documents.pods(each)}
+        lost = self._documents.retired(own) if own else mark.lost
         version = max(mark.version, own.head.version if own else 0)
-        return pods, mark._replace(version=version, lost=self._documents.retired(own))
+        return pods, mark._replace(version=version, lost=lost)
 
     def _from_snapshot(
-        self, snapshot: Snapshot, document: Document | None, mark: Mark
+        self, snapshot: Snapshot, document: Document | None, mark: Mark, before: Pods
     ) -> tuple[Pods, Mark]:
         if document is None and not mark.lost:
             return dict(snapshot.pods), Mark(snapshot.version, contradicted=mark.contradicted)
@@ -195,8 +196,9 @@ class OtherPods:
             if (had := mark.lost.get(identity(pod)))
         }
         lost = joined(self._documents.retired(document), earlier)
-        if document and document.head.version < mark.contradicted:
-            listing = {}
+        if document and (version := document.head.version) < max(1, mark.contradicted):
+            # A contradicted document gives no more addresses. A former one may have other labels.
+            listing = {**({} if version < mark.contradicted else listing), **held(before, listing)}
         found, is_contradicted = corrected(pods, lost, listing, owned)
         contradicted = snapshot.version if is_contradicted else mark.contradicted
         return found, Mark(snapshot.version, lost, contradicted=contradicted)

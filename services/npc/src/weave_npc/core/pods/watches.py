@@ -88,10 +88,8 @@ class Watches:
         if ALL in self._scopes and len(self._timers) > MOST_WATCHED // 2:
             return self._scopes
         # A start cannot know for how long a document has been in doubt.
-        is_due = is_starting or ALL in self._scopes
+        is_due, timers = is_starting or ALL in self._scopes, self._timers
         due = self._scopes & self._timers.keys()
-        due.update(
-            n for n in doubts if is_due or now >= max(self._timers[n].due_at, self._not_before)
-        )
+        due |= {n for n in doubts if is_due or now >= max(timers[n].due_at, self._not_before)}
         self._scopes = {ALL} if len(due) > MOST_WATCHED else due
         return self._scopes
