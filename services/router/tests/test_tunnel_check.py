@@ -49,14 +49,23 @@ def test_first_start_is_silent_without_any_answer() -> None:
     assert judge(health, [DOWN], 3) is Standing.SILENT
 
 
-def test_first_start_does_not_wait_for_peers_without_a_tunnel() -> None:
+def test_first_start_waits_only_briefly_for_peers_without_a_tunnel() -> None:
     health = TunnelHealth(had_peers=False)
     assert health.judge([UNKNOWN], [], 0) is Standing.AWAITED
-    assert health.judge([DOWN], [], 3) is Standing.OPEN
+    assert health.judge([DOWN], [], 3) is Standing.AWAITED
+    assert health.judge([DOWN], [], 3 + FIRST_PATIENCE_S) is Standing.OPEN
 
     # The peer needs a moment to answer, too.
-    assert judge(health, [DOWN], 5) is Standing.OPEN
-    assert judge(health, [DOWN], 5 + FIRST_PATIENCE_S) is Standing.SILENT
+    assert judge(health, [DOWN], 9) is Standing.OPEN
+    assert judge(health, [DOWN], 9 + FIRST_PATIENCE_S) is Standing.SILENT
+
+
+def test_blocked_node_is_never_open_if_its_peer_starts_a_moment_later() -> None:
+    health = TunnelHealth(had_peers=False)
+
+    assert health.judge([DOWN], [], 0) is Standing.AWAITED
+    assert judge(health, [DOWN], 2) is Standing.AWAITED
+    assert judge(health, [DOWN], 2 + FIRST_PATIENCE_S) is Standing.SILENT
 
 
 def test_node_without_peers_does_not_wait() -> None:

@@ -27,7 +27,7 @@ class MarksFile:
     def __init__(self, state_dir: Path) -> None:
         self._path = state_dir / NAME
         self._writing = Retried("store the versions of pods")
-        # The number of bytes that may be appended before the file is written anew.
+        # The number of bytes that may be appended before the file is rewritten.
         self._room = 0
         stored = {}
         with self._writing.attempt(), suppress(FileNotFoundError):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.checks.probe_place import Bench
 from weave_router.core.encryption import Stage
+from weave_router.core.paths.liveness import State
 from weave_router.core.paths.tunnel_health import Standing, TunnelHealth
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import MESH_PORT, TUNNEL_PORT, wireguard_port
@@ -68,7 +69,9 @@ class TunnelCheck:
         probed = node.mesh.present.difference(held)
         seen = {p: v.state for p, v in paths.verdicts.items() if p in probed}
         working = [state for peer, state in seen.items() if peer in node.mesh.endpoints]
-        standing = self._health.judge(seen.values(), working, self._clock())
+        # The mesh has these peers, but their first probe is still to come.
+        unprobed = [State.DOWN for _ in probed - seen.keys() - {node.own.name}]
+        standing = self._health.judge([*seen.values(), *unprobed], working, self._clock())
         if standing is not Standing.SILENT:
             self._problem, self._listened_at = None, -PAUSE_S
             if node.data_path.stop_probes(""):

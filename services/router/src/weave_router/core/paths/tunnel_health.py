@@ -47,6 +47,8 @@ class TunnelHealth:
         # Only a node that was not ready before waits for answers.
         self._may_await = not had_peers
         self._silent_since: float | None = None
+        # Since when it waits for the first peer to set up its tunnel.
+        self._early_since: float | None = None
 
     def judge(self, seen: Collection[State], working: Collection[State], now: float) -> Standing:
         """The result at `now`, in seconds of a monotonic clock.
@@ -59,14 +61,20 @@ class TunnelHealth:
         is_unsure = State.UNKNOWN in seen and self._silent_since is None
         if is_unsure and self._may_await:
             return Standing.AWAITED
+        if self._may_await and seen and not working:
+            self._early_since = now if self._early_since is None else self._early_since
+            if now - self._early_since < FIRST_PATIENCE_S:
+                return Standing.AWAITED
         if is_unsure or not working:
             self._may_await, self._silent_since = False, None
             return Standing.OPEN
         if self._silent_since is None:
             self._silent_since = now
         patience_s = PATIENCE_S if self._has_answers else FIRST_PATIENCE_S
-        is_over = self._may_await or now - self._silent_since >= patience_s
-        return Standing.SILENT if is_over else Standing.OPEN
+        has_had_its_chance = self._may_await and self._early_since is None
+        if has_had_its_chance or now - self._silent_since >= patience_s:
+            return Standing.SILENT
+        return Standing.AWAITED if self._may_await else Standing.OPEN
 
 
 def path_state(
