@@ -72,6 +72,19 @@ def parse_entry(text: str) -> Entry:
     return Entry(found[1], found[2] or "*", addresses, to)
 
 
+def parse_entries(text: str, ranges: Collection[Prefix]) -> tuple[Entry, ...]:
+    """Reads and checks a whole value. `ranges` are those of pods. Raises ValueError."""
+    entries = []
+    for each in text.replace(",", " ").split():
+        try:
+            entries.append(parse_entry(each))
+        except ValueError as error:
+            raise ValueError(f"{each!r}: {error}") from error
+    check_entries(entries)
+    check_ranges(entries, ranges)
+    return tuple(entries)
+
+
 def check_entries(entries: Sequence[Entry]) -> None:
     """Raises ValueError for too many entries, and for one that an earlier entry hides."""
     if len(entries) > MAX_ENTRIES:

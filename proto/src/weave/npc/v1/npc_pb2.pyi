@@ -244,6 +244,7 @@ class GetStatusResponse(_message.Message):
     DOMAIN_NAMES_FIELD_NUMBER: _builtins.int
     POD_SOURCE_FIELD_NUMBER: _builtins.int
     POD_SOURCE_REASON_FIELD_NUMBER: _builtins.int
+    SETTINGS_VERSION_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     FAILING_WORK_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
@@ -259,6 +260,10 @@ class GetStatusResponse(_message.Message):
     """Where the pods of other nodes come from now: "api" or "mesh"."""
     pod_source_reason: _builtins.str
     """Why, as text for people."""
+    settings_version: _builtins.int
+    """The resource version of the ConfigMap with the trusted resolvers and the staging. 0: npc has
+    read none.
+    """
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.Problem]: ...
     @_builtins.property
@@ -291,12 +296,13 @@ class GetStatusResponse(_message.Message):
         domain_names: Global___GetStatusResponse.DomainNames | None = ...,
         pod_source: _builtins.str = ...,
         pod_source_reason: _builtins.str = ...,
+        settings_version: _builtins.int = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         failing_work: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["domain_names", b"domain_names", "stale", b"stale"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "failing_work", b"failing_work", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "failing_work", b"failing_work", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "settings_version", b"settings_version", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -372,7 +378,7 @@ class ExplainResponse(_message.Message):
 
     @_typing.final
     class Note(_message.Message):
-        """What else matters for a connection to a domain name."""
+        """What else matters for a connection to a domain name, or to an address that one had."""
 
         DESCRIPTOR: _descriptor.Descriptor
 

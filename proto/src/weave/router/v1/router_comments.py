@@ -198,4 +198,5 @@ COMMENTS = {
     (4, 42, 2, 23): ' The networks that reach containers by a route all the same: "192.0.2.0/24".\n',
     (4, 42, 2, 24): ' The reason why Prepare would fail. Empty: it would succeed, even if the node is not `ready`.\n',
     (4, 42, 2, 25): ' The entries of the option `egress`, in its order.\n',
+    (4, 42, 2, 26): ' The resource version of the ConfigMap from which they come. 0: they come from none.\n',
 }
