@@ -30,7 +30,9 @@ _SO_RCVBUFFORCE = 33
 
 
 def inside(place: Pod | Node, work):
-    """Runs a function in the network namespace of a pod or a node."""
+    """Runs a function in the network namespace of a pod or a node, or in another one."""
+    if not isinstance(place, Pod | Node):
+        return place.call(work)
     if isinstance(place, Pod):
         path = f"/proc/{place.node.holder.pid}/root{place.record.sandbox.netns}"
     else:

@@ -9,6 +9,7 @@ import socket
 
 import pytest
 
+from tests.kernel.namespaces import join, netns
 from tests.lab import egress_lab
 from tests.lab.egress_lab import (
     EGRESS,
@@ -20,9 +21,16 @@ from tests.lab.egress_lab import (
     seen_as,
     wait_for_gateways,
 )
+from tests.lab.spaces import host, inside, underlay
+from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec
 
 pytestmark = pytest.mark.lab
+
+HOPS, FAR = ("192.0.2.1", "2001:db8:5::1"), ("203.0.113.7", "2001:db8:6::7")
+# The router masquerades packets that enter the overlay from outside.
+NODE_PORT = """table inet services {{ chain ports {{ type nat hook prerouting priority dstnat;
+    tcp dport 30080 dnat ip to {}:8080; tcp dport 30080 dnat ip6 to [{}]:8080; }}; }}"""
 
 
 @pytest.fixture(scope="module")
@@ -65,6 +73,47 @@ def test_other_pod_has_the_address_of_its_node(lab, capture, node):
     layout = lab.node(node).layout
 
     assert both(lab.node(node).add_pod("other")) == (layout.address, layout.address6)
+
+
+def test_node_port_of_a_selected_pod_works_at_its_gateway(lab):
+    pod, gateway = lab.node("n1").add_pod("pay-web"), lab.node("n2")
+    host(gateway).run("nft", NODE_PORT.format(*pod.addresses))
+    own = gateway.layout.address, gateway.layout.address6
+
+    with egress_lab.Server(inside(pod).call).running():
+        seen = [seen_as(underlay(lab), each, port=30080) for each in (*own, *FIRST)]
+
+    assert all(seen), seen
+
+
+def test_packets_leave_as_the_host_routes_them_from_the_address(lab, capture):
+    """Only a table for that address leads to the server, through a second card."""
+    gateway, pods = host(lab.node("n2")), [node.add_pod("pay-far") for node in lab.nodes()]
+    with netns("far") as far, egress_lab.Server(far.call).running():
+        join(gateway, far, "eth1", "eth0")
+        gateway.set_sysctl("net/ipv4/conf/eth1/rp_filter", "1")
+        hold(lab.node("n2"), FIRST, "del")
+        for family, address, hop, server in zip(("-4", "-6"), FIRST, HOPS, FAR, strict=True):
+            at_once = ["nodad"] * (family == "-6")
+            for space, device, each in ((gateway, "eth1", address), (far, "eth0", hop)):
+                space.run("ip", "address", "add", each, "dev", device, *at_once)
+            far.run("ip", "address", "add", server, "dev", "eth0", *at_once)
+            far.run("ip", "route", "add", address, "dev", "eth0")
+            route = "default", "via", hop, "dev", "eth1", "onlink", "table", "100"
+            gateway.run("ip", family, "route", "add", *route)
+            gateway.run("ip", family, "rule", "add", "from", address, "lookup", "100")
+        try:
+            for pod in pods:
+                wait_until(lambda p=pod: tuple(seen_as(p, each) for each in FAR) == FIRST, 30)
+            assert lab.node("n2").exec(["weave", "verify"]).returncode == 0
+        finally:
+            gateway.run("ip", "link", "delete", "eth1")
+            for family, address in zip(("-4", "-6"), FIRST, strict=True):
+                gateway.run("ip", family, "rule", "delete", "from", address, "lookup", "100")
+            hold(lab.node("n2"), FIRST)
+
+    egress_lab.wait_for(pods[0], FIRST)
+    wait_until(lambda: "lookup 100" not in gateway.run("ip", "rule"))
 
 
 @pytest.mark.xfail(strict=True, reason="only nftables keeps the address of a pod inside")

@@ -23,7 +23,7 @@ from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.changes.diff import UpdateSets
 from weave_router.core.paths.prober import SMALL_BYTES, Prober
 from weave_router.core.planner import plan
-from weave_router.core.planner.egress import Facts, Planner
+from weave_router.core.planner.egress import Facts, Judge, Planner
 from weave_router.core.planner.egress_gateways import (
     Contact,
     Document,
@@ -34,6 +34,7 @@ from weave_router.core.planner.egress_gateways import (
     rank_of_claim,
 )
 from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.rules.connections import Connection
 from weave_router.core.settings import Settings
 from weave_router.core.state import KernelState
 from weave_router.core.underlay import DeviceAddress
@@ -151,6 +152,33 @@ def test_new_process_changes_nothing_while_documents_are_missing(documents):
     again = replace(facts, documents=documents, ways={C: UNKNOWN})
 
     assert Planner(ENTRIES, found).plan(inputs(), again).share == before
+
+
+def test_entry_keeps_its_slot_when_others_come_and_go_and_over_a_restart():
+    facts = Facts(
+        {OWN: Workload("shop", "a")}, [], {B: Document({ENTRIES[1].addresses[0]: 1})}, {B: UP}
+    )
+    planner, changed = Planner(ENTRIES, KernelState()), (ENTRIES[1], parse_entry("new=192.0.2.13"))
+    before = planner.plan(inputs(), facts).share
+
+    planner.follow(changed)
+
+    after = planner.plan(inputs(), facts)
+    assert (after.share.routes, after.share.rules) == (before.routes, before.rules)
+    assert after.entries == {1: changed[0], 2: changed[1]}
+    found = KernelState(routes=before.routes, rules=before.rules, sets=after.share.sets)
+    assert Planner(changed, found).plan(inputs(), facts).share == after.share
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "is_outdated"), [("198.51.100.1", False), ("10.36.0.5", True)]
+)
+def test_endpoint_of_a_service_decides_whether_a_connection_ends(endpoint, is_outdated):
+    facts = Facts({OWN: Workload("pay", "a")}, on_uplink(FIRST), {}, {})
+    decision = Planner(ENTRIES, KernelState()).plan(inputs(), facts)
+    connection = Connection(OWN, Prefix.parse("10.96.0.7"), Prefix.parse(endpoint), FIRST)
+
+    assert Judge(decision, inputs(), facts, frozenset()).is_outdated(connection) is is_outdated
 
 
 def test_table_equals_its_golden_file():

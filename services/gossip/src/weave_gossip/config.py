@@ -23,6 +23,7 @@ from weave_runtime.addresses import (
     parse_socket,
 )
 from weave_runtime.cluster_ranges import RangeOptions
+from weave_runtime.live_settings import LiveOptions
 from weave_runtime.option_values import parse_folder
 from weave_runtime.options import MetricsOptions, StoreOptions
 
@@ -107,7 +108,7 @@ def _parse_limit(text: str) -> int:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(StoreOptions, MetricsOptions, RangeOptions):
+class Config(StoreOptions, MetricsOptions, LiveOptions, RangeOptions):
     """All options. `option` derives their flags and environment variables."""
 
     socket_path: Path = option(

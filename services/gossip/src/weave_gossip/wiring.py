@@ -127,10 +127,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         views = Views(is_protected=config.is_protected)
         seen = SeenDocuments(store, loaded.name)
         stack.push_async_callback(seen.flush)
+        avoided = await _egress_addresses(config, supervisor, stack)
         underlay = Underlay(
             cluster.underlay_addresses if cluster else lambda: config.underlay_address,
             targets,
-            avoided={address.to_bytes() for entry in config.egress for address in entry.addresses},
+            avoided=avoided,
         )
         facts = make_facts(config, settings, underlay.find(), widened(loaded, config.ipalloc_range))
         cluster_uid = cluster.uid if cluster else str
@@ -260,6 +261,26 @@ async def _find_cluster(
     api = ApiClient.in_cluster(os.environ)
     stack.callback(api.close)
     return await Cluster.find(api, config, port, store)
+
+
+async def _egress_addresses(
+    config: Config, supervisor: Supervisor, stack: contextlib.AsyncExitStack
+) -> set[bytes]:
+    """The set follows the chart value."""
+    addresses = {address.to_bytes() for entry in config.egress for address in entry.addresses}
+    if config.live_settings and not config.egress:
+        from weave_gossip.kubernetes.egress_setting import EgressSetting
+        from weave_kubernetes.api import ApiClient
+
+        api = ApiClient.in_cluster(os.environ)
+        stack.callback(api.close)
+        setting = EgressSetting(api, config, addresses)
+        stack.callback(setting.close)
+        follower = setting.follower
+        if not follower.settings.values:
+            await follower.look()
+        supervisor.start("chart values", follower.run())
+    return addresses
 
 
 def _range_keeper(config: Config, coordination: Coordination) -> RangeKeeper:

@@ -14,6 +14,7 @@ from weave_router.core.settings import Settings
 from weave_runtime import compiled
 from weave_runtime.addresses import parse_listener, parse_socket
 from weave_runtime.cluster_ranges import RangeOptions
+from weave_runtime.live_settings import LiveOptions
 from weave_runtime.option_values import parse_bool, parse_folder
 from weave_runtime.options import StoreOptions
 
@@ -26,7 +27,7 @@ def parse_proc_sys(text: str) -> Path:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(Settings, StoreOptions, RangeOptions):
+class Config(Settings, StoreOptions, LiveOptions, RangeOptions):
     """All options of the router."""
 
     socket_path: Path = option(

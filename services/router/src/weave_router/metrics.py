@@ -150,8 +150,7 @@ class RouterCollector(Collector):
         yield packets
 
     def _egress(self) -> Iterator[Family]:
-        egress, entries = self._router.egress, self._router.node.settings.egress
-        if egress and entries:
+        if (egress := self._router.egress) and (entries := egress.report.entries):
             family = GaugeMetricFamily(
                 "weave_router_egress_without_gateway",
                 "Pods of this node that cannot leave the cluster for lack of an egress gateway.",

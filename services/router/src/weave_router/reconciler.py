@@ -295,7 +295,7 @@ class Reconciler:
         def remove() -> list[Operation]:
             # If a device stays, its change is refused again below.
             self._kernel.apply([Remove(link) for link in links])
-            return diff(desired, self._kernel.found(switches.paths(inputs.options)))
+            return diff(desired, self._kernel.found(_switches(inputs)))
 
         shared, _ = partition(await run_in(self._executor, remove), self._node.attachments.link_of)
         wanted = [operation for operation in shared if operation not in observed]
@@ -322,7 +322,7 @@ class Reconciler:
     ) -> tuple[KernelState, KernelState, list[Operation]]:
         """The found state, the desired state, and the operations that lead from one to the other.
         `held`: the state of the kernel, if it is known."""
-        found = held or self._kernel.found(switches.paths(inputs.options))
+        found = held or self._kernel.found(_switches(inputs))
         desired = plan.plan(inputs, found, self._memo)
         return found, desired, diff(desired, found)
 
@@ -434,6 +434,10 @@ def _removes(operation: Operation) -> bool:
     if isinstance(operation, UpdateSets):
         return bool(operation.removed)
     return isinstance(operation, Remove)
+
+
+def _switches(inputs: Inputs) -> list[str]:
+    return [*switches.paths(inputs.options), *(each.path for each in inputs.egress.sysctls)]
 
 
 def _changes_judgement(operation: Operation) -> bool:

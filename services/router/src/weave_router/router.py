@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
@@ -31,6 +32,8 @@ from weave_router.records import Records
 from weave_router.threads import Threads
 
 if TYPE_CHECKING:
+    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
+    from weave_router.chart_values import Setting
     from weave_router.egress.keeper import Egress
 
 # When the rest of the work for a new pod begins. It would delay the answer to the ADD.
@@ -70,6 +73,8 @@ class Router:
         self.migration = Migration(config, node, threads.reconcile)
         # Only with the option, or with what it has left in the kernel.
         self.egress: Egress | None = None
+        # That of the ConfigMap whose entries the kernel has. 0: they come from no ConfigMap.
+        self.settings_version = 0
         self._kernel = kernel
         self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
@@ -93,6 +98,24 @@ class Router:
         self.events.listen()
         for record in self.node.attachments:
             await self.sandboxes.watch(record)
+
+    async def follow_egress(
+        self, gossip: GossipAsyncStub, changes: AsyncIterator[Setting] | None
+    ) -> None:
+        """Does the work for the option `egress` forever, and takes its new values."""
+        async with asyncio.TaskGroup() as tasks:
+            if self.egress:
+                tasks.create_task(self.egress.run(gossip))
+            while changes and (told := await anext(changes)):
+                if told.entries != self.node.settings.egress:
+                    if (egress := self.egress) is None:
+                        egress = await self._start_egress(KernelState())
+                        tasks.create_task(egress.run(gossip))
+                    self.node.settings = replace(self.node.settings, egress=told.entries)
+                    egress.follow()
+                    await self.reconciler.settled()
+                self.settings_version = told.version
+            await asyncio.Event().wait()
 
     async def close(self) -> None:
         """Ends the work in progress. Everything in the kernel stays."""
@@ -134,15 +157,14 @@ class Router:
         """The reason why a new pod would have no network. Empty: it would have one."""
         return self.node.not_ready() or self.node.paths.own.why_not_followed()
 
-    async def _start_egress(self, found: KernelState) -> None:
+    async def _start_egress(self, found: KernelState) -> Egress:
         from weave_router.egress.keeper import Egress
 
         egress = Egress(self.node, self._kernel, self._threads.reconcile, self.reconciler, found)
         await egress.start()
-        self.egress = egress
+        self.egress = self.attacher.egress = egress
         self.events.on_uplinks = egress.look_at_devices
-        if self.node.settings.egress:
-            self.attacher.egress = egress
+        return egress
 
     def _stop_watching(self) -> None:
         self.events.close()

@@ -17,7 +17,7 @@ from weave_model import egress
 from weave_model.errors import Conflict, Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_router import codec, documents, inputs, new_peer
+from weave_router import chart_values, codec, documents, inputs, new_peer
 from weave_router.answers.connection_tracer import ConnectionTracer
 from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
@@ -68,9 +68,14 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     name = await new_peer.decided_name(config)
     if config.asks_gossip(config.ipalloc_range):
         config = replace(config, ipalloc_range=await cluster_ranges.pod_ranges(config.run_dir))
+    # Only now are the ranges certain.
+    ranges, changes, version = (*config.ipalloc_range, *config.migration_from), None, 0
+    if config.live_settings and not config.egress:
+        changes = chart_values.settings(config.run_dir, ranges)
+        entries, version = await anext(changes)
+        config = replace(config, egress=entries)
     try:
-        # Only now are the ranges certain.
-        egress.check_ranges(config.egress, (*config.ipalloc_range, *config.migration_from))
+        egress.check_ranges(config.egress, ranges)
     except ValueError as error:
         raise Invalid(f"option egress: {error}") from error
     async with AsyncExitStack() as stack:
@@ -92,6 +97,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         records = Records(store)
         supervisor.start("records", records.run())
         router = Router(config, kernel, records)
+        router.settings_version = version
         stack.push_async_callback(router.close)
         supervisor.start("kernel options", options.report(router.node.problems))
         fallback = PolicyFallback(config.run_dir, router.node.problems)
@@ -153,8 +159,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
         supervisor.start("multicast", router.multicast.run(gossip, ipam))
         supervisor.start("groups", router.multicast.follow(gossip))
-        if router.egress:
-            supervisor.start("egress", router.egress.run(gossip))
+        supervisor.start("egress", router.follow_egress(gossip, changes))
         supervisor.start("questions", answer_questions(service, gossip))
         endpoint = Publisher(gossip, TOPIC_ENDPOINTS, lambda: documents.endpoint(router.node))
         supervisor.start("endpoint", endpoint.run())

@@ -180,6 +180,8 @@ class Rule:
     destination: Prefix
     # Only packets with this value in the bits of EGRESS_MASK. 0: all.
     mark: int = 0
+    # The rule ignores routes of the table with a shorter prefix.
+    shortest: int = 0
 
     @property
     def key(self) -> Rule:

@@ -17,6 +17,17 @@ _DEFAULT_MTU = 1500
 
 
 @dataclass(frozen=True, slots=True)
+class SourceRule:
+    """A policy rule of the host for its own packets from `source`. The rest is as in `Rule`."""
+
+    source: Prefix
+    preference: int
+    table: int
+    destination: Prefix
+    shortest: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class DeviceAddress:
     """An address of the host. `length` is that of the network on the link."""
 

@@ -23,7 +23,7 @@ from weave_router.core.planner.egress_gateways import Contact, Way
 from weave_router.core.planner.inputs import EgressShare, Inputs
 from weave_router.core.planner.peer_path import PathKind, PathState, PeerPath, Transport
 from weave_router.core.state import EGRESS_SETS, KernelState
-from weave_router.core.underlay import DeviceAddress
+from weave_router.core.underlay import DeviceAddress, SourceRule
 from weave_router.egress.exchange import Exchange
 from weave_router.egress.report import Report
 from weave_router.errors import KernelRefused
@@ -67,7 +67,9 @@ class Egress:
         self._wake = asyncio.Event()
         self._exchange = Exchange(node, self._wake.set)
         self._devices: Sequence[DeviceAddress] = ()
+        self._source_rules: Sequence[SourceRule] = ()
         self._has_new_devices = False
+        self._has_entries = asyncio.Event()
         self._ways: dict[PeerName, Way] = {}
         # What the kernel has, and the addresses of peers in its sets.
         self._applied: Decision | None = None
@@ -82,11 +84,16 @@ class Egress:
 
     async def start(self) -> None:
         """Joins the rounds of the reconciler. Must come before the first one."""
-        self._devices = await run_in(self._executor, self._kernel.device_addresses)
-        self._reconciler.plan_egress = self._begin_round
+        await self._read_host()
+        self._join()
+
+    def follow(self) -> None:
+        """The node's settings have other entries. The next round applies them. Never blocks."""
+        self._planner.follow(self._node.settings.egress)
+        self._join()
 
     def look_at_devices(self) -> None:
-        """An address or a device of the host may have changed. Never blocks."""
+        """An address, a device or a policy rule of the host may have changed. Never blocks."""
         self._has_new_devices = True
 
     def selects(self, record: Record) -> bool:
@@ -104,9 +111,12 @@ class Egress:
         """Returns when the first packet of a selected pod would leave with its egress address, or
         would be dropped. Raises KernelRefused, NotReady."""
         addresses = record.attachment.addresses
-        selectors = self._planner.selectors_of(record.attachment.workload)
         self._planner.forget(addresses)
-        await self._reconciler.settled()
+        entries = None
+        while entries != self._node.settings.egress:
+            entries = self._node.settings.egress
+            await self._reconciler.settled()
+        selectors = self._planner.selectors_of(record.attachment.workload)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RECEIPT_S):
                 while self._applied and selectors & self._applied.searching:
@@ -130,20 +140,20 @@ class Egress:
         log.warning("the egress gateway %s has not confirmed %s", names, record.key)
 
     async def run(self, gossip: GossipAsyncStub) -> None:
-        """Follows the facts forever, or until nothing of an earlier option is left."""
-        if self._node.settings.egress:
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._exchange.run(gossip))
-                tasks.create_task(self._follow())
-                tasks.create_task(self._keep_sweeping())
-        else:
-            # Until then the rules drop packets of connections that began without a masquerade.
-            await self._sweep()
-            while self._sweeping.failure:
-                await self._sweep()
-            self._reconciler.plan_egress = None
-            self._reconciler.request()
-            await asyncio.Event().wait()
+        """Follows the facts forever."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._keep_sweeping())
+            await self._has_entries.wait()
+            tasks.create_task(self._exchange.run(gossip))
+            tasks.create_task(self._follow())
+
+    def _join(self) -> None:
+        self._reconciler.plan_egress = self._begin_round
+        (self._has_entries.set if self._node.settings.egress else self._has_entries.clear)()
+
+    async def _read_host(self) -> None:
+        self._devices = await run_in(self._executor, self._kernel.device_addresses)
+        self._source_rules = await run_in(self._executor, self._kernel.source_rules)
 
     def _begin_round(self, inputs: Inputs) -> tuple[EgressShare, EndOfRound]:
         facts = self._facts()
@@ -168,6 +178,7 @@ class Egress:
         before, self._applied = self._applied or Decision(), decision
         now = {**decision.guests, **decision.pods}
         self._unswept |= {a for a, names in before.guests.items() if now.get(a) != names}
+        self._unswept |= {a for a in before.pods if a not in now and a in facts.pods}
         if is_reloaded or _own_exits(before, inputs) != _own_exits(decision, inputs):
             self._unswept |= now.keys()
         self._exchange.tell(decision)
@@ -180,7 +191,7 @@ class Egress:
 
     def _helpers(self, decision: Decision, selectors: frozenset[str] | None) -> set[PeerName]:
         """The other nodes that packets of these selectors pass. None: of all."""
-        entries = self._node.settings.egress
+        entries = decision.entries
         return {
             peer
             for (number, _), gateway in decision.gateways.items()
@@ -193,7 +204,7 @@ class Egress:
         node = self._node
         pods = {a: r.attachment.workload for r in node.attachments for a in r.attachment.addresses}
         ways = {peer: self._way(peer, path) for peer, path in node.peer_paths().items()}
-        return Facts(pods, self._devices, self._exchange.documents, ways)
+        return Facts(pods, self._devices, self._exchange.documents, ways, self._source_rules)
 
     def _way(self, peer: PeerName, path: PeerPath) -> Way:
         state = path.health.state
@@ -212,13 +223,14 @@ class Egress:
         check = node.problems.self_check("follow the egress addresses")
         while True:
             await is_set_within(self._wake, _LOOK_S)
+            await self._has_entries.wait()
             has_news = self._wake.is_set()
             self._wake.clear()
             with check.attempt():
                 if self._has_new_devices or check.failure or time.monotonic() > resync_at:
                     resync_at = time.monotonic() + node.settings.resync_interval_s
                     self._has_new_devices, has_news = False, True
-                    self._devices = await run_in(self._executor, self._kernel.device_addresses)
+                    await self._read_host()
                 paths = node.peer_paths()
                 ways = {p: self._way(p, paths[p]) for p in node.mesh.watched if p in paths}
                 if (has_news or ways != self._ways) and not node.lacks():
@@ -238,6 +250,11 @@ class Egress:
     async def _keep_sweeping(self) -> None:
         while True:
             await self._sweep()
+            is_unused = self._applied and not (self._applied.entries or self._node.settings.egress)
+            if is_unused and not self._unswept and self._reconciler.plan_egress:
+                # Until now the rules dropped packets of connections without a masquerade.
+                self._reconciler.plan_egress = None
+                self._reconciler.request()
             await asyncio.sleep(_SWEEP_PAUSE_S)
 
     async def _sweep(self) -> None:

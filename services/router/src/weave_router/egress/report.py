@@ -12,6 +12,7 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core.attach.attachments import Record
 from weave_router.core.planner.egress import Decision, Judge, Key
 from weave_router.core.planner.egress_gateways import Contact, Way
+from weave_router.core.planner.egress_slots import Slots
 from weave_router.core.rules.egress import routed_mark
 from weave_router.node.node import Node
 from weave_router.problems import Problem
@@ -26,9 +27,13 @@ class Report:
         # None until the kernel has the first decision.
         self.judge: Judge | None = None
         self._node = node
-        self._entries = node.settings.egress
-        self._decision = Decision()
+        self._decision = Decision(entries=dict(enumerate(node.settings.egress)))
         self._ways: Mapping[PeerName, Way] = {}
+
+    @property
+    def entries(self) -> Slots:
+        """Those that the kernel has."""
+        return self._decision.entries
 
     def update(self, decision: Decision, judge: Judge, ways: Mapping[PeerName, Way]) -> None:
         """Takes the decision that the kernel has."""
@@ -37,7 +42,7 @@ class Report:
         for key, gateway in decision.gateways.items():
             if gateway and gateway.address and gateway != before.gateways.get(key):
                 fields = {
-                    "pods": self._entries[key[0]].selector,
+                    "pods": self.entries[key[0]].selector,
                     "gateway": self._node.mesh.title(gateway.peer),
                     "address": bare(gateway.address),
                 }
@@ -48,13 +53,13 @@ class Report:
         """For each entry and family with an address: this node's pods that have no gateway."""
         for key, gateway in self._decision.gateways.items():
             if self._addresses(key):
-                selector, pods = self._entries[key[0]].selector, self._decision.pods.items()
+                selector, pods = self.entries[key[0]].selector, self._decision.pods.items()
                 count = sum(a.family is key[1] and selector in names for a, names in pods)
                 yield key, 0 if gateway else count
 
     def status(self) -> list[pb.EgressEntry]:
         """See the proto."""
-        return [self._entry(number, entry) for number, entry in enumerate(self._entries)]
+        return [self._entry(number, entry) for number, entry in self.entries.items()]
 
     def choice(self, record: Record, destination: Prefix) -> tuple[pb.EgressChoice | None, int]:
         """What applies to a new connection, and the mark of its packets. None, 0: no entry."""
@@ -64,17 +69,16 @@ class Report:
         if number is None:
             return None, 0
         gateway = self._gateway((number, destination.family))
-        choice = pb.EgressChoice(
-            entry=number, selector=self._entries[number].selector, gateway=gateway
-        )
+        position, selector = list(self.entries).index(number), self.entries[number].selector
+        choice = pb.EgressChoice(entry=position, selector=selector, gateway=gateway)
         return choice, routed_mark(number)
 
     def _faults(self) -> Iterator[str]:
         for key, count in self.stranded():
             if count:
-                pods = f"the pods {self._entries[key[0]].selector}"
+                pods = f"the pods {self.entries[key[0]].selector}"
                 yield f"{pods} have no egress gateway for IPv{key[1]}: {self._reason(key)}"
-        named = {address for entry in self._entries for address in entry.addresses}
+        named = {address for entry in self.entries.values() for address in entry.addresses}
         for address in sorted(named.intersection(self._node.own.underlay)):
             yield (
                 f"the egress address {bare(address)} is not used, because all packets of this node "
@@ -137,7 +141,7 @@ class Report:
         return f"{self._node.mesh.title(holders[0])} has {bare(address)}, but its tunnel {fault}"
 
     def _addresses(self, key: tuple[int, Family]) -> list[Prefix]:
-        return [each for each in self._entries[key[0]].addresses if each.family is key[1]]
+        return [each for each in self.entries[key[0]].addresses if each.family is key[1]]
 
     def _peer(self, name: PeerName) -> pb.EgressPeer:
         return pb.EgressPeer(name=str(name), nickname=self._node.mesh.nicknames.get(name, ""))

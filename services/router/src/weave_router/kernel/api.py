@@ -22,7 +22,7 @@ from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.rules.limits import HELD_BACK
 from weave_router.core.state import KernelState, Link
-from weave_router.core.underlay import DeviceAddress, Uplink, Way
+from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
 from weave_router.kernel.event_source import EventSource
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.kernel.tracking import Tracking
@@ -185,6 +185,10 @@ class Kernel(Protocol):
 
     def ways(self, destinations: Collection[Prefix]) -> frozenset[Way]:
         """The devices that lead to these hosts. A route with several devices gives all of them."""
+        ...
+
+    def source_rules(self) -> list[SourceRule]:
+        """The policy rules of the host that choose a table by the source address."""
         ...
 
     def device_addresses(self) -> list[DeviceAddress]:

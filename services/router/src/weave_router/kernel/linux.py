@@ -20,7 +20,7 @@ from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.rules import limits, packet_trace, ruleset
 from weave_router.core.state import KernelState, Link
-from weave_router.core.underlay import DeviceAddress, Uplink, Way
+from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
 from weave_router.errors import KernelRefused
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed, OldWeave
@@ -237,6 +237,11 @@ class LinuxKernel:
         """See `api.Kernel`."""
         with self._lock:
             return self._reader.ways(destinations)
+
+    def source_rules(self) -> list[SourceRule]:
+        """See `api.Kernel`."""
+        with self._lock:
+            return self._reader.source_rules()
 
     def device_addresses(self) -> list[DeviceAddress]:
         """See `api.Kernel`."""

@@ -30,7 +30,7 @@ from weave_router.core.state import (
     Rule,
     Sysctl,
 )
-from weave_router.core.underlay import DeviceAddress, Uplink, Way
+from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
 from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed, OldWeave
 from weave_router.kernel.event_source import EventSource
@@ -224,6 +224,10 @@ class FakeKernel:
     def ways(self, destinations: Collection[Prefix]) -> frozenset[Way]:
         """See `api.Kernel`."""
         return self.host.ways_to(destinations)
+
+    def source_rules(self) -> list[SourceRule]:
+        """See `api.Kernel`. The simulated host has none."""
+        return []
 
     def device_addresses(self) -> list[DeviceAddress]:
         """See `api.Kernel`."""

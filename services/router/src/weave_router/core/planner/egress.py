@@ -15,21 +15,21 @@ from weave_model.metadata_services import METADATA_SERVICES
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
-from weave_router.core.planner import egress_gateways, routes, sets
+from weave_router.core.planner import egress_exits, egress_gateways, egress_slots, routes, sets
+from weave_router.core.planner.egress_exits import PREFERENCE
 from weave_router.core.planner.egress_gateways import Contact, Document, Gateway, Selection, Way
+from weave_router.core.planner.egress_slots import Slots
 from weave_router.core.planner.inputs import EgressShare, Inputs
 from weave_router.core.planner.peer_path import PathKind
-from weave_router.core.planner.precedence import OWN_PREFERENCE
 from weave_router.core.rules import egress as rules
 from weave_router.core.rules.connections import Connection, Masquerade
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import EGRESS_TABLES, Element, KernelState, Route, RouteKind, Rule
-from weave_router.core.underlay import DeviceAddress
+from weave_router.core.underlay import DeviceAddress, SourceRule
 
-# The number of an entry, and a family.
+# The slot of an entry, and a family.
 Key = tuple[int, Family]
 _BACK_TABLE = EGRESS_TABLES[-1]
-_PREFERENCE = OWN_PREFERENCE + 1
 _UNIQUE_LOCAL = Prefix.parse("fc00::/7")
 
 
@@ -44,6 +44,7 @@ class Facts:
     documents: Mapping[PeerName, Document] | None
     # Missing peers are down.
     ways: Mapping[PeerName, Way]
+    source_rules: Sequence[SourceRule] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,13 +65,14 @@ class Decision:
     served: Mapping[PeerName, int] = field(default_factory=dict)
     # The selectors without a gateway that may get one in a moment, as after a start.
     searching: frozenset[str] = frozenset()
+    entries: Slots = field(default_factory=dict)
 
 
 class Planner:
     """Remembers the gateways in use, and what the previous process left in the kernel."""
 
     def __init__(self, entries: Sequence[Entry], found: KernelState) -> None:
-        self._entries = entries
+        self._entries = egress_slots.assign(entries, found.sets.keys())
         self._selectors = {entry.selector: entry for entry in entries}
         self._known: Selection = {
             address: frozenset(
@@ -87,6 +89,16 @@ class Planner:
             if route.table in EGRESS_TABLES and route.destination.length == 0
         }
 
+    def follow(self, entries: Sequence[Entry]) -> None:
+        """Takes a new value of the option. Entries that stay keep their slots and gateways."""
+        before = egress_slots.notes(self._entries)
+        self._entries = egress_slots.assign(entries, before)
+        self._selectors = {entry.selector: entry for entry in entries}
+        kept = {n for n, entry in self._entries.items() if egress_slots.note(n, entry) in before}
+        self._gateways = {key: each for key, each in self._gateways.items() if key[0] in kept}
+        self._found = {key: each for key, each in self._found.items() if key[0] in kept}
+        self._known = {a: names.intersection(self._selectors) for a, names in self._known.items()}
+
     def selectors_of(self, pod: Workload) -> frozenset[str]:
         """The selectors that fit a pod."""
         return frozenset(name for name, entry in self._selectors.items() if entry.selects(pod))
@@ -101,7 +113,7 @@ class Planner:
         options, documents = inputs.options, facts.documents or {}
         own, families = options.name, [each.family for each in routes.universes(inputs)]
         nodes = {*options.underlay, *(a for p in (inputs.paths or {}).values() for a in p.underlay)}
-        reserved = frozenset(a for entry in self._entries for a in entry.addresses) - nodes
+        reserved = frozenset(a for e in self._entries.values() for a in e.addresses) - nodes
         held = reserved & {each.address for each in facts.devices if each.is_usable}
         claimed = egress_gateways.holders(documents)
         holders = {a: [own] * (a in held) + claimed.get(a, []) for a in reserved}
@@ -111,14 +123,15 @@ class Planner:
         is_blind = facts.documents is None
         in_use = _uses(pods) | _uses({a: n for a, n in guests.items() if is_blind or a in relayed})
         tables: dict[Key, Route] = {}
-        for number, entry in enumerate(self._entries):
+        for number, entry in self._entries.items():
             for family in filter(entry.concerns, families):
                 key, is_used = (number, family), (entry.selector, family) in in_use
                 route = self._choose(key, inputs, facts, holders, is_used=is_used)
                 if route and is_used:
                     tables[key] = route
         self._known = {**guests, **pods}
-        situation = _situation(inputs, facts, reserved, held)
+        copies, by_source = self._exits(inputs, facts, held)
+        situation = _situation(inputs, facts, self._entries, reserved, held, by_source)
         ways = [*_with_exits(inputs, tables.values()), *_ways_back(inputs, guests)]
         of_pods = _uses(pods)
         return Decision(
@@ -126,7 +139,8 @@ class Planner:
                 rules.addition(situation),
                 self._sets(families),
                 frozenset(ways),
-                frozenset(map(_rule, ways)),
+                frozenset(map(_rule, ways)).union(copies),
+                egress_exits.switches(by_source, facts.devices),
             ),
             pods,
             guests,
@@ -141,7 +155,23 @@ class Planner:
             ),
             served,
             frozenset(self._searching(facts, holders)),
+            self._entries,
         )
+
+    def _exits(
+        self, inputs: Inputs, facts: Facts, held: frozenset[Prefix]
+    ) -> tuple[list[Rule], dict[Prefix, int]]:
+        """The copies of the host's policy rules, and `Situation.routed_by_source`."""
+        copies, by_source, universes = list[Rule](), {}, list(routes.universes(inputs))
+        for number, entry in self._entries.items():
+            for family in (each.family for each in universes):
+                used = next((a for a in entry.addresses if a in held and a.family is family), None)
+                if used is None:
+                    continue
+                if found := list(egress_exits.copies(number, used, facts.source_rules, universes)):
+                    copies += found
+                    by_source[used] = number
+        return copies, by_source
 
     def _pods(self, facts: Facts) -> Selection:
         """After a loss of its store the router has no names of pods, so they stay as found."""
@@ -172,7 +202,7 @@ class Planner:
             if (peer := owner(address)) != inputs.options.name and peer not in documents
             if peer or address.family not in rings
         }
-        of_held = {e.selector for e in self._entries if not held.isdisjoint(e.addresses)}
+        of_held = {e.selector for e in self._entries.values() if not held.isdisjoint(e.addresses)}
         served = {}
         for peer, document in documents.items():
             wanted = set(self._selectors) if document.relays else of_held
@@ -239,7 +269,7 @@ class Planner:
         return replace(route or Route(everything, RouteKind.UNREACHABLE), table=table)
 
     def _sets(self, families: Iterable[Family]) -> dict[str, frozenset[Element]]:
-        found: dict[str, set[Element]] = {}
+        found: dict[str, set[Element]] = {n: set() for n in egress_slots.notes(self._entries)}
         for family in families:
             names = {selector: rules.set_of(selector, family) for selector in self._selectors}
             found |= {name: set() for name in names.values()}
@@ -266,11 +296,11 @@ class Judge:
         )
 
     def entry_for(self, source: Prefix, destination: Prefix) -> int | None:
-        """The number of the entry for a connection. None: none applies."""
+        """The slot of the entry for a connection. None: none applies."""
         selectors = self._decision.pods.get(source) or self._decision.guests.get(source) or ()
         if destination in self._nodes or any(n.contains(destination) for n in self._inside):
             return None
-        entries = enumerate(self._options.settings.egress)
+        entries = self._decision.entries.items()
         fitting = (n for n, e in entries if e.selector in selectors and e.leads_to(destination))
         return next(fitting, None)
 
@@ -280,8 +310,10 @@ class Judge:
         Without its entry in conntrack, UDP goes on, and the server resets TCP.
         """
         decision, source, seen = self._decision, connection.source, connection.reply_destination
-        is_translated = connection.destination != connection.reply_source
-        number = None if is_translated else self.entry_for(source, connection.destination)
+        target = connection.reply_source
+        # For a Service, the endpoint decides. A gateway translates no destination of a guest.
+        is_refused = connection.destination != target and source not in decision.pods
+        number = None if is_refused else self.entry_for(source, target)
         if number is None:
             is_of_pod = any(each.contains(source) for each in self._masquerade.universes)
             has_address = is_of_pod and seen in decision.reserved
@@ -289,7 +321,7 @@ class Judge:
         gateway = decision.gateways.get((number, source.family))
         if source in decision.pods and not (gateway and gateway.peer == self._options.name):
             return seen != source
-        addresses = self._options.settings.egress[number].addresses
+        addresses = decision.entries[number].addresses
         return seen not in decision.held.intersection(addresses)
 
 
@@ -335,15 +367,22 @@ def _ways_back(inputs: Inputs, guests: Selection) -> Iterator[Route]:
 def _rule(route: Route) -> Rule:
     number = route.table - EGRESS_TABLES[0]
     mark = rules.BACK_MARK if route.table == _BACK_TABLE else rules.routed_mark(number)
-    return Rule(_PREFERENCE, route.table, Prefix(route.destination.family, 0, 0), mark)
+    return Rule(PREFERENCE, route.table, Prefix(route.destination.family, 0, 0), mark)
 
 
 def _situation(
-    inputs: Inputs, facts: Facts, reserved: frozenset[Prefix], held: frozenset[Prefix]
+    inputs: Inputs,
+    facts: Facts,
+    entries: Slots,
+    reserved: frozenset[Prefix],
+    held: frozenset[Prefix],
+    by_source: Mapping[Prefix, int],
 ) -> rules.Situation:
     options = inputs.options
     return rules.Situation(
         options.settings,
+        entries,
+        egress_slots.notes(entries),
         [each.family for each in routes.universes(inputs)],
         Encryption(options.wireguards, is_process=options.encrypts_by_process).tunnels,
         _seeing(inputs),
@@ -351,6 +390,7 @@ def _situation(
         reserved,
         held,
         list(_substitutes(facts.devices, reserved, options.underlay)),
+        by_source,
     )
 
 

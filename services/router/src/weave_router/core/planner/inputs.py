@@ -16,7 +16,7 @@ from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.rules.addition import Addition
 from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.settings import Settings
-from weave_router.core.state import Accept, Element, Route, Rule
+from weave_router.core.state import Accept, Element, Route, Rule, Sysctl
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +94,7 @@ class EgressShare:
     sets: Mapping[str, frozenset[Element]] = field(default_factory=dict)
     routes: frozenset[Route] = frozenset()
     rules: frozenset[Rule] = frozenset()
+    sysctls: frozenset[Sysctl] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

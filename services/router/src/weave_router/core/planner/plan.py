@@ -58,7 +58,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
         rules=rules | egress.rules,
         neighbours=neighbours,
         fdb=fdb,
-        sysctls=frozenset(switches.wanted(options, found)),
+        sysctls=frozenset(switches.wanted(options, found)) | egress.sysctls,
         accepts=frozenset(b.where for b in _refusing(inputs, found) if _can_pass(b)),
         ruleset=ruleset.text(
             ruleset.RulesetOptions(

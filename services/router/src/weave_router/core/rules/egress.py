@@ -13,7 +13,7 @@ leave, which covers the moment between new rules and their elements.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -28,7 +28,7 @@ from weave_router.core.settings import Settings
 from weave_router.core.state import EGRESS_MASK, EGRESS_SETS
 
 ALL = EGRESS_SETS
-# The highest byte of the mark: one of these, plus the number of the entry.
+# The highest byte of the mark: one of these, plus the slot of the entry.
 _HERE, _ROUTED = 0x40, 0x80
 # For answers to guests whose node has a direct path.
 BACK_MARK = (_ROUTED + MAX_ENTRIES) << 24
@@ -58,6 +58,9 @@ class Situation:
     """What the rules depend on."""
 
     settings: Settings
+    # The entries by their slots, and the names of the sets that note these.
+    entries: Mapping[int, Entry]
+    notes: Sequence[str]
     families: Sequence[Family]
     # The devices between nodes, in the syntax of nft.
     tunnels: str
@@ -69,6 +72,13 @@ class Situation:
     reserved: frozenset[Prefix]
     held: frozenset[Prefix]
     substitutes: Sequence[Substitute]
+    # The addresses for which the host has policy rules, each with a slot that uses it.
+    routed_by_source: Mapping[Prefix, int]
+
+
+def here_mark(number: int) -> int:
+    """The mark of guests' packets that leave by this node."""
+    return (_HERE + number) << 24
 
 
 def routed_mark(number: int) -> int:
@@ -99,7 +109,8 @@ def addition(at: Situation) -> Addition:
         for device, network, address in at.substitutes
     ]
     return Addition(
-        sets={name: kind for each in rules for name, kind in each.sets()},
+        sets={name: kind for each in rules for name, kind in each.sets()}
+        | dict.fromkeys(at.notes, f"type {_TYPE[Family.IPV4]}"),
         chains=[
             *(chain for each in rules for chain in each.chains()),
             Chain(
@@ -111,6 +122,11 @@ def addition(at: Situation) -> Addition:
                 "egress_choice",
                 [rule for each in rules for rule in each.choice()],
                 hook("filter", "prerouting", _CHOICE),
+            ),
+            Chain(
+                "egress_balanced",
+                [each.balanced() for each in rules],
+                hook("route", "output", _CHOICE),
             ),
             Chain(
                 "egress_source",
@@ -137,8 +153,10 @@ class _Rules:
         self._at, self._f = at, family
         self._from, self._to = f"{HEADER[family]} saddr", f"{HEADER[family]} daddr"
         self._all, self._universe = f"@{ALL}{family}", f"@universe{family}"
-        self._entries = [(n, e) for n, e in enumerate(at.settings.egress) if e.concerns(family)]
-        self._selected = list(dict.fromkeys(set_of(e.selector, family) for e in at.settings.egress))
+        self._entries = [(n, e) for n, e in at.entries.items() if e.concerns(family)]
+        self._selected = list(
+            dict.fromkeys(set_of(e.selector, family) for e in at.entries.values())
+        )
 
     def sets(self) -> Iterator[tuple[str, str]]:
         kind = f"type {_TYPE[self._f]}"
@@ -171,6 +189,11 @@ class _Rules:
         yield f"{leaving} iifgroup {naming.POD_GROUP} goto egress_own{f}"
         yield f"{leaving} {tunnels} goto egress_guest{f}"
 
+    def balanced(self) -> str:
+        """IPVS takes a packet for a Service at input, and sends it to the endpoint from output."""
+        leaving = f"{self._from} {self._all} {self._to} != {self._universe}"
+        return f"{leaving} {self._from} @local{self._f} goto egress_own{self._f}"
+
     def coming(self) -> Iterator[str]:
         f, tunnels = self._f, f"iifname {self._at.tunnels}"
         coming = f"{self._to} {self._all} {self._from} != {self._universe}"
@@ -178,6 +201,9 @@ class _Rules:
         if self._at.settings.direct and f is Family.IPV4:
             # The network between the nodes may refuse packets with the address of a server.
             yield f"{coming} {self._to} @direct4 ct direction reply {_marking(BACK_MARK)}"
+        for address in self._of_family(self._at.routed_by_source):
+            mark = _marking(here_mark(self._at.routed_by_source[address]))
+            yield f"{coming} ct direction reply ct reply {self._to} {bare(address)} {mark}"
 
     def guard_fwd(self) -> str:
         guest = f"{self._from} {self._all} {self._to} != {self._universe}"
@@ -224,9 +250,11 @@ class _Rules:
         yield drop("", purpose)
 
     def _guest(self) -> Iterator[str]:
+        # The answer to a client of a NodePort has the client's address again.
+        yield "ct direction reply accept"
         yield drop("ct status dnat", "a gateway leads only to the destination that a pod has named")
         for number, entry in self._entries:
-            mark = _here_mark(number) if self._held(entry) else routed_mark(number)
+            mark = here_mark(number) if self._held(entry) else routed_mark(number)
             yield f"{self._fits(entry)} {_marking(mark)}"
         yield drop("", _NO_ADDRESS)
 
@@ -281,12 +309,8 @@ class _Rules:
         return [each for each in networks if each.family is self._f]
 
 
-def _here_mark(number: int) -> int:
-    return (_HERE + number) << 24
-
-
 def _has_mark(number: int) -> str:
-    both = f"{_here_mark(number):#010x}, {routed_mark(number):#010x}"
+    both = f"{here_mark(number):#010x}, {routed_mark(number):#010x}"
     return f"meta mark and {EGRESS_MASK:#010x} {{ {both} }}"
 
 

@@ -27,7 +27,7 @@ from weave_router.core.state import (
     RouteKind,
     Sysctl,
 )
-from weave_router.core.underlay import DeviceAddress, Uplink, Way
+from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import OldWeave
 from weave_router.kernel.firewall.foreign import ForeignChains
@@ -154,6 +154,10 @@ class StateReader:
         """All addresses of the host."""
         found = map(addresses.decode, self._socket.dump(addresses.dump()))
         return frozenset(address.address for address in found if address is not None)
+
+    def source_rules(self) -> list[SourceRule]:
+        """See `api.Kernel`."""
+        return [each for each in map(rules.decode_source, self._rules()) if each]
 
     def device_addresses(self) -> list[DeviceAddress]:
         """See `api.Kernel`."""

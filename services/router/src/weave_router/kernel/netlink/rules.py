@@ -12,6 +12,7 @@ from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import EGRESS_MASK, ROUTE_PROTOCOL, Rule
+from weave_router.core.underlay import SourceRule
 
 RTM_NEWRULE = 32
 RTM_DELRULE = 33
@@ -20,6 +21,8 @@ RTM_GETRULE = 34
 # struct fib_rule_hdr: family, lengths of destination and source, TOS, table, action, flags.
 _HEADER = struct.Struct("=BBBBBxxBI")
 _FRA_DST = 1
+_FRA_SRC = 2
+_FRA_IIFNAME = 3
 _FRA_PRIORITY = 6
 _FRA_FWMARK = 10
 _FRA_SUPPRESS_PREFIXLEN = 14
@@ -78,6 +81,7 @@ def decode(message: Message) -> Rule | None:
         table=_number(attributes, _FRA_TABLE, table),
         destination=Prefix.from_bytes(destination or bytes(FAMILY[family_number].octets), length),
         mark=mark,
+        shortest=_shortest(attributes),
     )
 
 
@@ -90,7 +94,6 @@ def decode_foreign(message: Message) -> FoundRule | None:
         return None
     destination = attributes.get(_FRA_DST)
     is_inverted = bool(flags & _INVERT)
-    suppressed = _number(attributes, _FRA_SUPPRESS_PREFIXLEN, _NO_LIMIT)
     return FoundRule(
         family=family,
         preference=_number(attributes, _FRA_PRIORITY, 0),
@@ -99,8 +102,31 @@ def decode_foreign(message: Message) -> FoundRule | None:
             Prefix.from_bytes(destination, length) if destination and not is_inverted else None
         ),
         is_selective=is_inverted or not _SELECTORS.isdisjoint(attributes),
-        shortest=0 if suppressed == _NO_LIMIT else suppressed + 1,
+        shortest=_shortest(attributes),
     )
+
+
+def decode_source(message: Message) -> SourceRule | None:
+    """A rule of the host that chooses a table for its own packets by their addresses alone."""
+    _, _, length, service, _, _, flags = _HEADER.unpack_from(message.payload)
+    attributes = wire.parse_attributes(message.payload, _HEADER.size)
+    others = _SELECTORS.intersection(attributes) - {_FRA_SRC}
+    if attributes.get(_FRA_IIFNAME) == b"lo\0":
+        others -= {_FRA_IIFNAME}
+    found = decode_foreign(message)
+    if not (found and found.table and length) or others or service or flags & _INVERT:
+        return None
+    source = Prefix.from_bytes(attributes[_FRA_SRC], len(attributes[_FRA_SRC]) * 8)
+    # The kernel keeps the host bits of `from 192.0.2.10/24`.
+    shift = found.family.bits - length
+    network = Prefix(found.family, source.address >> shift << shift, length)
+    destination = found.destination or Prefix(found.family, 0, 0)
+    return SourceRule(network, found.preference, found.table, destination, found.shortest)
+
+
+def _shortest(attributes: dict[int, bytes]) -> int:
+    suppressed = _number(attributes, _FRA_SUPPRESS_PREFIXLEN, _NO_LIMIT)
+    return 0 if suppressed == _NO_LIMIT else suppressed + 1
 
 
 def _is_ours(attributes: dict[int, bytes]) -> bool:
@@ -120,5 +146,6 @@ def _payload(rule: Rule) -> bytes:
         wire.u8(_FRA_PROTOCOL, ROUTE_PROTOCOL),
         wire.attribute(_FRA_DST, to.to_bytes()) if to.length else b"",
         wire.u32(_FRA_FWMARK, rule.mark) + wire.u32(_FRA_FWMASK, EGRESS_MASK) if rule.mark else b"",
+        wire.u32(_FRA_SUPPRESS_PREFIXLEN, rule.shortest - 1) if rule.shortest else b"",
     )
     return b"".join(parts)
