@@ -24,17 +24,21 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.subnets import network_of
 from weave_npc.cluster import node_addresses
+from weave_npc.core.names.lookups import Allowed, Lookup, Lookups
 from weave_npc.core.pods.marks import Mark
+from weave_npc.domain_names.times_file import TimesFile
 from weave_npc.pods import pod_space
 from weave_npc.pods.marks_file import MarksFile
 from weave_router.migration import ranges
-from weave_runtime import cluster_ranges
+from weave_runtime import cluster_ranges, live_settings
 from weave_runtime.testing.store import FakeStore
 
 MAPS = "/api/v1/namespaces/ns/configmaps"
 PEER = PeerName(bytes.fromhex("020000000002"))
 RANGES = Prefix.parse("10.32.0.0/12"), Prefix.parse("fd00::/64")
 MARK = Mark(7, {("shop", "job", "uid-job"): (Prefix.parse("10.40.0.3"),)}, (1, 2), 6, (1, 3))
+SETTINGS = live_settings.Settings({"egress": "shop/*=192.0.2.10", "staging": "admin"}, 7)
+LOOKUP = Lookup(Prefix.parse("10.32.0.2"), "example.org", Prefix.parse("2001:db8::1"))
 OLD_RANGES = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
 CLUSTER_RANGES = cluster_ranges.ClusterRanges(
     RANGES, (Prefix.parse("10.43.0.0/16"),), (("service-overlap", "Services are inside"),)
@@ -115,6 +119,10 @@ def files(folder):
     marks = MarksFile(folder)
     marks.marks["b"] = MARK
     marks.save()
+    live_settings.write(folder, SETTINGS)
+    lookups = Lookups()
+    lookups.adopt([Allowed(LOOKUP, is_open=True)], 90.5)
+    TimesFile(folder, lookups).save()
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 

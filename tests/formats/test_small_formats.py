@@ -23,9 +23,10 @@ from weave_model.subnets import subnets_of
 from weave_npc.cluster.node_addresses import NodeAddresses
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
+from weave_npc.domain_names import times_file
 from weave_npc.pods import marks_file, pod_space
 from weave_router.migration import ranges
-from weave_runtime import cluster_ranges
+from weave_runtime import cluster_ranges, live_settings
 from weave_runtime.testing.store import FakeStore
 
 of_each_release = each_sample("small")
@@ -88,6 +89,14 @@ def test_npc_knows_the_versions_of_pods(folder):
     is_stored = (folder / marks_file.NAME).exists()
 
     assert marks_file.MarksFile(folder).marks.all == ({"b": given.MARK} if is_stored else {})
+
+
+@of_each_release
+def test_chart_values_and_times_of_lookups_are_read(folder):
+    found = live_settings.read(folder), times_file.TimesFile(folder, None).read()
+
+    is_stored, empty = (folder / live_settings.NAME).exists(), (live_settings.Settings(), {})
+    assert found == ((given.SETTINGS, {given.LOOKUP: 90.5}) if is_stored else empty)
 
 
 @of_each_release

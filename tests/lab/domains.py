@@ -33,6 +33,11 @@ table inet services {{
     ip daddr {{ {service}, {unlisted} }} dnat ip to {pod}
     ip6 daddr {service6} dnat ip6 to {pod6}
   }}
+  chain from-node {{
+    type nat hook output priority -100
+    ip daddr {{ {service}, {unlisted} }} dnat ip to {pod}
+    ip6 daddr {service6} dnat ip6 to {pod6}
+  }}
   chain to-cache {{ type filter hook prerouting priority raw; ip daddr {cache} notrack; }}
   chain from-cache {{ type filter hook output priority raw; ip saddr {cache} notrack; }}
 }}
@@ -122,7 +127,9 @@ class Servers:
                     self._selector.unregister(key.fileobj).fileobj.close()
 
     def _answer(self, asked):
-        return asked[:2] + self.answers[asked[2:]][2:]
+        if known := self.answers.get(asked[2:]):
+            return asked[:2] + known[2:]
+        return dns.message.make_response(dns.message.from_wire(asked)).to_wire()
 
     def _answer_datagram(self, made):
         asked, client = made.recvfrom(512)
@@ -267,10 +274,10 @@ def echoes(connection, within_s=2):
 
 
 @contextlib.contextmanager
-def site_with_resolvers(name, **variables):
+def site_with_resolvers(name, prepare=lambda _: None, **variables):
     environment = {"EXPECT_NPC": "true", "WEAVE_STAGING": "admin", **variables}
     spec = LabSpec(name, 2, "10.32.0.0/12,fd00:32::/64", environment, host="kubernetes")
-    with lab_with_npc(spec) as lab, Servers().running() as servers:
+    with lab_with_npc(spec, prepare) as lab, Servers().running() as servers:
         site = Site(lab, servers)
         site.resolver = resolver = site.cluster.add_pod("n2", "dns", "dns")
         node, wire = host(site.node), underlay(lab)

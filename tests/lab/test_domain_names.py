@@ -217,13 +217,13 @@ def test_only_names_of_the_cluster_open_its_pods(site, job):
     assert opens(job, site.name("default.svc.cluster.local", addresses=[pod]))
 
 
-@pytest.mark.xfail(strict=True, reason="each start of npc renews all addresses for five minutes")
 def test_address_closes_after_its_ttl_although_npc_restarts(site, job):
     asked, [address] = site.name(ttl_s=3)
     look_up(job, asked)
 
     site.restart_npc()
 
+    del site.servers.answers[asked[2:]]
     wait_until(lambda: is_closed(job, address), 10)
 
 
@@ -235,6 +235,7 @@ def test_download_outlives_its_ttl_and_npc_but_not_its_policy(site):
         running = []
         for asked, [address] in names:
             look_up(pod, asked)
+            del site.servers.answers[asked[2:]]
             running.append(stack.enter_context(download(pod, address)))
         wait_until(lambda: all(is_closed(pod, address) for _, [address] in names))
 

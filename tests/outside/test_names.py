@@ -273,12 +273,15 @@ def test_3_only_the_configured_resolvers_count(scene):
 def test_4_address_is_open_from_the_lookup_until_its_ttl_ends_and_connections_stay(scene):
     name, addresses = new_name(), in_both_families()
 
-    with scene.serving(records(name, addresses, ttl_s=2)), contextlib.ExitStack() as stack:
-        assert not any(map(scene.reaches, addresses))
-        assert scene.connect(name) == passed(addresses)
-        running = [stack.enter_context(scene.opened(each)) for each in addresses]
+    with contextlib.ExitStack() as stack:
+        with scene.serving(records(name, addresses, ttl_s=2)):
+            assert not any(map(scene.reaches, addresses))
+            assert scene.connect(name) == passed(addresses)
+            running = [stack.enter_context(scene.opened(each)) for each in addresses]
 
-        wait_until(lambda: not any(map(scene.reaches, addresses)))
+        # Addresses in use would stay open while the name has them.
+        with scene.serving([]):
+            wait_until(lambda: not any(map(scene.reaches, addresses)))
         # A change of the policies makes npc judge the running connections again.
         scene.restrict("later", [TO_NOTHING_ELSE])
         pod = scene.cluster.add_pod("n1", "later", "later")
@@ -288,7 +291,8 @@ def test_4_address_is_open_from_the_lookup_until_its_ttl_ends_and_connections_st
             connection.settimeout(10)
             connection.sendall(b"more")
             assert connection.recv(10) == b"more"
-        assert scene.connect(name) == passed(addresses)
+        with scene.serving(records(name, addresses)):
+            assert scene.connect(name) == passed(addresses)
 
 
 def test_5_each_name_below_a_wildcard_has_100_addresses_of_each_family(scene):

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from tests.soak import judge
 from tests.soak.churn import churning
-from weave_npc.domain_names.enforcer import ADOPTED_S
 
 FOLDER = Path("build/soak")
 ROUND_S = 8
@@ -37,13 +36,6 @@ def schedule(churn, seed, minutes):
             yield fault
 
 
-def calm_rounds():
-    """Yields no fault until npc has closed and swept the addresses of its former run."""
-    end = time.monotonic() + ADOPTED_S + 60
-    while time.monotonic() < end:
-        yield nullcontext
-
-
 def run(churn, faults):
     """Yields the gauges after each round."""
     for fault in faults:
@@ -55,17 +47,16 @@ def run(churn, faults):
         yield churn.sample()
 
 
-def report(samples, calm):
+def report(samples):
     """Returns the exit status."""
     if len(samples) < judge.FEWEST_SAMPLES:
         print(f"{len(samples)} rounds are too few to judge growth: run for longer")
         return 2
     series = {name: [each[name] for each in samples] for name in samples[0]}
-    later = {name: [each[name] for each in calm] for name in series}
-    growing = [name for name in series if not judge.levels_off(name, series[name], later[name])]
-    print("| median | first third | second | last | lowest afterwards | |\n" + "|---" * 6 + "|")
+    growing = [name for name in series if not judge.levels_off(name, series[name])]
+    print("| median | first third | second | last | |\n" + "|---" * 5 + "|")
     for name, values in series.items():
-        cells = " | ".join(f"{each:,.0f}" for each in (*judge.thirds(values), min(later[name])))
+        cells = " | ".join(f"{each:,.0f}" for each in judge.thirds(values))
         print(f"| {name} | {cells} | {'GROWS' if name in growing else 'level'} |")
     return int(bool(growing))
 
@@ -101,8 +92,6 @@ def main():
             for sample in run(churn, schedule(churn, options.seed, minutes)):
                 samples.append(sample)
                 print(json.dumps(sample), file=file, flush=True)
-            is_judged = len(samples) >= judge.FEWEST_SAMPLES
-            calm = list(run(churn, calm_rounds())) if is_judged else []
             churn.settle()
         finally:
             for node in churn.nodes:
@@ -118,7 +107,7 @@ def main():
         assert counts["key rotations"], "no key rotation has ended"
         means = "sleeve" if churn.encryption.has_sleeve else "the kernel's WireGuard"
         print(f"no plaintext passed between the nodes, with {means}")
-    return 0 if options.short else report(samples, calm)
+    return 0 if options.short else report(samples)
 
 
 if __name__ == "__main__":

@@ -10,6 +10,8 @@ from pathlib import Path
 
 # SQLite reuses its WAL after 1,000 pages of 4 KiB.
 _WAL_BYTES = 5 << 20
+# npc rewrites its times of lookups at twice their size. It has those of 4,000 closed ones.
+_REWRITTEN = {"-wal": _WAL_BYTES, "lookup-times-1.jsonl": 1 << 20}
 _LEARNED_SETS = "names4", "names6", "lookups4", "lookups6"
 
 
@@ -52,7 +54,8 @@ def _size(path):
     with suppress(FileNotFoundError):
         if path.name.endswith(".db"):
             return _size_after_checkpoint(path)
-        return max(0, path.stat().st_size - (_WAL_BYTES if path.name.endswith("-wal") else 0))
+        spare = next((n for end, n in _REWRITTEN.items() if path.name.endswith(end)), 0)
+        return max(0, path.stat().st_size - spare)
     return 0
 
 

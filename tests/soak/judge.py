@@ -67,14 +67,8 @@ def thirds(values):
     return [median(values[count * part // 3 : count * (part + 1) // 3]) for part in range(3)]
 
 
-def levels_off(name, values, calm=()):
-    """Compares the last two thirds. In the first one, caches and the quarantine fill.
-
-    Each restart of npc renews the addresses of domain names, so they add up while it is killed
-    again and again. They must be gone in `calm`, the values of the rounds after the last fault.
-    """
+def levels_off(name, values):
+    """Compares the last two thirds. In the first one, caches and the quarantine fill."""
     _, middle, last = thirds(values)
-    if name.endswith("names"):
-        last = min(calm)
     share, amount = NOISE[name.split()[-1]]
     return last <= middle * (1 + share) + amount

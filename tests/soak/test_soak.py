@@ -14,6 +14,7 @@ from tests.waiting import wait_until
     ("name", "values", "is_level"),
     [
         ("descriptors", [30 + step // 20 for step in range(300)], False),
+        ("domain names", range(0, 3000, 10), False),
         ("descriptors", [30] * 299 + [90], True),
         ("memory", [30_000 + 10 * step for step in range(300)], False),
         ("memory", [30_000 + 100 * min(step, 90) for step in range(300)], True),
@@ -21,11 +22,6 @@ from tests.waiting import wait_until
 )
 def test_only_lasting_growth_is_a_leak(name, values, is_level):
     assert levels_off(name, values) == is_level
-
-
-@pytest.mark.parametrize(("calm", "is_level"), [([1200, 140, 240], True), ([1200, 1150], False)])
-def test_addresses_of_names_must_go_once_npc_is_left_alone(calm, is_level):
-    assert levels_off("domain names", range(200, 1200), calm) == is_level
 
 
 def test_former_policy_is_excused_only_until_the_cluster_has_settled():

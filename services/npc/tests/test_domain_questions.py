@@ -13,6 +13,7 @@ from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Namespace, Node, Pod, PodKey
+from weave_npc.core.names.in_use import InUse
 from weave_npc.core.names.lookups import Asker
 from weave_npc.core.policies.cluster_policy import API_VERSION, KIND, parse_cluster_policy
 from weave_npc.core.policies.policy import Direction
@@ -63,6 +64,8 @@ class Scene:
         self.selector = {"app": "core"}
         servers = SimpleNamespace(addresses=tuple(map(Prefix.parse, (SERVICE, CACHE))))
         self.names = SimpleNamespace(servers=servers, listener=object(), problems=[], warnings=list)
+        self.names.keeper = SimpleNamespace(in_use=InUse(self.world.lookups, 60))
+        self.pod_spec = {}
         self.service = NpcService(self)
         self.enforcement.put_node(Node("n2.example.org", addresses=(Prefix.parse("10.99.0.2"),)))
         for namespace in ("ci", "dns"):
@@ -83,6 +86,7 @@ class Scene:
             raise ApiAway("it is down")
         ports = [{"port": 53, "protocol": "UDP", "targetPort": 5353}]
         spec = {"clusterIPs": [SERVICE], "selector": self.selector, "ports": ports}
+        spec = self.pod_spec if "/pods" in path else spec
         item = {"metadata": {"namespace": "dns", "name": "kube-dns"}, "spec": spec}
         return read(json.dumps({"metadata": {}, "items": [item]}).encode()).items, ""
 
@@ -201,6 +205,7 @@ async def test_address_is_allowed_with_its_name_until_the_answer_expires(scene, 
     assert f"-> example.org ({address}) port" in before.connection
     assert before.directions[0].text == f"{BY_NAME} example.org"
     assert after.directions[0].nearest.endswith("the answer of the resolver has expired")
+    assert after.notes[0].text.startswith(f"{address} was an address of example.org. It closed at")
 
 
 async def test_shared_address_is_reported_with_the_name_that_opened_it(scene):
@@ -223,7 +228,7 @@ def on_port(rule, port):
         (on_port(TO_DNS, 5353), False, []),
         (on_port(TO_DNS, 53), False, [("the Service dns/kube-dns: egress denied by rule 3", True)]),
         (deny(f"{SERVICE}/32") | {"action": "Accept"}, False, [("the Service dns/kube-dns", True)]),
-        (TO_DNS, True, [(f"at {CACHE}: egress denied by rule 3", False)]),
+        (TO_DNS, True, []),
     ],
 )
 async def test_pod_must_reach_a_trusted_resolver(scene, rule, has_cache, expected):
@@ -234,6 +239,18 @@ async def test_pod_must_reach_a_trusted_resolver(scene, rule, has_cache, expecte
 
     assert [each.stops for each in found] == [stops for _, stops in expected]
     assert all(part in each.text for each, (part, _) in zip(found, expected, strict=True))
+
+
+@pytest.mark.parametrize(("destination", "stops"), [("example.org", True), (SERVER, False)])
+async def test_untrusted_resolver_of_a_pod_is_named_with_the_value(scene, destination, stops):
+    scene.pod_spec = {"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.53"]}}
+    scene.apply(names("example.org"), deny())
+
+    *others, note = (await scene.explain(destination)).notes
+
+    assert (note.text, note.stops) == ("ci/job asks 192.0.2.53, whose answers open no name", stops)
+    assert note.advice.endswith("add 192.0.2.53 to networkPolicy.nameServers")
+    assert not any(each.advice for each in others)
 
 
 @pytest.mark.parametrize("selector", [None, {}, {"app": "gone"}])

@@ -14,8 +14,9 @@ LISTED = "kube-system/kube-dns", "169.254.20.10"
 CACHE, SERVICE = Prefix.parse("169.254.20.10"), Prefix.parse("10.96.0.10")
 
 
-async def put(server, namespace, name, *addresses):
-    item = {"metadata": {"namespace": namespace, "name": name}, "spec": {"clusterIPs": addresses}}
+async def put(server, namespace, name, *addresses, app=""):
+    metadata = {"namespace": namespace, "name": name, "labels": {"k8s-app": app}}
+    item = {"metadata": metadata, "spec": {"clusterIPs": addresses}}
     await server.put(f"/api/v1/namespaces/{namespace}/services/{name}", item)
 
 
@@ -30,6 +31,19 @@ async def test_only_the_listed_service_is_trusted_also_while_the_api_server_is_a
     await servers.look()
 
     assert (servers.addresses, servers.problems) == ((SERVICE, CACHE), [])
+
+
+@pytest.mark.parametrize("name", ["rke2-coredns-rke2-coredns", "coredns"])
+async def test_dns_of_the_cluster_is_found_by_its_label_in_its_namespace(server, name):
+    await put(server, "kube-system", "another", "10.96.0.8")
+    await put(server, "tenant", "kube-dns", "10.96.0.9", app="kube-dns")
+    await put(server, "kube-system", name, "10.96.0.10", app="kube-dns")
+    servers = NameServers(server.client(), Config(kube_node="n1").name_servers)
+
+    await servers.look()
+
+    of_kubespray = Prefix.parse("169.254.25.10")
+    assert (servers.addresses, servers.problems) == ((SERVICE, CACHE, of_kubespray), [])
 
 
 async def test_service_without_a_cluster_ip_is_a_problem(server):

@@ -202,9 +202,10 @@ def request(node: Node, method: str, path: str, item: dict[str, Any] | None = No
 
 
 @contextlib.contextmanager
-def lab_with_npc(spec: LabSpec) -> Iterator[Lab]:
+def lab_with_npc(spec: LabSpec, prepare=lambda _: None) -> Iterator[Lab]:
     """A lab that enforces network policies. Its API server has the namespace `default`."""
     with Lab.create(spec) as made:
+        prepare(made)
         launch_npc(made)
         made.start()
         yield made

@@ -20,6 +20,7 @@ from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.core.policies.policy import normal_name
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
 from weave_runtime.addresses import parse_listener, parse_socket
+from weave_runtime.live_settings import LiveOptions
 from weave_runtime.option_values import parse_folder
 from weave_runtime.options import StoreOptions
 
@@ -34,9 +35,13 @@ class Unknown(enum.Enum):
 
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _LIMITS = Limits()
+CLUSTER_DNS = "kube-system/kube-dns"
+# With the usual address of a cache on the node, and that of Kubespray.
+NAME_SERVERS = CLUSTER_DNS, "169.254.20.10", "169.254.25.10"
 
 
-def _parse_name_server(text: str) -> str:
+def parse_name_server(text: str) -> str:
+    """Reads an element of the option name-servers. Raises ValueError."""
     if re.fullmatch(f"{_LABEL}/(?=[a-z]){_LABEL}", text):
         return text
     with suppress(ValueError):
@@ -61,7 +66,7 @@ def _between(least: int, most: int) -> Callable[[str], int]:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(StoreOptions):
+class Config(LiveOptions, StoreOptions):
     """All options of the policy service."""
 
     socket_path: Path = option(
@@ -116,8 +121,8 @@ class Config(StoreOptions):
         help="NetworkPolicies also judge the connections of a pod to its own node",
     )
     name_servers: tuple[str, ...] = option(
-        ("kube-system/kube-dns", "169.254.20.10"),
-        parse=_parse_name_server,
+        NAME_SERVERS,
+        parse=parse_name_server,
         chart="networkPolicy.nameServers",
         harmless=True,
         help="the resolvers whose answers open the domain names of policies: "

@@ -89,7 +89,8 @@ def test_read_answer_agrees_with_dnspython(question, kind, aliases, records):
     except dns.message.ChainTooLong:
         ttls = {}
 
-    assert read_answer(message) == (Answer(question.lower()[:-1], ttls) if ttls else None)
+    targets = tuple(str(each[0].target).lower()[:-1] for each in chain.cnames) if ttls else ()
+    assert read_answer(message) == (Answer(question.lower()[:-1], ttls, targets) if ttls else None)
 
 
 @given(st.lists(st.tuples(st.integers(0, len(GOOD) - 1), st.integers(0, 255))), st.integers(0, 60))

@@ -56,10 +56,17 @@ def test_parse_reads_domain_names():
     assert (policy.names, problems) == ({ORG}, ())
 
 
+def test_parse_takes_names_in_the_baseline_tier():
+    rule = {"action": "Accept", "to": [{"domainNames": ["a.org"]}, {"networks": ["10.0.0.0/8"]}]}
+
+    policy, problems = parsed(rule, tier="Baseline")
+
+    assert (policy.names, len(policy.egress[0].peers), problems) == ({Names.of(["a.org"])}, 2, ())
+
+
 @pytest.mark.parametrize(
     ("rule", "where"),
     [
-        ({"to": [{"domainNames": ["a.org"]}]}, {"tier": "Baseline"}),
         ({"to": [{"domainNames": ["a.org"]}]}, {"tier": "Later"}),
         ({"from": [{"domainNames": ["a.org"]}]}, {"direction": "ingress"}),
         ({"to": [{"domainNames": ["a.org"]}], "protocols": [{"destinationNamedPort": "a"}]}, {}),

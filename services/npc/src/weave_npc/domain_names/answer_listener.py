@@ -41,7 +41,10 @@ class AnswerListener:
         queue: AnswerQueue,
         reader: Reader,
         write: Callable[[], Awaitable[None]],
+        on_learned: Callable[[], None] = lambda: None,
     ) -> None:
+        """`on_learned` is called before an answer of an allowed name goes on."""
+        self._on_learned = on_learned
         self._queue = queue
         self._reader = reader
         self._write_lookups = write
@@ -135,6 +138,8 @@ class AnswerListener:
             taught = self._reader.read(packet, now_s) if packet else taught
         except Exception:
             log.exception("cannot read a DNS answer")
+        if taught.addresses:
+            self._on_learned()
         self._unwritten |= taught.opened
         if packet is None or not self._must_wait(packet, taught):
             self._release(held.ticket, packet)

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import aclosing, suppress
 
 from weave_kubernetes.api import ApiClient
 from weave_model.errors import NotReady
+from weave_model.prefix import Prefix
 from weave_npc.cluster.events import EventWriter, Notice
 from weave_npc.cluster.objects import PolicyObject
 from weave_npc.config import Config
@@ -18,9 +20,12 @@ from weave_npc.core.names.lookups import Limit, Limits
 from weave_npc.core.names.pace import quiet_for_s
 from weave_npc.core.names.reader import Reader
 from weave_npc.domain_names.answer_listener import AnswerListener
+from weave_npc.domain_names.keeper import Keeper
 from weave_npc.domain_names.name_servers import NameServers
+from weave_npc.domain_names.times_file import TimesFile
 from weave_npc.kernel import answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
+from weave_npc.kernel.host_addresses import host_addresses
 from weave_npc.policies.policies import Policies
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.table_thread import TableInKernel
@@ -28,10 +33,14 @@ from weave_npc.table.writer import Writer
 from weave_runtime.cancelling import in_thread
 from weave_runtime.messages import write_address
 from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
 
 REASON = "WeaveDomainNames"
-# The kernel does not have the TTLs of an earlier run.
-ADOPTED_S = 300.0
+# For the lookups of a release that has noted no times.
+_ADOPTED_S = 300.0
+# So long npc goes on asking for the name of an unread answer.
+_CATCH_UP_S = 60.0
+_LINK_LOCAL = Prefix.parse("169.254.0.0/16"), Prefix.parse("fe80::/10")
 _REFUSED = "refused"
 _TICK_S = 1.0
 _SWEEP_S = 30.0
@@ -74,6 +83,11 @@ class DomainNames:
             answers_per_s=config.name_answers_per_second,
         )
         self.servers = NameServers(api, config.name_servers)
+        self._listed = config.name_servers
+        self._has_new_list = asyncio.Event()
+        self.times = TimesFile(config.run_dir, self.lookups)
+        grace_s = config.name_grace.total_seconds()
+        self.keeper = Keeper(self.lookups, self.reader, cutter, self._reachable, grace_s)
         self.listener: AnswerListener | None = None
         self._has_listener = asyncio.Event()
         self.is_active = False
@@ -106,7 +120,20 @@ class DomainNames:
         """What has kept addresses closed in the last minutes."""
         self._note_warnings()
         since_s = self._loop.time() - _WARNED_S
-        return [text for text, time_s in self._warnings.values() if time_s > since_s]
+        texts = [text for text, time_s in self._warnings.values() if time_s > since_s]
+        for lookup, first_s in self.keeper.in_use.unanswered.items():
+            if first_s < self._loop.time() - _RETRY_S:
+                address = write_address(lookup.address)
+                text = f"no trusted resolver tells this node whether {lookup.name} still has"
+                return [*texts, f"{text} {address}, so that address cannot stay open"]
+        return texts
+
+    def trust(self, listed: Sequence[str]) -> None:
+        """Takes a new value of the option name-servers. Never blocks."""
+        if tuple(listed) != self._listed:
+            self._listed = tuple(listed)
+            self.servers.trust(listed)
+            self._has_new_list.set()
 
     async def start(self) -> None:
         """Takes over the lookups of an earlier run, and opens the queue. Call it before the writer
@@ -118,13 +145,15 @@ class DomainNames:
         except OSError as error:
             log.warning("addresses of domain names are closed until the next lookup: %s", error)
         else:
-            self.lookups.adopt(found, self._loop.time() + ADOPTED_S)
+            self.lookups.resume(found, self.times.read(), self._loop.time(), _ADOPTED_S)
+            self.keeper.in_use.resume(self._loop.time())
+            self.times.save()
         await self._look()
 
     async def run(self) -> None:
         """Returns when no policy names a domain any more, and the kernel has no rule for it."""
         async with asyncio.TaskGroup() as tasks:
-            parts = self._listen, self._follow, self._sweep
+            parts = self._listen, self._follow, self._sweep, self._keep, self._catch_up
             running = [tasks.create_task(each()) for each in parts]
             while self._enforcement.world.naming or not await self._has_ended():
                 self._tick()
@@ -132,6 +161,7 @@ class DomainNames:
             for task in running:
                 task.cancel()
             self._enforcement.put_reading(None)
+            self.times.remove()
             self._has_listener.clear()
             self.listener, self.is_active = None, False
 
@@ -139,6 +169,40 @@ class DomainNames:
         await self._has_listener.wait()
         if self.listener is not None:
             await self.listener.run()
+
+    async def _keep(self) -> None:
+        # Before that, the pods and their connections are not known.
+        await self._writer.settled()
+        await self.keeper.run(self._take_changes)
+
+    async def _catch_up(self) -> None:
+        """Asks for the names whose answers have passed unread."""
+        await self._writer.settled()
+        waiting: dict[bytes, float] = {}
+        with Retried("find the DNS answers that have passed unread") as work:
+            while True:
+                now_s = self._loop.time()
+                with work.attempt():
+                    if self.listener is not None and self.listener.resolvers:
+                        unread = await self._writer.look(lambda table: table.take_unread())
+                        waiting |= dict.fromkeys(unread, now_s + _CATCH_UP_S)
+                if waiting:
+                    left = await self.keeper.catch_up(waiting)
+                    waiting = {each: waiting[each] for each in left if waiting[each] > now_s}
+                    self.times.save()
+                    await self._write()
+                await asyncio.sleep(_TICK_S if waiting else _RETRY_S)
+
+    async def _reachable(self) -> list[Prefix]:
+        """A link-local resolver is a cache on the node. Without one, the network would answer."""
+        own = frozenset[Prefix]()
+        with suppress(OSError):
+            own = await in_thread(host_addresses)
+        return [
+            each
+            for each in self.servers.addresses
+            if each in own or not any(block.contains(each) for block in _LINK_LOCAL)
+        ]
 
     async def _write(self) -> None:
         self._enforcement.put_lookups()
@@ -148,12 +212,15 @@ class DomainNames:
         await self._writer.settled()
         return not self._enforcement.world.naming
 
-    def _tick(self) -> None:
-        self.lookups.expire(self._loop.time())
-        self.reader.forget_gone_pods()
+    def _take_changes(self) -> None:
+        self.times.save(tries_again=True)
         if self.lookups.has_changes and not quiet_for_s(self._loop.time()):
             self._enforcement.put_lookups()
             self._writer.request()
+
+    def _tick(self) -> None:
+        self.reader.forget_gone_pods()
+        self._take_changes()
         self._note_warnings()
         due = {(about, text) for about in self._policies.naming.values() for text in self.problems}
         for about, text in due - self._told:
@@ -194,8 +261,9 @@ class DomainNames:
     async def _follow(self) -> None:
         next_s = self._loop.time()
         while True:
-            await asyncio.sleep(_RETRY_S)
-            if self.problems or self._loop.time() >= next_s:
+            is_new = await is_set_within(self._has_new_list, _RETRY_S)
+            self._has_new_list.clear()
+            if is_new or self.problems or self._loop.time() >= next_s:
                 next_s = self._loop.time() + _LOOK_S
                 await self._look()
             with suppress(OSError):
@@ -213,7 +281,7 @@ class DomainNames:
                 self._failure = f"domain names open no new address: {error}"
             else:
                 self._failure = ""
-                self.listener = AnswerListener(queue, self.reader, self._write)
+                self.listener = AnswerListener(queue, self.reader, self._write, self.times.save)
                 self._has_listener.set()
         if self.listener is not None:
             resolvers = self.listener.resolvers = self.servers.addresses

@@ -10,9 +10,12 @@ import msgspec
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
 from weave_model.prefix import Prefix
 from weave_npc.cluster.objects import Metadata, ObjectCodec, hosts
+from weave_npc.config import CLUSTER_DNS
 
 # Changes of policies wait for the first answer.
 _PATIENCE_S = 2.0
+# RKE2 and Kubespray give the Service of the cluster's DNS another name, but keep this label.
+_LABEL = "k8s-app", "kube-dns"
 
 
 class _Spec(msgspec.Struct):
@@ -29,9 +32,13 @@ class NameServers:
 
     def __init__(self, api: ApiClient, listed: Sequence[str]) -> None:
         self._api = api
-        self._found = {each: tuple(hosts([each])) for each in listed}
-        self._services = [each for each in listed if "/" in each]
+        self._found: dict[str, tuple[Prefix, ...]] = {}
         self.problems: list[str] = []
+        self.trust(listed)
+
+    def trust(self, listed: Sequence[str]) -> None:
+        """Replaces the list. A new Service has no address before the next `look`."""
+        self._found = {each: self._found.get(each) or tuple(hosts([each])) for each in listed}
 
     @property
     def addresses(self) -> tuple[Prefix, ...]:
@@ -40,21 +47,30 @@ class NameServers:
 
     async def look(self) -> None:
         """Asks for the Services. While the API server is away, they keep their addresses."""
-        problems = await asyncio.gather(*map(self._look, self._services))
+        problems = await asyncio.gather(*(self._look(each) for each in self._found if "/" in each))
         self.problems = [each for each in problems if each]
 
     async def _look(self, service: str) -> str:
         namespace, name = service.split("/")
         folder = f"/api/v1/namespaces/{namespace}/services"
-        path = with_query(folder, {"fieldSelector": f"metadata.name={name}"})
-        codec = ObjectCodec(_Service, lambda raw: tuple(hosts(raw.spec.addresses or ())))
+        page = ObjectCodec(_Service, lambda raw: raw).page
         try:
             async with asyncio.timeout(_PATIENCE_S):
-                found, _ = await self._api.pages(path, codec.page)
+                named = with_query(folder, {"fieldSelector": f"metadata.name={name}"})
+                found, _ = await self._api.pages(named, page)
+                if not found and service == CLUSTER_DNS:
+                    # Only in its namespace, where no tenant can make a Service.
+                    labelled = with_query(folder, {"labelSelector": "=".join(_LABEL)})
+                    found, _ = await self._api.pages(labelled, page)
+                    found = [e for e in found if _LABEL in (e.metadata.labels or {}).items()]
         except (TimeoutError, ApiAway, ApiRefused) as error:
             reason = str(error) or "the API server does not answer"
-            return "" if self._found[service] else f"cannot read the Service {service}: {reason}"
-        self._found[service] = next(iter(found), ())
+            is_known = self._found.get(service)
+            return "" if is_known else f"cannot read the Service {service}: {reason}"
+        if service not in self._found:
+            # The list has changed in the meantime.
+            return ""
+        self._found[service] = tuple(a for each in found for a in hosts(each.spec.addresses or ()))
         if self._found[service]:
             return ""
         return f"there is no Service {service} with a cluster IP; set networkPolicy.nameServers"

@@ -15,14 +15,14 @@ from weave_netlink.buffers import set_buffer
 from weave_netlink.socket import NETLINK_NETFILTER
 from weave_netlink.wire import Request
 from weave_npc.core.names.packets import Packet
-from weave_npc.kernel.answer_rules import RENEWAL
+from weave_npc.kernel.answer_rules import READ, RENEWAL
 
 _SUBSYSTEM = 3
 _PACKET, _VERDICT, _CONFIG = (_SUBSYSTEM << 8 | kind for kind in range(3))
 _COMMAND, _PARAMETERS, _LENGTH, _MASK, _FLAGS = 1, 2, 3, 4, 5
 _BIND, _COPY_PACKET, _FAIL_OPEN = 1, 2, 1
 _DROP, _ACCEPT = 0, 1
-_PACKET_HEADER, _VERDICT_HEADER, _PAYLOAD = 1, 2, 10
+_PACKET_HEADER, _VERDICT_HEADER, _MARK, _PAYLOAD = 1, 2, 3, 10
 # The buffer is full before the queue is, because only that is reported.
 _BUFFER_BYTES, _QUEUE_LENGTH = 4 << 20, 1 << 20
 # The default buffer of a socket has room for 160 answers of a few hundred bytes.
@@ -123,6 +123,7 @@ class AnswerQueue:
 
     def _decide(self, ticket: Ticket, code: int) -> None:
         verdict = wire.attribute(_VERDICT_HEADER, struct.pack(">II", code, ticket.number))
+        verdict += wire.attribute(_MARK, struct.pack(">I", READ))
         self._socket.send(wire.frame(Request(_VERDICT, 0, _header(ticket.queue) + verdict), 0, 0))
 
     def _bind(self, number: int, length: int) -> None:

@@ -10,6 +10,9 @@ node. In all these cases it passes unread:
 - The pod gets too many answers. But npc must see the SYN of each TCP connection, or it could take
   the bytes for those of an earlier one. So a SYN above the limit is dropped, and comes again later.
 
+npc marks each packet that it has read. A second hook notes the start of the question in a datagram
+without that mark, so that npc can ask for the name itself when it is back.
+
 A queued datagram of a program on this node counts against the buffer of its socket. A full buffer
 would stop a cache for all pods while npc hangs. So these datagrams have a second, short queue.
 
@@ -51,12 +54,20 @@ RENEWAL = 0x6784_0000
 COUNTER = "too-many-answers"
 _HOOK, _FROM_NPC, _RESOLVERS = "answers", "answers-of-npc", "answers-resolvers"
 _REPLIES, _HOLD = "answers-replies", "answers-hold"
-CHAINS = frozenset({_HOOK, _FROM_NPC, _RESOLVERS, _REPLIES, _HOLD})
+_LATER, _MISSED, _NOTE = "answers-later", "answers-missed", "answers-note"
+CHAINS = frozenset({_HOOK, _FROM_NPC, _RESOLVERS, _REPLIES, _HOLD, _LATER, _MISSED, _NOTE})
+# A packet has this mark only between the two hooks.
+READ = 0x1784
+# Its elements are the first bytes of questions.
+UNREAD = "answers-unread"
 _LEASE, _RATES, _SYN_RATES = "answers-lease", "answer-rates", "answer-syn-rates"
-SETS = frozenset({_LEASE, *(f"{name}{f}" for name in (_RATES, _SYN_RATES) for f in Family)})
+SETS = frozenset({_LEASE, UNREAD, *(f"{name}{f}" for name in (_RATES, _SYN_RATES) for f in Family)})
 
 # Postrouting, after source NAT (100) and SELinux (225).
-_PLACE = 4, 250
+_PLACE, _LATER_PLACE = (4, 250), (4, 251)
+# A key has up to four parts. The first begins after the headers of UDP and DNS.
+_PARTS, _PART_BYTES, _QUESTION = 4, 16, 20
+_UNREAD_ELEMENTS, _UNREAD_S = 4096, 600
 _DNS = struct.pack(">H", 53)
 _TCP, _UDP = 6, 17
 _RATE_ELEMENTS, _RATE_S = 65535, 10
@@ -96,15 +107,21 @@ def chains(reading: Reading) -> dict[str, BaseChain]:
         is_leased + decide(Code.GOTO, _RESOLVERS),
         has_priority + decide(Code.GOTO, _FROM_NPC),
     )
-    replies = (
-        expressions.is_reply() + decide(Code.GOTO, _HOLD),
-        is_untracked + expressions.is_local() + decide(Code.GOTO, _HOLD),
+    answers = expressions.is_reply(), is_untracked + expressions.is_local()
+    later = (
+        expressions.payload(_TRANSPORT, 0, 2) + expressions.compare(_NOT_EQUAL, _DNS) + _ACCEPT,
+        expressions.meta(_META_MARK) + _is(_word(READ)) + _mark(0) + _ACCEPT,
+        _is_empty() + _ACCEPT,
+        *(expressions.is_protocol(_UDP) + is_dns + e + decide(Code.GOTO, _MISSED) for e in answers),
     )
     return {
         _HOOK: BaseChain(hook, _PLACE),
         _FROM_NPC: BaseChain(tuple(_from_npc(reading))),
-        _RESOLVERS: BaseChain(tuple(map(_from_resolver, reading.resolvers))),
-        _REPLIES: BaseChain(replies),
+        _RESOLVERS: BaseChain(tuple(_from_resolver(a, _REPLIES) for a in reading.resolvers)),
+        _REPLIES: BaseChain(tuple(each + decide(Code.GOTO, _HOLD) for each in answers)),
+        _LATER: BaseChain(later, _LATER_PLACE),
+        _MISSED: BaseChain(tuple(_from_resolver(a, _NOTE) for a in reading.resolvers)),
+        _NOTE: BaseChain(tuple(_note())),
         _HOLD: BaseChain(tuple(_hold(reading)), purpose=_TOO_MANY),
     }
 
@@ -116,6 +133,9 @@ def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Itera
     if _LEASE not in sets:
         yield messages.set(_LEASE, [Type.MARK], flags, size=_RATE_ELEMENTS, timeout_s=LEASE_S)
         yield from messages.add_elements(_LEASE, [element(bytes(4))])
+    if UNREAD not in sets:
+        parts = [Type.IPV6] * _PARTS
+        yield messages.set(UNREAD, parts, flags, size=_UNREAD_ELEMENTS, timeout_s=_UNREAD_S)
     for family in Family:
         for name in (f"{_RATES}{family}", f"{_SYN_RATES}{family}"):
             if name in sets:
@@ -135,24 +155,43 @@ def removal(messages: Messages) -> Iterator[Request]:
     yield messages.delete_counter(COUNTER)
 
 
-def _from_resolver(resolver: Prefix) -> bytes:
+def _from_resolver(resolver: Prefix, chain: str) -> bytes:
     family = resolver.family
     source = expressions.is_family(family) + expressions.address(End.SOURCE, family, 0)
     to_asker = expressions.condition_expressions(AddressIn(End.DESTINATION, AskerSet(family)))
-    return source + _is(resolver.to_bytes()) + to_asker + decide(Code.GOTO, _REPLIES)
+    return source + _is(resolver.to_bytes()) + to_asker + decide(Code.GOTO, chain)
+
+
+def _note() -> Iterator[bytes]:
+    """A rule fails if the packet is too short. At least 20 bytes follow the name, so the first rule
+    that works has all of it, up to the size of the key. A shorter key repeats its last part."""
+    for count in range(_PARTS, 0, -1):
+        starts = (_QUESTION + min(part, count - 1) * _PART_BYTES for part in range(_PARTS))
+        key = (
+            expressions.payload(_TRANSPORT, start, _PART_BYTES, part * _PART_BYTES)
+            for part, start in enumerate(starts)
+        )
+        yield b"".join(key) + _update(UNREAD) + _ACCEPT
+
+
+def _is_empty() -> bytes:
+    """Most lookups of a pod try its search domains first, and get no record."""
+    return expressions.is_protocol(_UDP) + expressions.payload(_TRANSPORT, 14, 2) + _is(bytes(2))
+
+
+def _mark(value: int) -> bytes:
+    return _load(_word(value)) + expression("meta", big(2, _META_MARK), big(3, 1))
 
 
 def _hold(reading: Reading) -> Iterator[bytes]:
-    # Most lookups of a pod try its search domains first, and get no record.
-    is_empty = expressions.payload(_TRANSPORT, 14, 2) + _is(bytes(2))
-    yield expressions.is_protocol(_UDP) + is_empty + _ACCEPT
+    yield _is_empty() + _ACCEPT
     queue, short = (_queue(reading.queue + n, is_own=reading.has_own_queue) for n in (0, 1))
     from_node = expressions.is_protocol(_UDP) + expressions.meta(_META_DEVICE) + _is(bytes(4))
     flags = expressions.payload(_TRANSPORT, 13, 1)
     is_syn = expressions.is_protocol(_TCP) + flags + expressions.has_bits(_SYN)
     yield from (is_syn + each + _DROP for each in _over(_SYN_RATES, reading.answers_per_s))
     yield is_syn + queue
-    yield from (each + _ACCEPT for each in _over(_RATES, reading.answers_per_s))
+    yield from (each + _mark(READ) + _ACCEPT for each in _over(_RATES, reading.answers_per_s))
     yield from_node + short
     yield queue
 

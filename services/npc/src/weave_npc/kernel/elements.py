@@ -73,6 +73,11 @@ def decode(kind: SetKind, messages: Iterable[Message]) -> Elements:
     return frozenset(_decode(kind, each) for each in listed)
 
 
+def keys(messages: Iterable[Message]) -> list[bytes]:
+    """The keys of a set of any kind, from the messages that list its elements."""
+    return [_key(each) for message in messages for each in _elements_of(message)]
+
+
 def _pack(each: Element) -> bytes:
     match each:
         case PortElement(address, protocol, port):

@@ -123,6 +123,15 @@ class PolicyTable:
             if isinstance(each, Allowed)
         ]
 
+    def take_unread(self) -> list[bytes]:
+        """How the questions begin whose answers have passed unread since the last call."""
+        from weave_npc.kernel.answer_rules import UNREAD
+
+        found = elements.keys(self._socket.dump(self._messages.dump_elements(UNREAD)))
+        if found:
+            self._socket.commit([self._messages.flush_set(UNREAD)])
+        return found
+
     def base_is_right(self) -> bool:
         """Whether the fixed part of the table is as `ensure` creates it."""
         return self._has(base.chains(self._old_ranges))

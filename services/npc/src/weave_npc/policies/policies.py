@@ -35,11 +35,23 @@ class Policies:
         self.naming: dict[PolicyRef, PolicyObject] = {}
         self._enforcement = enforcement
         self._staging = staging
+        # Those with the annotation that asks for staging.
+        self._asking: dict[PolicyRef, FoundPolicy] = {}
+
+    def allow_staging(self, staging: Staging) -> None:
+        """Takes a new value of the option."""
+        if staging is not self._staging:
+            self._staging = staging
+            for found in list(self._asking.values()):
+                self.put(found)
 
     def put(self, found: FoundPolicy) -> None:
         """Takes a new or changed policy."""
         ref = found.about.ref
         policy, texts = settle(found.parsed, found.stage, self._staging)
+        self._asking.pop(ref, None)
+        if found.stage:
+            self._asking[ref] = found
         known = self.problems.pop(ref, None)
         if texts:
             self.problems[ref] = Problem(found.about, texts)
@@ -70,4 +82,5 @@ class Policies:
         self.problems.pop(ref, None)
         self.staged.pop(ref, None)
         self.naming.pop(ref, None)
+        self._asking.pop(ref, None)
         self._enforcement.remove_policy(ref)

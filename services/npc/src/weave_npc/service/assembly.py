@@ -25,6 +25,7 @@ from weave_npc.pods.driver import PodDriver
 from weave_npc.policies.problem_events import tell_problems
 from weave_npc.policies.staged_reports import tell_staged
 from weave_npc.policies.unenforced import report_unenforced
+from weave_npc.service.chart_values import ChartValues
 from weave_npc.service.cluster import Cluster
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.fallback_file import FallbackFile
@@ -88,6 +89,7 @@ class PolicyNode:
             rng,
         )
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
+        self.values = ChartValues(config, api)
         self.drops = Drops(self.enforcement, kernel.drop_log)
         self._config = config
         self._events = EventWriter(api, self.name)
@@ -107,6 +109,8 @@ class PolicyNode:
             tasks.create_task(self.cluster.nodes.follow())
             tasks.create_task(self.cluster.follow())
             tasks.create_task(self.pods.run(self.cluster.has_nodes))
+            tasks.create_task(self.values.follow(self._take_values))
+            await self.values.is_read.wait()
             await self.cluster.synced()
             await self.pods.synced()
             memory.settle()
@@ -125,7 +129,10 @@ class PolicyNode:
         """Ends the work. The table stays in force, except after an uninstall."""
         # Old pods live on after `weave reset`, and must not keep policies that nothing updates.
         is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
-        await self.writer.close(remove_table=is_reset or removal.is_marked(self._run_dir))
+        is_last = is_reset or removal.is_marked(self._run_dir)
+        await self.writer.close(remove_table=is_last)
+        if is_last and self.names:
+            self.names.times.remove()
         await self.pods.close()
 
     def not_ready(self) -> str:
@@ -176,6 +183,12 @@ class PolicyNode:
         """Forgets an interface. An unknown one changes nothing."""
         await self.pods.delete(key)
 
+    def _take_values(self) -> None:
+        self.cluster.policies.allow_staging(self.values.staging)
+        self.writer.request()
+        if self.names:
+            self.names.trust(self.values.name_servers)
+
     def _plain_hosts(self) -> set[str]:
         return self.cluster.nodes.plain_hosts()
 
@@ -187,5 +200,6 @@ class PolicyNode:
 
         parts = self.enforcement, self.cluster.policies, self.writer, self.cutter, self._events
         self.names = self.names or DomainNames(self._config, self.api, *parts)
+        self.names.trust(self.values.name_servers)
         await self.names.start()
         self._tasks.create_task(self.names.run())

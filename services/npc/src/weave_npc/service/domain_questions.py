@@ -1,9 +1,9 @@
-"""Answers Explain for a domain name. npc resolves nothing itself."""
+"""Answers Explain for a domain name. A question makes npc resolve nothing."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -16,8 +16,10 @@ from weave_npc.cluster.objects import Metadata, ObjectCodec, hosts
 from weave_npc.cluster.service_names import SERVICES
 from weave_npc.core.verdicts.by_name import Judged, Note, judge_name, lookup_notes
 from weave_npc.core.verdicts.explain import flow_text
-from weave_npc.core.verdicts.resolvers import DNS_PORT, Service, resolver_notes
-from weave_npc.core.verdicts.verdict import decide
+from weave_npc.core.verdicts.resolvers import DNS_PORT, Service, resolver_notes, trust_notes
+from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_npc.domain_names import pod_resolvers
+from weave_npc.domain_names.closed_notes import closed_notes
 from weave_npc.service import codec, connection_ends
 from weave_npc.service.assembly import PolicyNode
 from weave_runtime.messages import write_address
@@ -47,13 +49,16 @@ async def explain_domain(node: PolicyNode, request: pb.ExplainRequest) -> pb.Exp
     """Raises Invalid and Absent."""
     world, name = node.enforcement.world, as_domain(request.destination)
     # First, because the cluster changes in the meantime.
-    services = await _services(node.api) if world.naming else None
+    services, own = None, list[Prefix]()
+    if world.naming:
+        first = connection_ends.addresses_of(world, request.source).values()
+        services, own = await asyncio.gather(_services(node.api), _own_resolvers(node, first))
     sources = connection_ends.addresses_of(world, request.source)
     if not sources:
         raise Absent(f"node {request.source} has no address")
     traffic = connection_ends.read_traffic(request.protocol, request.port)
     flow, is_known, _ = judged = judge_name(world, sources, name, *traffic)
-    answers, notes = connection_ends.answers(world, flow), _notes(node, name, judged, services)
+    answers = connection_ends.answers(world, flow)
     return pb.ExplainResponse(
         allowed=all(answer.allowed for answer in answers),
         connection=flow_text(world, flow, "" if is_known else f"{name} (outside the cluster)"),
@@ -61,12 +66,40 @@ async def explain_domain(node: PolicyNode, request: pb.ExplainRequest) -> pb.Exp
         source_address=write_address(flow.source),
         destination_address=write_address(flow.destination) if is_known else "",
         domain=name,
-        notes=[pb.ExplainResponse.Note(text=n.text, advice=n.advice, stops=n.stops) for n in notes],
+        notes=_messages(_notes(node, name, judged, services, own)),
     )
 
 
+async def address_notes(node: PolicyNode, flow: Flow) -> list[pb.ExplainResponse.Note]:
+    """Why no domain name opens the destination of a denied connection."""
+    world, names = node.enforcement.world, node.names
+    asker, pods = world.lookups.asker(flow.source), world.pods_at(flow.source)
+    if names is None or not (asker and asker.lists and pods):
+        return []
+    notes = list(closed_notes(world.lookups, names.keeper.in_use, flow.source, flow.destination))
+    if not notes and not world.is_inside(flow.destination):
+        own, trusted = await _own_resolvers(node, [flow.source]), names.servers.addresses
+        found = trust_notes(pods[0], own, pod_resolvers.caches(), trusted)
+        # The address may belong to no name at all.
+        notes += (each._replace(stops=False) for each in found)
+    return _messages(notes)
+
+
+def _messages(notes: Iterable[Note]) -> list[pb.ExplainResponse.Note]:
+    return [pb.ExplainResponse.Note(text=n.text, advice=n.advice, stops=n.stops) for n in notes]
+
+
+async def _own_resolvers(node: PolicyNode, addresses: Iterable[Prefix]) -> list[Prefix]:
+    pod = next((pod for each in addresses for pod in node.enforcement.world.pods_at(each)), None)
+    return await pod_resolvers.own_resolvers(node.api, pod.key) if pod else []
+
+
 def _notes(
-    node: PolicyNode, name: str, judged: Judged, services: Mapping[Prefix, Service] | None
+    node: PolicyNode,
+    name: str,
+    judged: Judged,
+    services: Mapping[Prefix, Service] | None,
+    own_resolvers: list[Prefix],
 ) -> Iterator[Note]:
     world, flow, names = node.enforcement.world, judged.flow, node.names
     yield from judged.notes
@@ -85,7 +118,11 @@ def _notes(
         yield from (Note(each, stops=is_deaf and not judged.is_known) for each in names.problems)
         if not judged.is_known:
             yield from (Note(f"lately on this node, {each}") for each in names.warnings())
-    yield from resolver_notes(world, pods[0], resolvers, services)
+    has_answer = bool(world.lookups.answers_of(flow.source, name))
+    caches = pod_resolvers.caches() if is_local and not has_answer else []
+    yield from trust_notes(pods[0], own_resolvers, caches, resolvers)
+    asked = [each for each in resolvers if each in own_resolvers or not own_resolvers]
+    yield from resolver_notes(world, pods[0], asked, services)
 
 
 async def _services(api: ApiClient) -> dict[Prefix, Service] | None:

@@ -69,6 +69,7 @@ class NpcService(NpcServicer):
             stale=codec.stale_message(node.cluster.lapse()),
             pod_source=source,
             pod_source_reason=source_reason,
+            settings_version=node.values.version,
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
@@ -91,13 +92,18 @@ class NpcService(NpcServicer):
         if request.member:
             flow = replace(flow, member=read_address(request.member, "member"))
         answers = connection_ends.answers(world, flow)
-        return pb.ExplainResponse(
+        response = pb.ExplainResponse(
             allowed=all(answer.allowed for answer in answers),
             connection=flow_text(world, flow),
             directions=map(codec.direction_message, answers),
             source_address=write_address(flow.source),
             destination_address=write_address(flow.destination),
         )
+        if self._node.names is not None and not response.allowed:
+            from weave_npc.service.domain_questions import address_notes
+
+            response.notes.extend(await address_notes(self._node, flow))
+        return response
 
     async def Verify(self, request: pb.VerifyRequest, context: Any) -> pb.VerifyResponse:
         self._node.require_policies()

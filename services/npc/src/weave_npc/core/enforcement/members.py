@@ -29,12 +29,10 @@ from weave_npc.core.enforcement.rules import (
 )
 from weave_npc.core.enforcement.table import Holds, SetContent, SetKind
 from weave_npc.core.facts import Node, Pod
-from weave_npc.core.names.lookups import Allowed
+from weave_npc.core.names.lookups import Allowed, shortened
 from weave_npc.core.policies.policy import PodGroup
 
 _PodBased = PodSet | PortSet
-# nft takes comments of 128 characters. The end of a longer name still fits most wildcards.
-_NAME_CHARACTERS = 120
 
 
 class MemberSets:
@@ -182,10 +180,8 @@ def _looked_up(named: NameSet | LookupSet, found: Iterable[Allowed | None]) -> I
         if isinstance(named, NameSet):
             if is_open and named.names.matches(lookup.name):
                 yield lookup.address
-        elif len(lookup.name) > _NAME_CHARACTERS:
-            yield Allowed(lookup._replace(name=f"~{lookup.name[1 - _NAME_CHARACTERS :]}"), is_open)
         else:
-            yield each
+            yield Allowed(shortened(lookup), is_open)
 
 
 def _node_elements(named: NodeSet, node: Node | None) -> Iterator[SetElement]:

@@ -22,11 +22,15 @@ from typing import NamedTuple
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.policies.policy import Names
 
-# Has the allowed lookups of pods that have left. Their neighbours may use the addresses.
+# Has the allowed lookups of unknown pods, and of those that have left.
+# Their neighbours may use the addresses.
 DELETED_PODS = Prefix.host(Family.IPV4, 0)
 _EXPIRED = float("-inf")
 # Bounds the work of one eviction.
 _MOST_SPARED = 100
+_MOST_CLOSED = 4000
+# nft takes comments of 128 characters.
+_NAME_CHARACTERS = 120
 
 
 class Lookup(NamedTuple):
@@ -35,6 +39,13 @@ class Lookup(NamedTuple):
     pod: Prefix
     name: str
     address: Prefix
+
+
+def shortened(lookup: Lookup) -> Lookup:
+    """The lookup as the kernel has it. The end of a long name still fits most wildcards."""
+    if len(lookup.name) <= _NAME_CHARACTERS:
+        return lookup
+    return lookup._replace(name=f"~{lookup.name[1 - _NAME_CHARACTERS :]}")
 
 
 class Allowed(NamedTuple):
@@ -100,6 +111,9 @@ class Lookups:
         self._count = 0
         # For each changed lookup, what the last `take_changes` left.
         self._before: dict[Lookup, Allowed | None] = {}
+        self._new_times: dict[Lookup, float] = {}
+        # The latest allowed lookups that have expired, with their times.
+        self.closed: dict[Lookup, float] = {}
 
     def __len__(self) -> int:
         return self._count
@@ -172,6 +186,23 @@ class Lookups:
             if book.is_allowed:
                 yield from (Allowed(each, s != _EXPIRED) for each, s in book.until_s.items())
 
+    def times(self) -> Iterator[tuple[Lookup, float]]:
+        """The open lookups, each with the time when it expires."""
+        for book in self._books.values():
+            if book.is_allowed:
+                yield from (each for each in book.until_s.items() if each[1] != _EXPIRED)
+
+    def times_at(self, address: Prefix) -> list[tuple[Lookup, float]]:
+        """The same for one address, the newest first."""
+        found = reversed(self._at.get(address, {}).items())
+        times = ((each, book.until_s[each]) for each, book in found if book.is_allowed)
+        return [each for each in times if each[1] != _EXPIRED]
+
+    def take_times(self) -> dict[Lookup, float]:
+        """Those of `times` that are new since the last call."""
+        taken, self._new_times = self._new_times, {}
+        return taken
+
     def expired(self) -> set[Lookup]:
         """The lookups that wait for `sweep`."""
         books = self._books.values()
@@ -224,11 +255,32 @@ class Lookups:
         for lookup, is_open in found:
             self._put(lookup, until_s if is_open else _EXPIRED, is_allowed=True)
 
+    def resume(
+        self,
+        found: Iterable[Allowed],
+        times: Mapping[Lookup, float],
+        now_s: float,
+        unknown_s: float,
+    ) -> None:
+        """Takes the lookups in the kernel, and the `times` that an earlier run has noted. These
+        also outlast a loss of the table. A lookup without a time lasts for `unknown_s`."""
+        noted = {shortened(lookup): lookup for lookup in times}
+        for lookup, is_open in found:
+            whole = noted.pop(lookup, lookup) if is_open else noted.get(lookup, lookup)
+            self.adopt([Allowed(whole, is_open)], times.get(whole, now_s + unknown_s))
+        for lookup in sorted(noted.values(), key=times.__getitem__):
+            if times[lookup] <= now_s:
+                self._note_closed(lookup, times[lookup])
+            else:
+                self._put(lookup, times[lookup], is_allowed=True)
+
     def expire(self, now_s: float) -> None:
         """Closes the addresses whose time is over."""
         for book in self._books.values():
             for lookup in [each for each, s in book.until_s.items() if _EXPIRED < s <= now_s]:
                 self._note(lookup)
+                if book.is_allowed:
+                    self._note_closed(lookup, book.until_s[lookup])
                 book.until_s[lookup] = _EXPIRED
 
     def sweep(self, expired: Iterable[Lookup], in_use: Collection[Prefix]) -> None:
@@ -245,6 +297,7 @@ class Lookups:
         """Forgets all lookups."""
         for lookup in [each for book in self._books.values() for each in book.until_s]:
             self._remove(lookup)
+        self.closed.clear()
 
     @property
     def has_changes(self) -> bool:
@@ -268,6 +321,7 @@ class Lookups:
                 self._note(lookup)
             # The pod may still use an earlier answer with a longer TTL.
             book.until_s[lookup] = max(book.until_s[lookup], until_s)
+            self._note_time(lookup, book)
             book.until_s.move_to_end(lookup)
             same = self._at[lookup.address]
             same[lookup] = same.pop(lookup)
@@ -279,6 +333,7 @@ class Lookups:
         if book is None:
             book = self._books[lookup.pod, is_allowed] = _Book(is_allowed=is_allowed)
         book.until_s[lookup] = until_s
+        self._note_time(lookup, book)
         book.names[lookup.name] += 1
         self._at.setdefault(lookup.address, {})[lookup] = book
         self._count += 1
@@ -309,6 +364,7 @@ class Lookups:
         self._note(lookup)
         del book.until_s[lookup], self._at[lookup.address][lookup]
         book.in_use.discard(lookup)
+        self._new_times.pop(lookup, None)
         self._count -= 1
         book.names[lookup.name] -= 1
         if not book.names[lookup.name]:
@@ -317,6 +373,16 @@ class Lookups:
             del self._at[lookup.address]
         if not book.until_s:
             del self._books[lookup.pod, book.is_allowed]
+
+    def _note_time(self, lookup: Lookup, book: _Book) -> None:
+        if book.is_allowed and book.until_s[lookup] != _EXPIRED:
+            self._new_times[lookup] = book.until_s[lookup]
+
+    def _note_closed(self, lookup: Lookup, until_s: float) -> None:
+        self.closed.pop(lookup, None)
+        self.closed[lookup] = until_s
+        if len(self.closed) > _MOST_CLOSED:
+            del self.closed[next(iter(self.closed))]
 
     def _note(self, lookup: Lookup) -> None:
         """Call it before a lookup changes."""

@@ -35,6 +35,8 @@ class Answer(NamedTuple):
 
     name: str
     ttls_s: dict[Prefix, int]
+    # The targets of its CNAMEs, in their order, as far as they are host names.
+    targets: tuple[str, ...] = ()
 
 
 def read_answer(message: bytes) -> Answer | None:
@@ -44,6 +46,16 @@ def read_answer(message: bytes) -> Answer | None:
     """
     with suppress(ValueError, IndexError, struct.error):
         return _answer(message)
+    return None
+
+
+def read_question(start: bytes) -> tuple[str, bool] | None:
+    """The name at the start of a question, and whether it is whole. None: it is no host name."""
+    end = 0
+    while end < len(start) and start[end] and end + start[end] < len(start):
+        end += 1 + start[end]
+    with suppress(ValueError):
+        return _text(start[:end].lower()), start[end : end + 1] == b"\0"
     return None
 
 
@@ -72,22 +84,27 @@ def _answer(message: bytes) -> Answer | None:
             aliases.setdefault(owner, (names.at(start)[0], ttl_s))
         elif _OCTETS.get(kind) == length and asked in (kind, _ANY):
             addresses.append((owner, message[start:offset], ttl_s))
-    last, most_s = _end_of_chain(question, aliases)
+    chain, most_s = _chain(question, aliases)
     ttls_s = {
         Prefix.from_bytes(data, len(data) * 8): max(0, min(ttl_s, most_s))
         for owner, data, ttl_s in addresses
-        if owner == last
+        if owner == chain[-1]
     }
-    return Answer(_text(question), ttls_s) if ttls_s else None
+    targets = []
+    for target in chain[1:]:
+        with suppress(ValueError):
+            targets.append(_text(target))
+    return Answer(_text(question), ttls_s, tuple(targets)) if ttls_s else None
 
 
-def _end_of_chain(name: bytes, aliases: dict[bytes, tuple[bytes, int]]) -> tuple[bytes, int]:
-    """The last name, and the shortest TTL on the way."""
-    most_s = _MOST_TTL_S
+def _chain(name: bytes, aliases: dict[bytes, tuple[bytes, int]]) -> tuple[list[bytes], int]:
+    """All names from this one on, and the shortest TTL on the way."""
+    chain, most_s = [name], _MOST_TTL_S
     for _ in range(_MOST_ALIASES + 1):
         if name not in aliases:
-            return name, most_s
+            return chain, most_s
         name, ttl_s = aliases[name]
+        chain.append(name)
         most_s = min(most_s, ttl_s)
     raise ValueError("too many CNAMEs")
 

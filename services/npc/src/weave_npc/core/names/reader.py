@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from weave_model.metadata_services import METADATA_SERVICES
 from weave_model.prefix import Prefix
-from weave_npc.core.names.lookups import Asker, Lookups
-from weave_npc.core.names.messages import read_answer
+from weave_npc.core.names.lookups import DELETED_PODS, Allowed, Asker, Lookup, Lookups
+from weave_npc.core.names.messages import Answer, read_answer, read_question
 from weave_npc.core.names.packets import Packet, Stream
 
 # A pod may use the answers of this time at once.
@@ -83,6 +84,43 @@ class Reader:
                 self._learn(asker, pod, message, now_s, taught)
         return taught
 
+    def times(self, answer: Answer, name: str, now_s: float) -> dict[Prefix, float]:
+        """When each address expires that an answer may open for a name."""
+        return {
+            address: now_s + ttl_s + self._grace_s
+            for address, ttl_s in list(answer.ttls_s.items())[:_ADDRESSES_PER_ANSWER]
+            if self._may_have(name, address)
+        }
+
+    def questions(self, start: bytes) -> list[str]:
+        """The names to ask for in place of an unread answer whose question begins so."""
+        name, is_whole = read_question(start) or ("", True)
+        lists = {names for asker in self._lookups.askers.values() for names in asker.lists}
+        if is_whole:
+            # For `autopath`, which adds a search domain only to the questions of pods.
+            search = re.fullmatch(rf"(.+)\.[^.]+\.svc{re.escape(self._cluster_suffix)}", name)
+            found = [name, search[1]] if search else [name]
+        else:
+            known = {each.name for each in self._lookups.closed}
+            known.update(each.name for each, _ in self._lookups.times())
+            known.update(each for names in lists for each in names.patterns)
+            found = sorted(each for each in known if each.startswith(f"{name}."))
+        return [
+            each
+            for each in found
+            if (lists and each.endswith(self._cluster_suffix))
+            or any(n.matches(each) for n in lists)
+        ]
+
+    def learn_for_all(self, answer: Answer, now_s: float) -> None:
+        """Takes an answer that an unknown pod has got. It counts against no pod's limits."""
+        askers = self._lookups.askers.values()
+        for name in self._names(answer):
+            if any(asker.may_reach(name) for asker in askers):
+                for address, until_s in self.times(answer, name, now_s).items():
+                    lookup = Lookup(DELETED_PODS, name, address)
+                    self._lookups.adopt([Allowed(lookup, is_open=True)], until_s)
+
     def forget_streams(self) -> None:
         """Packets have passed unread. Among them may be the SYN of a connection with old ports."""
         for pod in self._pods.values():
@@ -110,19 +148,31 @@ class Reader:
         answer = read_answer(message)
         if answer is None:
             return
-        name, is_allowed = answer.name, asker.may_reach(answer.name)
-        until_s = {}
-        for address, ttl_s in list(answer.ttls_s.items())[:_ADDRESSES_PER_ANSWER]:
-            if self._may_have(name, address):
-                until_s[address] = now_s + ttl_s + self._grace_s
-            elif is_allowed:
+        names = self._names(answer)
+        allowed = list(filter(asker.may_reach, names))
+        # The others are for staged policies. The first target is the name that people know.
+        for name in allowed or names[:1] + names[:0:-1]:
+            until_s = self.times(answer, name, now_s)
+            if allowed:
+                self._note(asker, name, answer, until_s, taught)
+            new = self._lookups.learn(asker.addresses[0], name, until_s)
+            pod.budget -= new // _NEW_ADDRESSES_PER_ANSWER
+
+    def _note(
+        self, asker: Asker, name: str, answer: Answer, until_s: dict[Prefix, float], taught: Taught
+    ) -> None:
+        for address in list(answer.ttls_s)[:_ADDRESSES_PER_ANSWER]:
+            if address not in until_s:
                 self.refused += 1
                 self.last_refused = name, address
-        if is_allowed:
-            taught.addresses.update(until_s)
-            taught.opened.update(a for a in until_s if not self._lookups.is_open(asker, name, a))
-        new = self._lookups.learn(asker.addresses[0], name, until_s)
-        pod.budget -= new // _NEW_ADDRESSES_PER_ANSWER
+        taught.addresses.update(until_s)
+        taught.opened.update(a for a in until_s if not self._lookups.is_open(asker, name, a))
+
+    def _names(self, answer: Answer) -> tuple[str, ...]:
+        """The cluster's DNS makes such chains for ExternalName Services and `autopath`. In any
+        other one, the owner of the first name may have written all records."""
+        is_of_cluster = answer.name.endswith(self._cluster_suffix)
+        return (answer.name, *answer.targets) if is_of_cluster else (answer.name,)
 
     def _may_have(self, name: str, address: Prefix) -> bool:
         if any(block.contains(address) for block in _NEVER):

@@ -58,9 +58,9 @@ def parse_cluster_policy(raw: Mapping[str, Any]) -> Parsed:
 def _parse(ref: PolicyRef, spec: Mapping[str, Any]) -> Parsed:
     problems = unknown_fields(spec, "tier", "priority", "subject")
     subject = _subject(spec, problems)
-    is_admin = spec.get("tier") == "Admin"
+    is_known = spec.get("tier") in _TIERS
     ingress = _rules(spec.get("ingress"), "from", problems, takes_names=False)
-    egress = _rules(spec.get("egress"), "to", problems, takes_names=is_admin)
+    egress = _rules(spec.get("egress"), "to", problems, takes_names=is_known)
     if subject is None:
         subject = PodGroup(EVERYTHING, EVERYTHING)
         ingress, egress = map(_denying, (ingress, egress))
@@ -130,7 +130,7 @@ def _rule(raw: Any, field: str, number: int, problems: list[str], *, takes_names
         ports = tuple(map(_port, protocols)) if protocols else None
         if any(isinstance(peer, Names) for peer in peers):
             if not takes_names or action != Action.ACCEPT:
-                raise ValueError("only egress rules of the Admin tier can accept domainNames")
+                raise ValueError("only egress rules of a known tier can accept domainNames")
             if any(isinstance(port, PortName) for port in ports or ()):
                 raise ValueError("domainNames have no named ports")
         return Rule(Action(action), peers, ports, name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
@@ -30,10 +30,23 @@ class Service(NamedTuple):
         return f"the Service {self.namespace}/{self.name}"
 
 
+def trust_notes(
+    pod: Pod, own: Collection[Prefix], caches: Iterable[Prefix], trusted: Collection[Prefix]
+) -> Iterator[Note]:
+    """Names the untrusted ones among the pod's `own` resolvers, or else among the `caches` of its
+    node. The kubelet may have given these to the pod."""
+    others = [format_address(a.family, a.address) for a in own or caches if a not in trusted]
+    if others:
+        asks = "asks" if own else "may ask the DNS cache of its node,"
+        text = f"{pod.key} {asks} {' and '.join(others)}, whose answers open no name"
+        advice = f"If you trust it, add {','.join(others)} to networkPolicy.nameServers"
+        yield Note(text, advice, stops=len(others) == len(own))
+
+
 def resolver_notes(
     world: World, pod: Pod, resolvers: Iterable[Prefix], services: Mapping[Prefix, Service] | None
 ) -> Iterator[Note]:
-    """Nothing if the pod may ask them all. `services` by their addresses; None: unknown."""
+    """Nothing if the pod may ask one of them. `services` by their addresses; None: unknown."""
     node, sources = world.nodes.get(pod.node), {each.family: each for each in pod.addresses}
     denied, unknown, has_one = dict[str, str](), list[str](), False
     for address in (each for each in resolvers if each.family in sources):
@@ -52,9 +65,11 @@ def resolver_notes(
             has_one = True
         elif not is_doubtful:
             denied.setdefault(title, refusals[0])
+    if has_one:
+        return
     for title, refusal in denied.items():
         text = f"{pod.key} may not ask the trusted resolver at {title}: {refusal}"
-        yield Note(text, _ADVICE, stops=not has_one and not unknown)
+        yield Note(text, _ADVICE, stops=not unknown)
     for title in dict.fromkeys(unknown):
         cause = "Services cannot be read" if services is None else "no pod is known behind it"
         yield Note(f"it was not checked whether {pod.key} may ask {title}: {cause}")

@@ -1,0 +1,65 @@
+"""Applies the chart values `networkPolicy.nameServers` and `.staging` while npc runs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from weave_kubernetes.api import ApiClient
+from weave_kubernetes.settings import Parse, SettingsFollower
+from weave_npc.config import NAME_SERVERS, Config, parse_name_server
+from weave_npc.core.verdicts.staging import Staging
+from weave_runtime import live_settings
+from weave_runtime.live_settings import Settings
+
+
+class ChartValues:
+    """Belongs to one event loop. An option that differs from its default stays as it is."""
+
+    def __init__(self, config: Config, api: ApiClient) -> None:
+        self.name_servers = config.name_servers
+        self.staging = config.staging
+        self.version = 0
+        # Set when the API server has been asked.
+        self.is_read = asyncio.Event()
+        self._config = config
+        self._api = api
+
+    async def follow(self, on_change: Callable[[], None]) -> None:
+        """Follows until it is cancelled. Returns at once without a ConfigMap."""
+        config, parsers = self._config, dict[str, Parse]()
+        if config.name_servers == NAME_SERVERS:
+            parsers[live_settings.NAME_SERVERS] = _name_servers
+        if config.staging is Staging.NONE:
+            parsers[live_settings.STAGING] = _staging
+        if not (config.live_settings and parsers):
+            self.is_read.set()
+            return
+
+        def apply(settings: Settings) -> None:
+            if text := settings.values.get(live_settings.NAME_SERVERS):
+                self.name_servers = _name_servers(text)
+            if text := settings.values.get(live_settings.STAGING):
+                self.staging = _staging(text)
+            self.version = settings.version
+            on_change()
+
+        place, folder = config.live_settings, config.state_dir
+        follower = SettingsFollower(self._api, place, parsers, folder, apply)
+        await follower.look()
+        self.is_read.set()
+        await follower.run()
+
+
+def _name_servers(text: str) -> tuple[str, ...]:
+    try:
+        return tuple(map(parse_name_server, live_settings.items(text) or [""]))
+    except ValueError as error:
+        raise ValueError(f"{text!r}: {error}") from error
+
+
+def _staging(text: str) -> Staging:
+    try:
+        return Staging(text.strip())
+    except ValueError:
+        raise ValueError(f"{text!r}: expected false, true or admin") from None
