@@ -32,6 +32,22 @@ metadata:
 # Only gossip and npc get a token, through the volume api-access.
 automountServiceAccountToken: false
 ---
+# Source: weave-net/templates/settings.yaml
+# The values that apply without a restart. The agents may only read them.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weave-net-settings
+  namespace: kube-system
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.3.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+data:
+  egress: ""
+  nameServers: "kube-system/kube-dns,169.254.20.10,169.254.25.10"
+  staging: "false"
+---
 # Source: weave-net/templates/rbac.yaml
 # Used by the containers gossip, npc and weave.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -156,6 +172,11 @@ rules:
     resources: [configmaps]
     resourceNames: [weave-net]
     verbs: [get, list, watch, update, patch]
+  # The values that apply without a restart.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [weave-net-settings]
+    verbs: [list, watch]
   # An agent that stops looks whether another one follows. A condition in the status confirms an uninstall.
   - apiGroups: [apps]
     resources: [daemonsets]
@@ -327,6 +348,7 @@ spec:
               valueFrom: {secretKeyRef: {name: "weave-net-mesh", key: previous, optional: true}}
             - {name: CONN_LIMIT, value: "30"}
             - {name: WEAVE_CLUSTER_ID, value: ""}
+            - {name: WEAVE_LIVE_SETTINGS, value: kube-system/weave-net-settings}
             - {name: WEAVE_METRICS_OF, value: "gossip=127.0.0.1:6786,ipam=127.0.0.1:6787,router=127.0.0.1:6784,cni-shim=127.0.0.1:6788,weave=127.0.0.1:6780,npc=127.0.0.1:6781"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
@@ -417,6 +439,7 @@ spec:
             - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
             - {name: WEAVE_MTU, value: "0"}
             - {name: NO_MASQ_LOCAL, value: "true"}
+            - {name: WEAVE_LIVE_SETTINGS, value: kube-system/weave-net-settings}
             - {name: WEAVE_DIRECT, value: "false"}
             - {name: WEAVE_MULTICAST, value: "true"}
             # YAML reads an unquoted `off` as false.
@@ -473,10 +496,9 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: retry}
             - {name: WEAVE_STRICT_NODE_EGRESS, value: "false"}
-            - {name: WEAVE_NAME_SERVERS, value: "kube-system/kube-dns,169.254.20.10"}
             - {name: WEAVE_CLUSTER_DOMAIN, value: "cluster.local"}
             - {name: WEAVE_NAME_GRACE, value: "60s"}
-            - {name: WEAVE_STAGING, value: "false"}
+            - {name: WEAVE_LIVE_SETTINGS, value: kube-system/weave-net-settings}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           startupProbe:

@@ -85,7 +85,7 @@ networkPolicy:
   # Egress policies also judge the connections of a pod to its own node.
   strictNodeEgress: false
   # The resolvers whose answers open the `domainNames` of policies: addresses, and Services as `namespace/name`.
-  nameServers: [kube-system/kube-dns, 169.254.20.10]
+  nameServers: [kube-system/kube-dns, 169.254.20.10, 169.254.25.10]
   # How long the address of a domain name stays open after its TTL.
   nameGrace: 60s
   # Only names below this domain open addresses of pods and nodes.
@@ -190,7 +190,7 @@ tolerations:
 removeAgentFrom: []
 # Priority class of the agent pods. Other pods of the node need the network first.
 priorityClassName: system-node-critical
-# How many nodes are updated at the same time, as a number or a percentage. Packets of running pods are not affected.
+# How many nodes are updated at the same time, as a number or a percentage. Running pods keep their traffic, but new addresses of domain names wait for the agent.
 maxUnavailable: 1
 # Annotations of the agent pods.
 podAnnotations: {}

@@ -12,6 +12,7 @@ from cli.tests.why_node import WEB, pods
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.cluster import check
 from weave_cli.cluster.egress import faults
+from weave_cli.cluster.status import Summary, with_lags
 from weave_cli.egress import Entry, Gateway, Holder
 from weave_cli.kubectl import Done
 from weave_client.testing.answers import N2
@@ -129,3 +130,13 @@ def test_check_has_a_line_only_if_there_are_entries(world, gateway, result):
         nodes[name] = replace(each, egress=entries)
 
     assert world.check()[1].get("egress") == result
+
+
+def test_status_names_the_nodes_that_lag():
+    versions = {"n1": {"router": 9, "npc": 7}, "n2": {"router": 10, "npc": 7}, "n3": {}}
+
+    found = with_lags({node: Summary([], settings_versions=v) for node, v in versions.items()})
+
+    assert {node: each.problems for node, each in found.items() if each.problems} == {
+        "n1": ["router lags behind other nodes: it has version 9 of the value egress, not 10"]
+    }

@@ -27,6 +27,7 @@ WEAVE_KUBE_NODE: ""
 WEAVE_KUBE_NOT_READY_TAINT: "kubernetes.notReadyTaint"
 WEAVE_KUBE_STARTUP_TAINT: "kubernetes.startupTaint"
 WEAVE_KUBE_TRUSTED_SUBNETS: "trustedSubnets"
+WEAVE_LIVE_SETTINGS: ""
 WEAVE_LOG_FORMAT: "log.format"
 WEAVE_LOG_LEVEL: "log.level"
 WEAVE_METRICS_ADDR: "metrics.enabled"
@@ -70,9 +71,6 @@ WEAVE_UNKNOWN_PODS: "networkPolicy.unknownPods"
 
 {{- define "weave-net.options.npc" }}
             - {name: WEAVE_STRICT_NODE_EGRESS, value: {{ .Values.networkPolicy.strictNodeEgress | quote }}}
-            {{- with .Values.networkPolicy.nameServers }}
-            - {name: WEAVE_NAME_SERVERS, value: {{ join "," . | quote }}}
-            {{- end }}
             - {name: WEAVE_CLUSTER_DOMAIN, value: {{ .Values.networkPolicy.clusterDomain | quote }}}
             - {name: WEAVE_NAME_GRACE, value: {{ .Values.networkPolicy.nameGrace | quote }}}
 {{- end }}

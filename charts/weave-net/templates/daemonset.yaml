@@ -8,6 +8,10 @@ metadata:
   name: {{ .Values.name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
+  {{- if .Values.egress }}
+  # With this, `kubectl weave check` expects egress addresses on all nodes.
+  annotations: {weave-net.io/egress: "true"}
+  {{- end }}
 spec:
   # A faulty update stops at the first nodes.
   minReadySeconds: 5
@@ -173,9 +177,7 @@ spec:
             - {name: CONN_LIMIT, value: {{ .Values.mesh.connLimit | int64 | quote }}}
             - {name: WEAVE_CLUSTER_ID, value: {{ .Values.mesh.clusterId | quote }}}
             {{- include "weave-net.options.gossip" . }}
-            {{- with include "weave-net.egress" . }}
-            - {name: WEAVE_EGRESS, value: {{ quote . }}}
-            {{- end }}
+            {{- include "weave-net.settingsEnv" (list . "egress") | trim | nindent 12 }}
             {{- with .Values.trustedSubnets }}
             - {name: WEAVE_KUBE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
             {{- end }}
@@ -246,9 +248,7 @@ spec:
             {{- with $gateways }}
             - {name: WEAVE_GATEWAY_PODS, value: {{ join "," . | quote }}}
             {{- end }}
-            {{- with include "weave-net.egress" . }}
-            - {name: WEAVE_EGRESS, value: {{ quote . }}}
-            {{- end }}
+            {{- include "weave-net.settingsEnv" (list . "egress") | trim | nindent 12 }}
             - {name: WEAVE_DIRECT, value: {{ .Values.direct | quote }}}
             - {name: WEAVE_MULTICAST, value: {{ .Values.multicast.enabled | quote }}}
             # YAML reads an unquoted `off` as false.
@@ -295,7 +295,7 @@ spec:
             - {name: WEAVE_POD_SOURCE, value: {{ .Values.networkPolicy.podSource }}}
             {{- end }}
             {{- include "weave-net.options.npc" . }}
-            - {name: WEAVE_STAGING, value: {{ .Values.networkPolicy.staging | quote }}}
+            {{- include "weave-net.settingsEnv" (list . "policy") | trim | nindent 12 }}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}

@@ -80,6 +80,11 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ .Values.name }}]
     verbs: [get, list, watch, update, patch]
+  # The values that apply without a restart.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ .Values.name }}-settings]
+    verbs: [list, watch]
   # An agent that stops looks whether another one follows. A condition in the status confirms an uninstall.
   - apiGroups: [apps]
     resources: [daemonsets]

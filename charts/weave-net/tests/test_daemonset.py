@@ -238,13 +238,6 @@ def test_without_network_policy_no_service_waits_for_it() -> None:
     assert environment(containers()["cni-shim"])["EXPECT_NPC"] == "true"
 
 
-@pytest.mark.parametrize(("value", "text"), [(False, "false"), (True, "true"), ("admin", "admin")])
-def test_policy_service_gets_the_value_for_staging(value: object, text: str) -> None:
-    found = containers({"networkPolicy": {"staging": value}})
-
-    assert environment(found["npc"])["WEAVE_STAGING"] == text
-
-
 def test_policies_are_removed_where_they_are_turned_off() -> None:
     """The table of npc stays in force without npc."""
     found = containers({"networkPolicy": {"enabled": False}})["no-policies"]

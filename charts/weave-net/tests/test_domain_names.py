@@ -2,15 +2,7 @@
 
 import pytest
 
-from tests.k8s.rendering import Refused, containers, environment, render
-
-
-def test_name_servers_reach_npc():
-    listed = ["dns/coredns", "169.254.25.10", "fd00::a"]
-
-    found = containers({"networkPolicy": {"nameServers": listed}})
-
-    assert environment(found["npc"])["WEAVE_NAME_SERVERS"] == ",".join(listed)
+from tests.k8s.rendering import Refused, render
 
 
 @pytest.mark.parametrize(

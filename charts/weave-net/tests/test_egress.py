@@ -2,10 +2,14 @@
 
 import pytest
 
-from tests.k8s.rendering import Refused, containers, environment, render
+from tests.k8s.rendering import Refused, one, render
 from weave_model.egress import check_entries, parse_entry
 
 PAYMENTS = {"namespace": "payments", "addresses": ["192.0.2.10"]}
+
+
+def text_of(entries):
+    return one(render({"egress": entries}), "ConfigMap", "weave-net-settings")["data"]["egress"]
 
 
 def test_router_gets_the_entries_in_their_order():
@@ -16,7 +20,7 @@ def test_router_gets_the_entries_in_their_order():
         "to": ["198.51.100.0/24", "2001:db8:1::/48"],
     }
 
-    value = environment(containers({"egress": [narrow, PAYMENTS]})["router"])["WEAVE_EGRESS"]
+    value = text_of([narrow, PAYMENTS])
 
     entries = [parse_entry(each) for each in value.split(",")]
     check_entries(entries)
@@ -29,20 +33,8 @@ def test_router_gets_the_entries_in_their_order():
 def test_single_address_may_have_its_length_or_not():
     entry = {"addresses": ["192.0.2.10/32", "fd01::1/128"], "to": ["198.51.100.7", "fd02::7"]}
 
-    router = containers({"egress": [PAYMENTS | entry]})["router"]
-
     expected = "payments/*=192.0.2.10+fd01::1@198.51.100.7/32+fd02::7/128"
-    assert environment(router)["WEAVE_EGRESS"] == expected
-
-
-def test_gossip_knows_the_addresses_too():
-    gossip = containers({"egress": [PAYMENTS]})["gossip"]
-
-    assert environment(gossip)["WEAVE_EGRESS"] == "payments/*=192.0.2.10"
-
-
-def test_router_gets_no_variable_without_the_value():
-    assert "WEAVE_EGRESS" not in environment(containers({})["router"])
+    assert text_of([PAYMENTS | entry]) == expected
 
 
 @pytest.mark.parametrize(

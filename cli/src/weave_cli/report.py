@@ -38,6 +38,9 @@ def report(answers: Answers) -> Json:
         result["IPAM6"] = _ipam(answers.ipam, families[1])
     if entries := egress.entries(answers):
         result["Egress"] = msgspec.to_builtins(entries)
+    parts = {"router": answers.router, "npc": answers.npc}
+    versions = {name: v for name, each in parts.items() if each and (v := each.settings_version)}
+    result["SettingsVersions"] = versions or None
     result["CNI"] = _cni(answers.cni)
     result["NPC"] = _npc(answers.npc)
     result["Failures"] = [": ".join(each) for each in failures_of(answers)] or None

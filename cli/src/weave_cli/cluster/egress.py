@@ -14,7 +14,8 @@ _LACKS = "where the pods leave with the address of the node: an agent is too old
 
 def is_wanted(daemonset: Object) -> bool:
     """Whether the chart has the value."""
-    return "WEAVE_EGRESS" in variables(daemonset)
+    annotations = daemonset.get("metadata", {}).get("annotations") or {}
+    return "weave-net.io/egress" in annotations or "WEAVE_EGRESS" in variables(daemonset)
 
 
 def faults(nodes: Mapping[str, Sequence[Entry]], *, is_wanted: bool) -> list[str]:

@@ -24,6 +24,7 @@ from weave_kubernetes.answers import Object
 _COLUMNS = ("NODE", "STATE", "VERSION", "PEERS", "PATHS", "ENCRYPTED")
 NO_ANSWER = "no answer"
 _API_SERVER = "API server"
+_LIVE_VALUES = {"router": "the value egress", "npc": "the values nameServers and staging"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,8 @@ class Summary:
     egress: Sequence[Object] | None = None
     # The interfaces of pods. None: the router has not answered.
     attachments: int | None = None
+    # For each service, the resource version of the ConfigMap with the chart values in force.
+    settings_versions: Mapping[str, int] = field(default_factory=dict)
 
 
 def status(agents: Agents, options: argparse.Namespace) -> int:
@@ -136,7 +139,25 @@ def summaries(agents: Agents, *, asks_api_server: bool = False) -> dict[str, Sum
         told |= {node: _of_api_server(agents, node) for node in told if node in agents.alive}
     kubelets = Kubelets(agents)
     completed = agents.each(lambda node: _with_kubelet(kubelets, node, _or_error(told[node])), told)
-    return {node: _or_error(found) for node, found in completed}
+    return with_lags({node: _or_error(found) for node, found in completed})
+
+
+def with_lags(found: Mapping[str, Summary]) -> dict[str, Summary]:
+    """Adds a problem for each service that has older chart values than on another node."""
+    told = (item for each in found.values() for item in each.settings_versions.items())
+    newest = dict(sorted(told))
+
+    def lags(each: Summary) -> Iterator[str]:
+        for service, version in each.settings_versions.items():
+            if version < newest[service]:
+                yield (
+                    f"{service} lags behind other nodes: it has version {version} of "
+                    f"{_LIVE_VALUES.get(service, 'the chart values')}, not {newest[service]}"
+                )
+
+    return {
+        node: replace(each, problems=[*each.problems, *lags(each)]) for node, each in found.items()
+    }
 
 
 def _or_error(found: Summary | Unusable) -> Summary:
@@ -185,6 +206,7 @@ def _summary(report: Object, pod: Object) -> Summary:
         conflicts,
         egress=report.get("Egress", []) if "DataPath" in router else None,
         attachments=router.get("DataPath", {}).get("Attachments"),
+        settings_versions=report.get("SettingsVersions", {}),
     )
 
 

@@ -22,11 +22,10 @@ def named(end: End, told: npc_pb2.ExplainResponse) -> End:
 
 def steps(case: Case) -> Iterator[Step]:
     """What npc knows about the lookup."""
-    if case.domain is None:
-        return
-    for note in case.domain.notes:
+    told = case.domain or case.policies
+    for note in told.notes if told else ():
         yield Step(_PART, Result.STOPS if note.stops else Result.NOTE, note.text, note.advice)
-    if not case.domain.destination_address:
+    if case.domain and not case.domain.destination_address:
         text = (
             f"no connection was tried, because this node knows no address of {case.domain.domain}"
         )
