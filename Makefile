@@ -304,7 +304,8 @@ e2e-migration: root setup ## Move real clusters from stand-ins of Weave Net and 
 	$(BIN)/python -m tests.k8s.cluster download
 	$(ENCLOSED_PYTEST) --timeout 1500 tests/k8s/migration/move.py $(ARGS)
 
-e2e-egress: root setup ## The steps of docs/egress.md with CoreDNS and keepalived, under churn and faults; needs what e2e needs, and micromamba
+e2e-egress: root setup ## The steps of docs/egress.md with CoreDNS, keepalived, nginx and Java, under churn and faults; needs what e2e needs, and micromamba
+	scripts/install-debian-packages loads resolvers
 	$(BIN)/python -m tests.outside.coredns
 	$(MAKE) e2e E2E=tests/k8s/suite/egress.py
 

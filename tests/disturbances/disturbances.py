@@ -4,7 +4,9 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from tests.disturbances.programs import DHCP_EVERYWHERE
-from tests.disturbances.promises import N1
+from tests.disturbances.promises import EGRESS, N1
+from tests.lab import chart_values
+from tests.lab.domains import SERVICE
 from tests.lab.egress_lab import FIRST, RANGES
 
 
@@ -78,6 +80,10 @@ def _restart_npc(site):
     if site.node.service_process("npc"):
         site.node.stop("npc")
         site.node.start("npc")
+
+
+def _chart_values(**data):
+    return lambda site: chart_values.put(site.lab, **{"egress": EGRESS} | data)
 
 
 def _lose_api_server(site):
@@ -188,5 +194,11 @@ DISTURBANCES = {
         _lose_api_server,
         lambda site: site.wire.run("nft", "delete table ip away"),
     ),
+    "values-changed": Disturbance(
+        _chart_values(egress=f"other={FIRST[0]},{EGRESS}", nameServers=f"192.0.2.53,{SERVICE}"),
+        _chart_values(),
+        is_slow=True,
+    ),
+    "values-wrong": Disturbance(_chart_values(egress="?", nameServers=""), _chart_values()),
     "npc-restart": Disturbance(_restart_npc, cause=_WAITS),
 }

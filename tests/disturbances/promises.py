@@ -16,7 +16,7 @@ NAMED = "198.51.100.2", "2001:db8:2::2"
 # What the DHCP server and the router advertisements of the pod `rogue-1` offer.
 OFFERED = "192.0.2.", "2001:db8:bad:"
 HOST_PORT = 8080
-NODE_PORTS = {30001: "web-1", 30002: "web-2"}
+NODE_PORTS = {30001: "web-1", 30002: "web-2", 30003: "pay-2"}
 EGRESS = f"default/pay-1={'+'.join(SECOND)},default/pay-2={'+'.join(FIRST)}"
 
 
@@ -43,12 +43,13 @@ PROMISES = {
     "forbidden ingress within the node": Promise("other-1", "db-1", is_forbidden=True),
     "forbidden egress": Promise("jail-1", "other-2", is_forbidden=True),
     "Deny rule": Promise("names-1", SERVER, is_forbidden=True),
-    "domain name": Promise("names-1", NAMED, seen_as=N1),
+    "domain name that its client keeps": Promise("names-1", NAMED, seen_as=N1),
     "egress address of another node": Promise("pay-1", SERVER, seen_as=SECOND),
     "egress address for another node": Promise("pay-2", SERVER, seen_as=FIRST),
     "hostPort": Promise(OUTSIDE, N1, HOST_PORT),
     "NodePort": Promise(OUTSIDE, N1, 30001),
     "NodePort to another node": Promise(OUTSIDE, N1, 30002),
+    "NodePort at the gateway of its pod": Promise(OUTSIDE, N1, 30003),
     "masquerade": Promise("web-1", SERVER, seen_as=N1),
     "multicast from the node": Promise("web-1", "web-2", by_group=True),
     "multicast to the node": Promise("web-2", "web-1", by_group=True),

@@ -11,7 +11,7 @@ import time
 from tests.disturbances import clients, promises
 from tests.disturbances.programs import programs_in
 from tests.disturbances.promises import HOST_PORT, N1, NAMED, NODE_PORTS, OFFERED, OUTSIDE, PROMISES
-from tests.lab import domains, egress_lab, encrypted_lab
+from tests.lab import chart_values, domains, egress_lab, encrypted_lab
 from tests.lab.domains import PORT, SERVICE
 from tests.lab.faults.scene import launch_npc, request
 from tests.lab.spaces import host, inside, underlay
@@ -38,6 +38,7 @@ table inet services {{
     type nat hook prerouting priority dstnat
     {translations}
   }}
+  chain own {{ type nat hook output priority -100; {dns}; }}
   chain out {{
     type nat hook postrouting priority srcnat
     meta mark & 0x4000 != 0 meta mark set meta mark ^ 0x4000 masquerade
@@ -56,7 +57,6 @@ table bridge plaintext {
   }
 }
 """
-_LOOKUP_S = 60
 
 
 class Site:
@@ -119,16 +119,16 @@ class Site:
             match = f"meta l4proto {{ tcp, udp }} th dport {port} meta mark set meta mark | 0x4000"
             rules += (f"ip daddr {N1[0]} {match} dnat ip to {four}:{PORT}",)
             rules += (f"ip6 daddr {N1[1]} {match} dnat ip6 to [{six}]:{PORT}",)
-        space.run("nft", _SERVICES.format(translations="\n".join(rules)))
+        space.run("nft", _SERVICES.format(translations="\n".join(rules), dns=rules[0]))
         for port in NODE_PORTS:
             for address in N1:
                 flows = f"-p udp --dport {port} --reply-src {address}"
                 space.succeeds("conntrack", "-D", *flows.split())
 
     def look_up_if_due(self):
-        """As a client with a cache: asks again after a minute, or after a failure."""
+        """As a client that keeps addresses: asks again only after a failure."""
         failed_at = max(c.wrong_at for c in self.traffic.clients if c.way.target[0] in NAMED)
-        if failed_at > self._looked_up_at or time.monotonic() > self._looked_up_at + _LOOKUP_S:
+        if failed_at > self._looked_up_at:
             self._looked_up_at = time.monotonic()
             with domains.open_socket(self.pods["names-1"], SERVICE, socket.SOCK_DGRAM) as made:
                 for query in self._queries:
@@ -138,7 +138,7 @@ class Site:
         variables = {
             "EXPECT_NPC": "true",
             "WEAVE_POD_SOURCE": "mesh",
-            "WEAVE_EGRESS": promises.EGRESS,
+            **chart_values.VARIABLES,
             "WEAVE_PLUGIN_DIR": "/usr/lib/cni",
             **VARIANTS[self.variant],
         }
@@ -150,6 +150,7 @@ class Site:
             self.wire.run("nft", _PLAINTEXT)
             self._stack.enter_context(encrypted_lab.sleeve(other))
             self.start_sleeve()
+        chart_values.put(lab, egress=promises.EGRESS)
         launch_npc(lab)
         lab.start()
         for node, addresses in ((self.node, egress_lab.FIRST), (other, egress_lab.SECOND)):
@@ -190,7 +191,7 @@ class Site:
         service = {"metadata": metadata, "spec": {"clusterIPs": [SERVICE]}}
         request(self.node, "POST", "/api/v1/namespaces/kube-system/services", service)
         self._queries = [
-            self.names.name(version=version, addresses=[address])[0]
+            self.names.name(version=version, addresses=[address], ttl_s=5)[0]
             for version, address in zip((4, 6), NAMED, strict=True)
         ]
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.k8s import cluster_dns, enclosure, figures, proxy
+from tests.k8s import cluster_dns, enclosure, figures, lasting_clients, proxy
 from tests.k8s.agents import CHART, agents, install, kill_processes, wait_ready, weave
 from tests.k8s.cluster import BRIDGE, ROOT, ClusterError, run, wait
 from tests.k8s.conformance.suites import cluster_policy_definition
@@ -30,6 +30,7 @@ from tests.outside import coredns, sites
 EGRESS = "192.0.2.10"
 EXAMPLE_ORG = "198.18.0.255"
 FIRST_CONNECTIONS = 1000
+DAILY_S = 600
 PAGE = (ROOT / "docs" / "egress.md").read_text().partition("\n## Set it up")[2].split("\n## ")[0]
 # Each begins with a comment that names it.
 FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
@@ -107,6 +108,66 @@ def test_steps_of_the_page_lead_to_a_working_cluster(cluster, visits, tmp_path, 
     assert connects(cluster, "example.org")
     assert visits[-1] == sites.Visit(EGRESS, EXAMPLE_ORG)
     assert not connects(cluster, "example.com")
+
+
+@pytest.mark.timeout(2 * DAILY_S)
+def test_lasting_clients_lose_no_request_to_changed_entries_or_a_rollout(cluster, visits, tmp_path):
+    """nginx and Java look their names up once. These have a TTL of five seconds."""
+    clients, outside = lasting_clients, Netns(enclosure.PATH.name)
+    shop, builds = (idle_pod(cluster, name) for name in FIRST_SITE)
+    cluster.kubectl(
+        "apply", "-f", "-", stdin=FILES["policy.yaml"].replace("443", str(clients.PORT))
+    )
+    spec = {
+        "type": "NodePort",
+        "selector": {"app": "idle"},
+        "ports": [{"port": 80, "nodePort": 30080}],
+    }
+    apply(cluster, "v1", "Service", "shop", "idle", spec)
+    through_nginx = partial(clients.get, outside, holder(cluster).address, 30080)
+    of_builds = partial(clients.get, builds, "198.18.200.1", clients.PORT, 0.3)
+    entries = [{"namespace": name, "addresses": [EGRESS]} for name in ("builds", "shop")]
+
+    with contextlib.ExitStack() as stack:
+        start = stack.enter_context
+        start(clients.web_server(outside))
+        start(clients.nginx(shop.path, tmp_path, "1-1.example.org"))
+        of_java = start(clients.java(shop.path, tmp_path, "1-2.example.org"))
+        wait("both clients work", lambda: through_nginx() == EGRESS and of_java.read_text(), 60)
+        of_nginx, changed = (
+            start(clients.repeating(through_nginx)),
+            start(clients.repeating(of_builds)),
+        )
+        forbidden = start(
+            clients.repeating(partial(clients.get, shop, "198.19.1.1", clients.PORT, 0.3))
+        )
+        spaces = (Netns(node.netns) for node in cluster.nodes)
+        queues = [start(clients.repeating(partial(clients.has_queue, each))) for each in spaces]
+        began, before = time.monotonic(), {each["metadata"]["uid"] for each in agents(cluster)}
+        for step, wanted in enumerate((entries, entries[1:]), 1):
+            time.sleep(max(0, began + step * DAILY_S / 5 - time.monotonic()))
+            values = json.dumps({"egress": wanted})
+            upgrade = "upgrade", "weave-net", str(ROOT / CHART), "--reuse-values", "-f", "-"
+            cluster.helm(*upgrade, stdin=values)
+        time.sleep(max(0, began + DAILY_S / 2 - time.monotonic()))
+        assert {each["metadata"]["uid"] for each in agents(cluster)} == before
+        for verb in ("restart", "status"):
+            cluster.kubectl("rollout", verb, "-n", "kube-system", "daemonset/weave-net")
+        time.sleep(max(0, began + DAILY_S - time.monotonic()))
+
+    cluster.kubectl("apply", "-f", "-", stdin=FILES["policy.yaml"])
+    cluster.kubectl("delete", "pods,services", "-A", "--field-selector=metadata.name=idle")
+    from_java, own = Counter(of_java.read_text().splitlines()), cluster.nodes[0].address
+    pauses = changed.lengths_s(lambda result: result not in (own, EGRESS))
+    figures.note("requests through NodePort and nginx", str(dict(of_nginx)))
+    figures.note("requests of Java", str(dict(from_java)))
+    figures.note("forbidden connections", str(dict(forbidden)))
+    figures.note("pauses of the changed entry, in seconds", str(pauses))
+    figures.note("seconds without npc", str([each.lengths_s(lambda x: not x) for each in queues]))
+    assert list(of_nginx) == list(from_java) == [EGRESS]
+    assert min(of_nginx[EGRESS], from_java[EGRESS]) > DAILY_S
+    assert list(forbidden) == [repr(TimeoutError("timed out"))]
+    assert [result for result, *_ in changed.runs if result in (own, EGRESS)] == [own, EGRESS, own]
 
 
 def test_7_names_of_pods_and_headless_services_count_and_cluster_ips_do_not(cluster, visits):
@@ -205,6 +266,16 @@ def pod_spec(namespace, command, **container):
     containers = [{"name": "main", "image": IMAGE, "command": command, **container}]
     spec = {"terminationGracePeriodSeconds": 1, "containers": containers}
     return spec | cluster_dns.settings_of_pod(namespace)
+
+
+def idle_pod(cluster, namespace):
+    """The network of a new pod on the first node."""
+    command = ["sleep", str(86_400 + FIRST_SITE[namespace])]
+    spec = pod_spec(namespace, command) | {"nodeName": cluster.nodes[0].name}
+    apply(cluster, "v1", "Pod", namespace, "idle", spec)
+    cluster.kubectl("label", "-n", namespace, "pod/idle", "app=idle")
+    cluster.kubectl("wait", "-n", namespace, "--for=condition=Ready", "pod/idle")
+    return lasting_clients.network_of(command)
 
 
 def connects(cluster, name, port=sites.PORT):
