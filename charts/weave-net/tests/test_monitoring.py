@@ -96,6 +96,7 @@ def test_grafana_gets_each_dashboard() -> None:
     items = render({"metrics": {"enabled": True, "dashboards": {"enabled": True}}})
 
     maps = [item for item in items if item["kind"] == "ConfigMap"]
+    maps.remove(one(items, "ConfigMap", "weave-net-settings"))
     found = {name: json.loads(text) for item in maps for name, text in item["data"].items()}
     files = {path.name: path for path in (CHART / "monitoring/dashboards").iterdir()}
     assert found == {f"weave-net-{n}": json.loads(p.read_text()) for n, p in files.items()}

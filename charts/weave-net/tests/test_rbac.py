@@ -53,6 +53,7 @@ def test_right_to_taint_concerns_only_nodes():
 def test_account_can_change_only_one_configmap() -> None:
     assert rights(one(render(), "Role")) == {
         "configmaps weave-net": "get list watch update patch",
+        "configmaps weave-net-settings": "list watch",
         "configmaps": "create",
         "daemonsets weave-net": "get",
         "events": "create",

@@ -28,26 +28,11 @@ def test_staging_is_text(value, text):
     assert found["data"]["staging"] == text
 
 
-def test_three_services_know_the_config_map():
-    given = {name: environment(each) for name, each in containers().items()}
+@pytest.mark.parametrize("service", ["gossip", "router", "npc"])
+def test_service_knows_the_config_map(service):
+    given = environment(containers()[service])
 
-    assert {
-        name: each.get("WEAVE_LIVE_SETTINGS") for name, each in given.items()
-    }.items() >= dict.fromkeys(
-        ("gossip", "router", "npc"), "kube-system/weave-net-settings"
-    ).items()
-
-
-def test_agents_only_read_it():
-    rules = [rule for item in render() if "rules" in item for rule in item["rules"]]
-
-    fitting = [
-        rule["verbs"]
-        for rule in rules
-        if "configmaps" in rule["resources"]
-        and "weave-net-settings" in rule.get("resourceNames", ())
-    ]
-    assert fitting == [["list", "watch"]]
+    assert given["WEAVE_LIVE_SETTINGS"] == "kube-system/weave-net-settings"
 
 
 def test_image_of_a_former_release_gets_the_variables():

@@ -391,3 +391,20 @@ def pools(server, present):
 async def test_upgrade_takes_the_agent_only_off_named_nodes(server, pools, tmp_path, values, left):
     with pytest.raises(Refused, match=f"removeAgentFrom={{{left}}}") if left else nullcontext():
         assert await upgraded(server, tmp_path, values)
+
+
+@pytest.mark.parametrize(
+    ("tag", "variable"), [("old", "WEAVE_EGRESS"), ("new", "WEAVE_LIVE_SETTINGS")]
+)
+async def test_image_that_stays_from_a_former_chart_keeps_its_variables(
+    server, present, tmp_path, tag, variable
+):
+    agents = one(render({"image": {"tag": "0.2.0"}}), "DaemonSet")
+    for container in agents["spec"]["template"]["spec"]["containers"]:
+        container["image"] = container["image"].replace("0.2.0", "old")
+    server.objects["/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"] = agents
+
+    found = one(await upgraded(server, tmp_path, {"image": {"tag": tag}}), "DaemonSet")
+
+    [router] = (c for c in found["spec"]["template"]["spec"]["containers"] if c["name"] == "router")
+    assert variable in [each["name"] for each in router["env"]]

@@ -80,6 +80,7 @@ FORBIDDEN = {
     "capacity": (f"{OWN}/status", {"status": {"capacity": {"cpu": "1000"}}}, "status"),
     "kube-proxy": (MAPS, configmap("kube-proxy"), "be created"),
     "kubeadm-config": (MAPS, configmap("kubeadm-config"), "be created"),
+    "chart values": (MAPS, configmap("weave-net-settings"), "be created"),
     "new one with an owner": (MAPS, configmap("weave-net", ownerReferences=OWNERS), "be created"),
     "new immutable one": (MAPS, configmap("weave-net", {"immutable": True}), "changeable"),
     "new one with a finalizer": (MAPS, configmap("weave-net", finalizers=["a.b/c"]), "deletable"),
