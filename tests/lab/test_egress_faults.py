@@ -432,7 +432,7 @@ def test_running_pod_follows_the_value(pod, lab, capture, name):
             assert capture.take() == {*before, *wanted}
             before = wanted
 
-    wait_until(lambda: "egress" not in run(node, "nft", "list ruleset"))
+    wait_until(lambda: "egress" not in run(node, "nft", "list table inet weave"))
     left = run(node, "sh", "-c", "ip rule; ip -6 rule; ip route show table all")
     for each in lab.nodes():
         each.stop("router")

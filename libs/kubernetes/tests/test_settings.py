@@ -23,7 +23,7 @@ async def following(server, folder):
     applied = asyncio.Queue()
     parsers = {"a": int, "b": int}
     follower = SettingsFollower(server.client(), "ns/settings", parsers, folder, applied.put_nowait)
-    await follower.look()
+    await follower.start()
     task = asyncio.create_task(follower.run())
     try:
         await asyncio.sleep(0)
@@ -67,6 +67,25 @@ async def test_next_process_has_the_values_without_the_config_map(server, tmp_pa
 
     async with following(server, tmp_path) as applied:
         assert applied.get_nowait().values == {"a": "1", "b": "2"}
+
+
+@pytest.mark.parametrize(("is_away", "value"), [(False, "3"), (True, "1")])
+async def test_stored_values_apply_only_without_an_answer(server, tmp_path, is_away, value):
+    live_settings.write(tmp_path, live_settings.Settings({"a": "1", "b": "2"}))
+    await put(server, a="3", b="4")
+    server.is_away = is_away
+
+    async with following(server, tmp_path) as applied:
+        assert applied.get_nowait().values["a"] == value
+
+
+async def test_nothing_is_known_after_a_failed_first_request(server, tmp_path):
+    server.is_away = True
+    follower = SettingsFollower(server.client(), "ns/settings", {"a": int}, tmp_path, print)
+
+    await follower.start()
+
+    assert not follower.is_known.is_set()
 
 
 async def test_new_node_applies_nothing_without_the_config_map(server, tmp_path):

@@ -10,25 +10,30 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 from weave_kubernetes.answers import Object
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
 from weave_kubernetes.mirror import Mirror
 from weave_runtime import live_settings
-from weave_runtime.backoff import LONGEST_RETRY_S
 from weave_runtime.live_settings import Settings
+from weave_runtime.pulse import pulse
 from weave_runtime.retried import Retried
 
 # Raises ValueError with what it expects.
 Parse = Callable[[str], object]
 
+_PATIENCE_S = 2.0
+# How often a lost file or a failed write is made up for.
+_KEEP_S = 30.0
+
 log = logging.getLogger(__name__)
 
 
 class SettingsFollower:
-    """Belongs to one event loop. `apply` gets the stored values at once, and then each change."""
+    """Belongs to one event loop. Call `start`, and then `run`. `apply` gets the values in force,
+    also again without a change."""
 
     def __init__(
         self,
@@ -51,12 +56,17 @@ class SettingsFollower:
         stored = live_settings.read(state_dir)
         good = {key: stored.values[key] for key in parsers if not self._fault(key, stored)}
         self.settings = Settings(good, stored.version)
-        self._keep()
+        # Set when there are stored values, or the API server has answered.
+        self.is_known = asyncio.Event()
 
-    async def look(self) -> None:
-        """Asks once. Without an answer the stored values stay, and `run` reports the cause."""
-        with suppress(ApiAway, ApiRefused):
-            await self._mirror.read_list()
+    async def start(self) -> None:
+        """Asks once, because the stored values may be from before a rollback. Without an answer
+        they apply, and `run` reports the cause."""
+        try:
+            async with asyncio.timeout(_PATIENCE_S):
+                await self._mirror.read_list()
+        except (TimeoutError, ApiAway, ApiRefused):
+            self._keep()
 
     async def run(self) -> None:
         """Follows until it is cancelled."""
@@ -66,9 +76,8 @@ class SettingsFollower:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._mirror.run())
                 while True:
-                    await asyncio.sleep(LONGEST_RETRY_S)
-                    if self._keeping.failure:
-                        self._keep()
+                    await pulse(_KEEP_S)
+                    self._keep()
 
     def _take(self, found: Mapping[str, Settings]) -> None:
         told, values = found.get(self._name), dict(self.settings.values)
@@ -82,6 +91,7 @@ class SettingsFollower:
         is_whole = not any(work.failure for work in self._reading.values())
         self.settings = Settings(values, (told if told and is_whole else self.settings).version)
         self._keep()
+        self.is_known.set()
 
     def _fault(self, key: str, settings: Settings) -> str:
         if key not in settings.values:
@@ -95,6 +105,7 @@ class SettingsFollower:
     def _keep(self) -> None:
         if not self.settings.values:
             return
+        self.is_known.set()
         try:
             self._apply(self.settings)
             live_settings.write(self._state_dir, self.settings)

@@ -276,10 +276,8 @@ async def _egress_addresses(
         stack.callback(api.close)
         setting = EgressSetting(api, config, addresses)
         stack.callback(setting.close)
-        follower = setting.follower
-        if not follower.settings.values:
-            await follower.look()
-        supervisor.start("chart values", follower.run())
+        await setting.follower.start()
+        supervisor.start("chart values", setting.follower.run())
     return addresses
 
 

@@ -117,6 +117,32 @@ def test_restart_opens_no_closed_address_and_gives_an_unknown_one_a_time():
     assert (dict(lookups.times()), lookups.closed) == ({other: 400}, {LOOKUP: 90})
 
 
+def test_restart_does_not_open_what_a_limit_has_closed():
+    lookups, evicted = Lookups(), LOOKUP._replace(name="a.example.org")
+
+    lookups.resume([Allowed(LOOKUP, True)], {evicted: 200, LOOKUP: 200}, 100, 300)
+
+    assert dict(lookups.times()) == {LOOKUP: 200}
+
+
+def test_shorter_times_reach_the_next_process(lookups):
+    lookups.take_times()
+
+    lookups.shorten(70)
+
+    assert lookups.take_times() == dict(lookups.times()) == {LOOKUP: 70}
+
+
+def test_each_name_of_a_chain_counts_against_the_budget():
+    reader, lookups = reading(answers_per_s=3)
+    lookups.put_asker(Asker((POD,)))
+
+    for _ in range(3):
+        reader.read(datagram(chain(EXTERNAL)), 0)
+
+    assert (reader.answers, reader.unread) == (2, 1)
+
+
 def chain(question, address="192.0.2.1"):
     return response(
         question,
@@ -166,7 +192,7 @@ def test_unread_answer_leads_to_questions_for_allowed_names(name, asked):
     reader, lookups = reading()
     lookups.learn(POD, LONG, {SERVER: 90})
 
-    assert reader.questions(start_of(name)) == asked
+    assert reader.questions([start_of(name)]).get(start_of(name), []) == asked
 
 
 def test_own_answer_opens_only_allowed_names_and_addresses():

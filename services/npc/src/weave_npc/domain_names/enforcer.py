@@ -131,6 +131,9 @@ class DomainNames:
     def trust(self, listed: Sequence[str]) -> None:
         """Takes a new value of the option name-servers. Never blocks."""
         if tuple(listed) != self._listed:
+            if set(self._listed).difference(listed):
+                # It is not known which resolver gave an address. Those in use are confirmed.
+                self.lookups.shorten(self._loop.time() + self._config.name_grace.total_seconds())
             self._listed = tuple(listed)
             self.servers.trust(listed)
             self._has_new_list.set()
@@ -142,10 +145,13 @@ class DomainNames:
         try:
             found = await self._writer.lookups()
             self._counted = await self._writer.look(_over_rate)
+            # After a rollback, the file is older than what the former release has opened.
+            has_times = not found or await self._writer.look(lambda table: table.notes_unread())
         except OSError as error:
             log.warning("addresses of domain names are closed until the next lookup: %s", error)
         else:
-            self.lookups.resume(found, self.times.read(), self._loop.time(), _ADOPTED_S)
+            times = self.times.read() if has_times else {}
+            self.lookups.resume(found, times, self._loop.time(), _ADOPTED_S)
             self.keeper.in_use.resume(self._loop.time())
             self.times.save()
         await self._look()

@@ -7,6 +7,7 @@ while npc did not read. In both cases npc asks the trusted resolvers itself.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import aclosing
 from typing import TYPE_CHECKING
@@ -68,15 +69,16 @@ class Keeper:
 
     async def catch_up(self, unread: Iterable[bytes]) -> set[bytes]:
         """Opens what the answers with these beginnings have probably had. Returns those for which
-        no resolver has answered."""
-        names = {each: found for each in unread if (found := self._reader.questions(each))}
+        a question is still open."""
+        names = self._reader.questions(unread)
         every = dict.fromkeys(name for found in names.values() for name in found)
         told = await self._ask((name, family) for name in every for family in Family)
         for answers in told.values():
             for answer in answers:
                 self._reader.learn_for_all(answer, self._loop.time())
-        answered = {question.name for question in told}
-        return {each for each, found in names.items() if answered.isdisjoint(found)}
+        answered = Counter(question.name for question in told)
+        missing = {name for name in every if answered[name] < len(Family)}
+        return {each for each, found in names.items() if missing.intersection(found)}
 
     async def _uses(self, stale: Collection[Prefix], looking: Retried) -> list[Use]:
         if not stale:

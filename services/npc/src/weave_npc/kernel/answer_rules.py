@@ -60,14 +60,18 @@ CHAINS = frozenset({_HOOK, _FROM_NPC, _RESOLVERS, _REPLIES, _HOLD, _LATER, _MISS
 READ = 0x1784
 # Its elements are the first bytes of questions.
 UNREAD = "answers-unread"
+_NOTE_RATES = "answer-note-rates"
 _LEASE, _RATES, _SYN_RATES = "answers-lease", "answer-rates", "answer-syn-rates"
-SETS = frozenset({_LEASE, UNREAD, *(f"{name}{f}" for name in (_RATES, _SYN_RATES) for f in Family)})
+_METERS = _RATES, _SYN_RATES, _NOTE_RATES
+SETS = frozenset({_LEASE, UNREAD, *(f"{name}{f}" for name in _METERS for f in Family)})
 
 # Postrouting, after source NAT (100) and SELinux (225).
 _PLACE, _LATER_PLACE = (4, 250), (4, 251)
 # A key has up to four parts. The first begins after the headers of UDP and DNS.
 _PARTS, _PART_BYTES, _QUESTION = 4, 16, 20
-_UNREAD_ELEMENTS, _UNREAD_S = 4096, 600
+_UNREAD_ELEMENTS, _UNREAD_S = 8192, 600
+# New elements of one pod. So it cannot fill the set during a restart.
+_NOTES_PER_S = 50
 _DNS = struct.pack(">H", 53)
 _TCP, _UDP = 6, 17
 _RATE_ELEMENTS, _RATE_S = 65535, 10
@@ -137,7 +141,7 @@ def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Itera
         parts = [Type.IPV6] * _PARTS
         yield messages.set(UNREAD, parts, flags, size=_UNREAD_ELEMENTS, timeout_s=_UNREAD_S)
     for family in Family:
-        for name in (f"{_RATES}{family}", f"{_SYN_RATES}{family}"):
+        for name in (f"{stem}{family}" for stem in _METERS):
             if name in sets:
                 # An element keeps the limit with which it was added.
                 yield messages.flush_set(name)
@@ -165,13 +169,17 @@ def _from_resolver(resolver: Prefix, chain: str) -> bytes:
 def _note() -> Iterator[bytes]:
     """A rule fails if the packet is too short. At least 20 bytes follow the name, so the first rule
     that works has all of it, up to the size of the key. A shorter key repeats its last part."""
+    keys = []
     for count in range(_PARTS, 0, -1):
         starts = (_QUESTION + min(part, count - 1) * _PART_BYTES for part in range(_PARTS))
         key = (
             expressions.payload(_TRANSPORT, start, _PART_BYTES, part * _PART_BYTES)
             for part, start in enumerate(starts)
         )
-        yield b"".join(key) + _update(UNREAD) + _ACCEPT
+        keys.append(b"".join(key))
+    yield from (each + expressions.is_known(UNREAD) + _ACCEPT for each in keys)
+    yield from (each + _ACCEPT for each in _beyond(_NOTE_RATES, _NOTES_PER_S))
+    yield from (each + _update(UNREAD) + _ACCEPT for each in keys)
 
 
 def _is_empty() -> bytes:
@@ -226,12 +234,16 @@ def _queue(number: int, *, is_own: bool) -> bytes:
 
 def _over(name: str, per_s: int) -> Iterator[bytes]:
     """For each family: the packet is above the limit of its pod, and is counted."""
+    return (each + expressions.count(COUNTER) for each in _beyond(name, per_s))
+
+
+def _beyond(name: str, per_s: int) -> Iterator[bytes]:
     rate, second = per_s.to_bytes(8, "big"), (1).to_bytes(8, "big")
     parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, BURST_S * per_s), big(4, 0)
     limit = nest(7, wire.text(1, "limit"), nest(2, *parts, big(5, 1)))
     for family in Family:
         pod = expressions.is_family(family) + expressions.address(End.DESTINATION, family, 0)
-        yield pod + _update(f"{name}{family}", limit) + expressions.count(COUNTER)
+        yield pod + _update(f"{name}{family}", limit)
 
 
 def _update(name: str, *inner: bytes) -> bytes:

@@ -20,7 +20,7 @@ class ChartValues:
         self.name_servers = config.name_servers
         self.staging = config.staging
         self.version = 0
-        # Set when the API server has been asked.
+        # Until then the defaults could enforce staged policies.
         self.is_read = asyncio.Event()
         self._config = config
         self._api = api
@@ -46,9 +46,11 @@ class ChartValues:
 
         place, folder = config.live_settings, config.state_dir
         follower = SettingsFollower(self._api, place, parsers, folder, apply)
-        await follower.look()
-        self.is_read.set()
-        await follower.run()
+        await follower.start()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(follower.run())
+            await follower.is_known.wait()
+            self.is_read.set()
 
 
 def _name_servers(text: str) -> tuple[str, ...]:

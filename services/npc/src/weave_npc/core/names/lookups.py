@@ -257,7 +257,7 @@ class Lookups:
 
     def resume(
         self,
-        found: Iterable[Allowed],
+        found: Collection[Allowed],
         times: Mapping[Lookup, float],
         now_s: float,
         unknown_s: float,
@@ -271,8 +271,16 @@ class Lookups:
         for lookup in sorted(noted.values(), key=times.__getitem__):
             if times[lookup] <= now_s:
                 self._note_closed(lookup, times[lookup])
-            else:
+            elif not found:
+                # Otherwise a limit has closed it.
                 self._put(lookup, times[lookup], is_allowed=True)
+
+    def shorten(self, latest_s: float) -> None:
+        """No open lookup lasts beyond this time, unless it is confirmed."""
+        for lookup, until_s in list(self.times()):
+            book = self._at[lookup.address][lookup]
+            book.until_s[lookup] = min(until_s, latest_s)
+            self._note_time(lookup, book)
 
     def expire(self, now_s: float) -> None:
         """Closes the addresses whose time is over."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import bisect
+import itertools
 import re
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from weave_model.metadata_services import METADATA_SERVICES
@@ -21,6 +23,8 @@ _BYTES_PER_ANSWER, _NEW_ADDRESSES_PER_ANSWER = 256, 2
 _STREAMS, _STREAM_BYTES = 256, 1 << 18
 # A message has room for 4,000.
 _ADDRESSES_PER_ANSWER = 1000
+# The most known names that stand for one question that is cut off.
+_COMPLETIONS = 4
 # Anyone who controls a name can point it at these. Clouds serve credentials at link-local ones.
 _NEVER = METADATA_SERVICES + tuple(
     Prefix.parse(each)
@@ -92,25 +96,27 @@ class Reader:
             if self._may_have(name, address)
         }
 
-    def questions(self, start: bytes) -> list[str]:
-        """The names to ask for in place of an unread answer whose question begins so."""
-        name, is_whole = read_question(start) or ("", True)
+    def questions(self, starts: Iterable[bytes]) -> dict[bytes, list[str]]:
+        """The names to ask for in place of unread answers whose questions begin so."""
         lists = {names for asker in self._lookups.askers.values() for names in asker.lists}
-        if is_whole:
-            # For `autopath`, which adds a search domain only to the questions of pods.
-            search = re.fullmatch(rf"(.+)\.[^.]+\.svc{re.escape(self._cluster_suffix)}", name)
-            found = [name, search[1]] if search else [name]
-        else:
-            known = {each.name for each in self._lookups.closed}
-            known.update(each.name for each, _ in self._lookups.times())
-            known.update(each for names in lists for each in names.patterns)
-            found = sorted(each for each in known if each.startswith(f"{name}."))
-        return [
-            each
-            for each in found
-            if (lists and each.endswith(self._cluster_suffix))
-            or any(n.matches(each) for n in lists)
-        ]
+        known = {each.name for each in (*self._lookups.closed, *dict(self._lookups.times()))}
+        ordered = sorted(known.union(*(names.patterns for names in lists)))
+
+        def matters(name: str) -> bool:
+            return name.endswith(self._cluster_suffix) or any(n.matches(name) for n in lists)
+
+        found = ((each, list(filter(matters, self._completed(each, ordered)))) for each in starts)
+        return {start: names for start, names in found if names and lists}
+
+    def _completed(self, start: bytes, known: Sequence[str]) -> Iterable[str]:
+        name, is_whole = read_question(start) or ("", True)
+        if not is_whole:
+            first = bisect.bisect_left(known, f"{name}.")
+            following = known[first : first + _COMPLETIONS]
+            return itertools.takewhile(lambda each: each.startswith(f"{name}."), following)
+        # For `autopath`, which adds a search domain only to the questions of pods.
+        search = re.fullmatch(rf"(.+)\.[^.]+\.svc{re.escape(self._cluster_suffix)}", name)
+        return [name, search[1]] if search else [name]
 
     def learn_for_all(self, answer: Answer, now_s: float) -> None:
         """Takes an answer that an unknown pod has got. It counts against no pod's limits."""
@@ -151,7 +157,9 @@ class Reader:
         names = self._names(answer)
         allowed = list(filter(asker.may_reach, names))
         # The others are for staged policies. The first target is the name that people know.
-        for name in allowed or names[:1] + names[:0:-1]:
+        counted = allowed or names[:1] + names[:0:-1]
+        pod.budget -= (len(counted) - 1) * (1 + len(message) // _BYTES_PER_ANSWER)
+        for name in counted:
             until_s = self.times(answer, name, now_s)
             if allowed:
                 self._note(asker, name, answer, until_s, taught)

@@ -26,8 +26,10 @@ def copies(
     own = [each for each in universes if each.family is address.family]
     for mark in (here_mark(slot), routed_mark(slot)) if fitting else ():
         yield from (Rule(PREFERENCE, MAIN_TABLE, universe, mark) for universe in own)
+        preference = PREFERENCE
         for rule in fitting:
-            preference = max(rule.preference, PREFERENCE + 1)
+            # They keep their order, also if the host's come before ours.
+            preference = max(rule.preference, preference + 1)
             yield Rule(preference, rule.table, rule.destination, mark, rule.shortest)
 
 
