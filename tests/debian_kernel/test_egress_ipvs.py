@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab import egress_lab
+from tests.lab import egress_lab, encrypted_lab
 from tests.lab.egress_lab import EGRESS, FIRST, PORT, RANGES, SERVER, hold, seen_as
 from tests.lab.spaces import host
 from weave_lab import Lab, LabSpec
@@ -30,7 +30,7 @@ def through_services(pod, timeout_s=PATIENCE_S):
 def test_pod_leaves_with_its_address_or_not_at_all():
     with Lab.create(LabSpec("t-egress-ipvs", 2, RANGES, {"WEAVE_EGRESS": EGRESS})) as lab:
         egress_lab.make_strict(lab)
-        lab.start()
+        encrypted_lab.start(*lab.nodes())
         n1, n2 = lab.nodes()
         for node in (n1, n2):
             balance(node)

@@ -88,6 +88,8 @@ def test_restart_keeps_the_times_and_npc_asks_for_what_it_has_missed(site, job):
     look_up(job, short[0])
 
     site.node.kill("npc")
+    # Its lease still lasts, so the kernel itself lets these answers pass.
+    wait_until(lambda: not host(site.node).run("cat", "/proc/net/netfilter/nfnetlink_queue"))
     for asked, _ in (missed, missed6, forbidden):
         assert look_up(job, asked)
     site.start_npc()
