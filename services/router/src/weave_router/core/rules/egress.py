@@ -8,6 +8,9 @@ drops packets, and never lets them leave with another source.
 The set `egress` has all selected pods that this node knows: its own, and the *guests*, which are
 pods of other nodes. Each selector has a further set. A pod that is only in the first one cannot
 leave, which covers the moment between new rules and their elements.
+
+The packets of all other pods pass the hooks, too. So a comparison of the device group comes before
+each lookup in a set (docs/adr/0012).
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from weave_router.core import naming
 from weave_router.core.rules import fast_path, limits
 from weave_router.core.rules.addition import Addition
 from weave_router.core.rules.chain import Chain, drop, when
-from weave_router.core.rules.expressions import HEADER, ICMP, ICMPV6, hook
+from weave_router.core.rules.expressions import HEADER, ICMP, ICMPV6, TUNNELS, hook
 from weave_router.core.settings import Settings
 from weave_router.core.state import EGRESS_MASK, EGRESS_SETS
 
@@ -39,6 +42,7 @@ NOT_FORWARDED = tuple(
 _TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
 # Both are after destination NAT. The reverse path filter of firewalld (10) must see the mark of an
 # answer, but not that of a pod's packet: for IPv6, newer kernels end its lookup at a throw route.
+# That filter is only for IPv6, so IPv4 needs only the second hook.
 _COMING, _CHOICE = -90, 20
 # Before the source NAT of other programs, and after all of it.
 _SOURCE, _CHECK = 80, 140
@@ -97,12 +101,23 @@ def addition(at: Situation) -> Addition:
     cleared = f"meta mark set meta mark and {0xFFFFFFFF ^ EGRESS_MASK ^ fast_path.ACCEPTED:#010x}"
     check = [
         f"meta mark and {(_HERE | _ROUTED) << 24:#010x} != 0 jump egress_marked",
-        f"oifgroup {{ {naming.POD_GROUP}, {naming.TUNNEL_GROUP} }} accept",
+        *(f"oifgroup {group} accept" for group in (naming.POD_GROUP, naming.TUNNEL_GROUP)),
+        "ct state untracked accept",
         *(rule for each in rules for rule in each.check()),
     ]
     marked = [
         "ct direction reply goto egress_pass",
         *(rule for each in rules for rule in each.marked()),
+    ]
+    early = [
+        Chain("egress_coming", list(each.coming()), hook("filter", "prerouting", _COMING))
+        for each in rules
+        if each.is_ipv6
+    ]
+    choice = [
+        *(each.from_pod() for each in rules),
+        *(rule for each in rules if not each.is_ipv6 for rule in each.coming()),
+        *(each.guests() for each in rules),
     ]
     substitutes = [
         f'oifname "{device}" rt {HEADER[address.family]} nexthop {network} {_snat(address)}'
@@ -113,16 +128,8 @@ def addition(at: Situation) -> Addition:
         | dict.fromkeys(at.notes, f"type {_TYPE[Family.IPV4]}"),
         chains=[
             *(chain for each in rules for chain in each.chains()),
-            Chain(
-                "egress_coming",
-                [rule for each in rules for rule in each.coming()],
-                hook("filter", "prerouting", _COMING),
-            ),
-            Chain(
-                "egress_choice",
-                [rule for each in rules for rule in each.choice()],
-                hook("filter", "prerouting", _CHOICE),
-            ),
+            *early,
+            Chain("egress_choice", choice, hook("filter", "prerouting", _CHOICE)),
             Chain(
                 "egress_balanced",
                 [each.balanced() for each in rules],
@@ -147,12 +154,17 @@ def addition(at: Situation) -> Addition:
 
 
 class _Rules:
-    """The rules of one family. Each public method lists those for the chain of its name."""
+    """The rules of one family. Each public method has those for one place."""
 
     def __init__(self, at: Situation, family: Family) -> None:
         self._at, self._f = at, family
+        self.is_ipv6 = family is Family.IPV6
         self._from, self._to = f"{HEADER[family]} saddr", f"{HEADER[family]} daddr"
         self._all, self._universe = f"@{ALL}{family}", f"@universe{family}"
+        self._leaving = f"{self._from} {self._all} {self._to} != {self._universe}"
+        # The devices of WireGuard have no group.
+        by_group = f"iifgroup {naming.TUNNEL_GROUP}"
+        self._arrives = by_group if at.tunnels == TUNNELS else f"iifname {at.tunnels}"
         self._entries = [(n, e) for n, e in at.entries.items() if e.concerns(family)]
         self._selected = list(
             dict.fromkeys(set_of(e.selector, family) for e in at.entries.values())
@@ -183,21 +195,20 @@ class _Rules:
         guest = f"{self._from} {self._all} {self._from} @remote{f}"
         yield f"{guest} {self._to} != {self._universe} goto egress_arriving{f}"
 
-    def choice(self) -> Iterator[str]:
-        f, tunnels = self._f, f"iifname {self._at.tunnels}"
-        leaving = f"{self._from} {self._all} {self._to} != {self._universe}"
-        yield f"{leaving} iifgroup {naming.POD_GROUP} goto egress_own{f}"
-        yield f"{leaving} {tunnels} goto egress_guest{f}"
+    def from_pod(self) -> str:
+        return f"iifgroup {naming.POD_GROUP} {self._leaving} goto egress_own{self._f}"
+
+    def guests(self) -> str:
+        return f"{self._arrives} {self._leaving} goto egress_guest{self._f}"
 
     def balanced(self) -> str:
         """IPVS takes a packet for a Service at input, and sends it to the endpoint from output."""
-        leaving = f"{self._from} {self._all} {self._to} != {self._universe}"
-        return f"{leaving} {self._from} @local{self._f} goto egress_own{self._f}"
+        return f"{self._leaving} {self._from} @local{self._f} goto egress_own{self._f}"
 
     def coming(self) -> Iterator[str]:
-        f, tunnels = self._f, f"iifname {self._at.tunnels}"
+        f, tunnels = self._f, self._arrives
         coming = f"{self._to} {self._all} {self._from} != {self._universe}"
-        yield f"{coming} {self._to} @local{f} {tunnels} goto egress_answer{f}"
+        yield f"{tunnels} {coming} {self._to} @local{f} goto egress_answer{f}"
         if self._at.settings.direct and f is Family.IPV4:
             # The network between the nodes may refuse packets with the address of a server.
             yield f"{coming} {self._to} @direct4 ct direction reply {_marking(BACK_MARK)}"
@@ -206,8 +217,8 @@ class _Rules:
             yield f"{coming} ct direction reply ct reply {self._to} {bare(address)} {mark}"
 
     def guard_fwd(self) -> str:
-        guest = f"{self._from} {self._all} {self._to} != {self._universe}"
-        return f"oifgroup != {naming.POD_GROUP} {guest} oifname != {self._at.tunnels} goto leaving"
+        outside = f"oifgroup != {naming.POD_GROUP} oifgroup != {naming.TUNNEL_GROUP}"
+        return f"{outside} {self._leaving} oifname != {self._at.tunnels} goto leaving"
 
     def few_neighbours(self) -> list[str]:
         """All guests come from one device, so their limits are by address."""
