@@ -20,9 +20,13 @@ from weave_runtime.pulse import pulse
 
 # Another form needs another name.
 NAME = "settings-1.json"
+# The init container gives the router's copy this name.
+FORMER = f"{NAME}.former"
 EGRESS, NAME_SERVERS, STAGING = "egress", "nameServers", "staging"
 # gossip starts at the same time.
 _RETRY_S = 0.1
+# Then gossip may be unable to start, and running pods need the router all the same.
+_PATIENCE_S = 15.0
 # Nodes take a change within this time of each other.
 _FOLLOW_S = 1.0
 
@@ -75,10 +79,10 @@ def write(folder: Path, settings: Settings) -> None:
         replace_file(folder / NAME, json.dumps(content).encode(), 0o644)
 
 
-def read(folder: Path) -> Settings:
+def read(folder: Path, name: str = NAME) -> Settings:
     """Empty without a readable file."""
     try:
-        content = json.loads((folder / NAME).read_bytes())
+        content = json.loads((folder / name).read_bytes())
         values = {key: text for key, text in content["values"].items() if isinstance(text, str)}
         return Settings(values, int(content["version"]))
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
@@ -90,8 +94,12 @@ async def copies(run_dir: Path) -> AsyncIterator[Settings]:
     known, folder = Settings(), for_router(run_dir)
     if not read(folder).values:
         log.info("waiting for gossip to read the value egress")
+    end_s = asyncio.get_running_loop().time() + _PATIENCE_S
     while True:
-        if (found := read(folder)).values and found != known:
+        found = read(folder)
+        if not (found.values or known.values) and asyncio.get_running_loop().time() >= end_s:
+            found = read(folder, FORMER)
+        if found.values and found != known:
             known = found
             yield found
         await (pulse(_FOLLOW_S) if known.values else asyncio.sleep(_RETRY_S))

@@ -27,7 +27,8 @@ class EgressSetting:
     def close(self) -> None:
         """The router's copy stays, except after an uninstall."""
         if removal.is_marked(self._run_dir):
-            (live_settings.for_router(self._run_dir) / live_settings.NAME).unlink(missing_ok=True)
+            for name in (live_settings.NAME, live_settings.FORMER):
+                (live_settings.for_router(self._run_dir) / name).unlink(missing_ok=True)
 
     def _apply(self, settings: Settings) -> None:
         entries = self._parse(settings.values[EGRESS])
