@@ -17,7 +17,7 @@ from tests.lab.spaces import Space
 
 PORT = 8080
 _NGINX = """
-daemon off; pid {folder}/nginx.pid; error_log {folder}/nginx.log; events {{}}
+daemon off; pid {folder}/nginx.pid; error_log {folder}/nginx.log info; events {{}}
 http {{
     access_log off; proxy_connect_timeout 4s;
     server {{ listen 80; location / {{ proxy_pass http://{name}:{port}; }} }}

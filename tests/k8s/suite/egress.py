@@ -164,7 +164,8 @@ def test_lasting_clients_lose_no_request_to_changed_entries_or_a_rollout(cluster
     figures.note("forbidden connections", str(dict(forbidden)))
     figures.note("pauses of the changed entry, in seconds", str(pauses))
     figures.note("seconds without npc", str([each.lengths_s(lambda x: not x) for each in queues]))
-    assert list(of_nginx) == list(from_java) == [EGRESS]
+    assert [(each, round(at - began)) for each, at, _ in of_nginx.runs if each != EGRESS] == []
+    assert list(from_java) == [EGRESS]
     assert min(of_nginx[EGRESS], from_java[EGRESS]) > DAILY_S
     assert list(forbidden) == [repr(TimeoutError("timed out"))]
     assert [result for result, *_ in changed.runs if result in (own, EGRESS)] == [own, EGRESS, own]
