@@ -80,8 +80,9 @@ def test_kernel_lists_the_table_as_it_was_written(node, table, enforcement):
     assert "invalid" not in node.run("nft", "list", "ruleset")
 
 
-def test_saved_ruleset_loads(node, table, enforcement, tmp_path, request):
-    if not node.call(answer_rules.has_own_queue):
+@pytest.mark.parametrize("has_queue", [True, False])
+def test_saved_ruleset_loads(node, table, enforcement, tmp_path, request, has_queue):
+    if has_queue and not node.call(answer_rules.has_own_queue):
         reason = "nft lists the target NFQUEUE as the statement `queue`, which this kernel lacks"
         request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
     rng = random.Random(1)
@@ -90,7 +91,9 @@ def test_saved_ruleset_loads(node, table, enforcement, tmp_path, request):
             random_event(enforcement, rng, now_s)
         table.carry_out(enforcement.take_change())
     saved = tmp_path / "saved.nft"
-    saved.write_text("flush ruleset\n" + node.run("nft", "list", "ruleset"))
+    lines = node.run("nft", "list", "ruleset").splitlines(keepends=True)
+    kept = (each for each in lines if has_queue or "queue" not in each.lower())
+    saved.write_text("flush ruleset\n" + "".join(kept))
 
     node.run("nft", "-f", str(saved))
     table.replace(enforcement.table(), enforcement.protected)

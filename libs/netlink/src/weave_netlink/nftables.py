@@ -11,6 +11,8 @@ from __future__ import annotations
 import enum
 import struct
 from collections.abc import Iterable, Sequence
+from itertools import starmap
+from typing import NamedTuple
 
 from weave_netlink import wire
 from weave_netlink.wire import Request
@@ -61,11 +63,19 @@ class Code(enum.IntEnum):
 class Type(enum.IntEnum):
     """Data types of keys, as nft numbers them."""
 
+    INTEGER = 4
     IPV4 = 7
     IPV6 = 8
     PROTOCOL = 12
     PORT = 13
     MARK = 19
+
+
+class Raw(NamedTuple):
+    """Bytes of the transport header as a field of a key. The length is a multiple of four."""
+
+    start: int
+    length: int
 
 
 class SetFlag(enum.IntFlag):
@@ -80,6 +90,8 @@ class SetFlag(enum.IntFlag):
 _VERDICT_TYPE = 0xFFFFFF00
 _WIDTH = {Type.IPV4: 4, Type.IPV6: 16, Type.PROTOCOL: 4, Type.PORT: 4, Type.MARK: 4}
 _COUNTER = 1
+# nft's numbers of two kinds of expressions, and of the transport header.
+_PAYLOAD, _CONCATENATION, _TRANSPORT = 7, 13, 3
 _INTERVAL_END = 1
 
 
@@ -120,6 +132,20 @@ def notes(comment: str) -> bytes:
     """The user data of a rule with this comment, as nft writes it. Empty without a comment."""
     text = comment.encode() + b"\0"
     return bytes((0, len(text))) + text if comment else b""
+
+
+def _typeof(key: Sequence[Raw]) -> bytes:
+    """The user data of a set with this key. Without it, nft cannot load what it has listed."""
+
+    def entry(kind: int, value: bytes | int) -> bytes:
+        data = struct.pack("=I", value) if isinstance(value, int) else value
+        return bytes((kind, len(data))) + data
+
+    def described(kind: int, parts: Iterable[bytes | int]) -> bytes:
+        return entry(0, kind) + entry(1, b"".join(starmap(entry, enumerate(parts))))
+
+    fields = (described(_PAYLOAD, (0, 0, _TRANSPORT, 8 * at, 8 * length)) for at, length in key)
+    return entry(0, 0) + entry(3, described(_CONCATENATION, fields))
 
 
 class Messages:
@@ -176,19 +202,26 @@ class Messages:
     def set(
         self,
         name: str,
-        key: Sequence[Type],
+        key: Sequence[Type] | Sequence[Raw],
         flags: SetFlag | None = None,
         *,
         size: int = 0,
         timeout_s: int = 0,
+        sweep_s: int = 0,
     ) -> Request:
-        """Creates a set. Its key has these fields. With the flag MAP its elements have verdicts."""
+        """Creates a set. Its key has these fields. With the flag MAP its elements have verdicts.
+
+        The kernel frees expired elements every second, or every `sweep_s`.
+        """
         flags = flags or SetFlag(0)
         self._set_ids += 1
-        kind = 0
+        kind = width = 0
         for field in key:
-            kind = kind << 6 | field
-        parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, sum(map(_WIDTH.get, key)))]  # type: ignore[arg-type]
+            kind = kind << 6 | (Type.INTEGER if isinstance(field, Raw) else field)
+            width += field.length if isinstance(field, Raw) else _WIDTH[field]
+        parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, width)]
+        if raw := [field for field in key if isinstance(field, Raw)]:
+            parts.append(wire.attribute(13, _typeof(raw)))
         if flags & SetFlag.MAP:
             parts += [big(6, _VERDICT_TYPE), big(7, 16)]
         if size:
@@ -196,6 +229,8 @@ class Messages:
         parts.append(big(10, self._set_ids))
         if timeout_s:
             parts.append(wire.attribute(11, (timeout_s * 1000).to_bytes(8, "big")))
+        if sweep_s:
+            parts.append(big(12, sweep_s * 1000))
         return self._request(Kind.NEW_SET, wire.NLM_F_CREATE, f"set {name}", *parts)
 
     def delete_set(self, name: str) -> Request:

@@ -31,6 +31,7 @@ from weave_netlink import wire
 from weave_netlink.nftables import (
     Code,
     Messages,
+    Raw,
     SetFlag,
     Type,
     big,
@@ -69,7 +70,7 @@ SETS = frozenset({_LEASE, UNREAD, *(f"{name}{f}" for name in _METERS for f in Fa
 _PLACE, _LATER_PLACE = (4, 250), (4, 251)
 # A key has up to four parts. The first begins after the headers of UDP and DNS.
 _PARTS, _PART_BYTES, _QUESTION = 4, 16, 20
-_UNREAD_ELEMENTS, _UNREAD_S = 8192, 600
+UNREAD_ELEMENTS, _UNREAD_S = 8192, 600
 # New elements of one pod. So it cannot fill the set during a restart.
 _NOTES_PER_S = 50
 _DNS = struct.pack(">H", 53)
@@ -138,8 +139,8 @@ def writing(messages: Messages, reading: Reading, sets: frozenset[str]) -> Itera
         yield messages.set(_LEASE, [Type.MARK], flags, size=_RATE_ELEMENTS, timeout_s=LEASE_S)
         yield from messages.add_elements(_LEASE, [element(bytes(4))])
     if UNREAD not in sets:
-        parts = [Type.IPV6] * _PARTS
-        yield messages.set(UNREAD, parts, flags, size=_UNREAD_ELEMENTS, timeout_s=_UNREAD_S)
+        parts = [Raw(_QUESTION + part * _PART_BYTES, _PART_BYTES) for part in range(_PARTS)]
+        yield messages.set(UNREAD, parts, flags, size=UNREAD_ELEMENTS, timeout_s=_UNREAD_S)
     for family in Family:
         for name in (f"{stem}{family}" for stem in _METERS):
             if name in sets:
