@@ -6,18 +6,16 @@ is in memory, and ends with the boot like the table and the monotonic clock.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
-
 from weave_model.prefix import Prefix
 from weave_npc.core.names.lookups import Lookup, Lookups
-from weave_runtime.retried import Retried
+from weave_runtime.journal import Journal
 
 # Another form needs another name.
 NAME = "npc/lookup-times-1.jsonl"
-_SPARE_BYTES = 64 << 10
 # The fields of a lookup, and its time.
 _Line = tuple[str, str, str, float]
 
@@ -26,52 +24,32 @@ class TimesFile:
     """Belongs to one event loop."""
 
     def __init__(self, run_dir: Path, lookups: Lookups) -> None:
-        self._path = run_dir / NAME
+        purpose = "note when the addresses of domain names close"
+        self._journal = Journal(run_dir / NAME, purpose)
         self._lookups = lookups
-        self._writing = Retried("note when the addresses of domain names close")
-        # The number of bytes that may be appended before the file is rewritten.
-        self._room = 0
 
     def read(self) -> dict[Lookup, float]:
-        """What the former process has noted. Unreadable lines are skipped."""
+        """What the former process has noted."""
         found = {}
-        with suppress(OSError):
-            for line in self._path.read_bytes().splitlines():
-                with suppress(ValueError, msgspec.DecodeError):
-                    pod, name, address, until_s = msgspec.json.decode(line, type=_Line)
-                    found[Lookup(Prefix.parse(pod), name, Prefix.parse(address))] = until_s
+        for pod, name, address, until_s in self._journal.read(_Line):
+            with suppress(ValueError):
+                found[Lookup(Prefix.parse(pod), name, Prefix.parse(address))] = until_s
         return found
 
     def save(self, *, tries_again: bool = False) -> None:
-        """Writes the changes. After a failure, which the status shows, only with `tries_again`."""
-        changed = self._lookups.take_times()
-        if not (tries_again if self._writing.failure else changed):
-            return
-        with self._writing.attempt():
-            lines = _lines(changed)
-            room, self._room = self._room - len(lines), 0
-            if room > 0:
-                with self._path.open("ab") as file:
-                    file.write(lines)
-            else:
-                self._path.parent.mkdir(parents=True, exist_ok=True)
-                temporary = self._path.with_suffix(".tmp")
-                # The names are those that pods have looked up.
-                temporary.touch(0o600)
-                every = self._lookups.closed | dict(self._lookups.times())
-                room = _SPARE_BYTES + temporary.write_bytes(_lines(every))
-                temporary.rename(self._path)
-            self._room = room
+        """Writes the changes, as `Journal.save` does."""
+        lookups = self._lookups
+        self._journal.save(
+            _lines(lookups.take_times()),
+            lambda: _lines(lookups.closed | dict(lookups.times())),
+            tries_again=tries_again,
+        )
 
     def remove(self) -> None:
         """No policy names a domain any more. Idempotent."""
-        self._room = 0
-        self._writing.give_up()
-        with suppress(OSError):
-            self._path.unlink()
+        self._journal.remove()
 
 
-def _lines(times: dict[Lookup, float]) -> bytes:
-    return msgspec.json.Encoder().encode_lines(
-        (str(pod), name, str(address), until_s) for (pod, name, address), until_s in times.items()
-    )
+def _lines(times: dict[Lookup, float]) -> Iterator[object]:
+    for (pod, name, address), until_s in times.items():
+        yield str(pod), name, str(address), until_s
