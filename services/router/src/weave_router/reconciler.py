@@ -113,7 +113,7 @@ class Reconciler:
         self._on_standing: Callable[[], None] = lambda: None
         self._lacks = ""
         self._ending = Retried("end connections that the current rules reject or masquerade")
-        self._has_rules = False
+        self.has_rules = False
         # The previous round. None: this is the first one.
         self._last: _Round | None = None
         self._waiters: list[asyncio.Future[None]] = []
@@ -165,7 +165,7 @@ class Reconciler:
     async def write_rules(self) -> bool:
         """Runs a round. Returns whether the kernel has taken the planned nftables rules."""
         await self.settled()
-        return self._has_rules
+        return self.has_rules
 
     async def remove_all(self) -> list[str]:
         """Removes all objects of the router. Returns a text for each failure."""
@@ -206,7 +206,7 @@ class Reconciler:
         finally:
             self.is_busy = False
         end_round()
-        self._has_rules = not lacks and not any(_changes_judgement(f.operation) for f in failed)
+        self.has_rules = not lacks and not any(_changes_judgement(f.operation) for f in failed)
         for waiter in waiters:
             if not waiter.done():
                 waiter.set_result(None)

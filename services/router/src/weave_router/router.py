@@ -73,8 +73,10 @@ class Router:
         self.migration = Migration(config, node, threads.reconcile)
         # Only with the option, or with what it has left in the kernel.
         self.egress: Egress | None = None
-        # That of the ConfigMap whose entries the kernel has. 0: they come from no ConfigMap.
+        # That of the ConfigMap with the entries. 0: they come from no ConfigMap.
         self.settings_version = 0
+        # The version before a change that the kernel has not taken yet.
+        self._former_version: int | None = None
         self._kernel = kernel
         self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
@@ -113,9 +115,16 @@ class Router:
                         tasks.create_task(egress.run(gossip))
                     self.node.settings = replace(self.node.settings, egress=told.entries)
                     egress.follow()
-                    await self.reconciler.settled()
+                    former = self.settings_in_force()
+                    self._former_version = None if await self.reconciler.write_rules() else former
                 self.settings_version = told.version
             await asyncio.Event().wait()
+
+    def settings_in_force(self) -> int:
+        """The version of the ConfigMap whose entries the kernel has."""
+        if self.reconciler.has_rules:
+            self._former_version = None
+        return self.settings_version if self._former_version is None else self._former_version
 
     async def close(self) -> None:
         """Ends the work in progress. Everything in the kernel stays."""

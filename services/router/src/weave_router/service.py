@@ -248,7 +248,7 @@ class RouterService(RouterServicer):
             published_only=node.settings.published_only,
             non_masquerade_cidrs=map(str, node.settings.non_masquerade_cidrs),
             egress=router.egress.report.status() if router.egress else (),
-            settings_version=router.settings_version,
+            settings_version=router.settings_in_force(),
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
