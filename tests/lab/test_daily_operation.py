@@ -194,3 +194,13 @@ def test_wrong_or_deleted_value_keeps_the_last_good_one_over_a_restart(site, lab
     wait_until(lambda: "weave-net-settings: it does not exist" in site.weave("status"))
     wait_for(site.add_pod("pay"), FIRST)
     chart_values.put(lab)
+
+
+def test_status_tells_that_unread_answers_did_not_fit(site, job):
+    keys = ", ".join(f"{number} . 0 . 0 . 0" for number in range(8192))
+    added = site.node.exec(
+        ["nft", "-f", "-"], stdin=f"add element inet weave-npc answers-unread {{ {keys} }}"
+    )
+    assert added.returncode == 0, added.stderr
+
+    wait_until(lambda: "could not ask for their names" in " ".join(site.weave("status").split()))

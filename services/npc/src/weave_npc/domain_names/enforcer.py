@@ -41,7 +41,7 @@ _ADOPTED_S = 300.0
 # So long npc goes on asking for the name of an unread answer.
 _CATCH_UP_S = 60.0
 _LINK_LOCAL = Prefix.parse("169.254.0.0/16"), Prefix.parse("fe80::/10")
-_REFUSED = "refused"
+_REFUSED, _MISSED = "refused", "missed"
 _TICK_S = 1.0
 _SWEEP_S = 30.0
 _WARNED_S = 300.0
@@ -95,6 +95,8 @@ class DomainNames:
         self._failure = ""
         self._told: set[tuple[PolicyObject, str]] = set()
         self._over_rate = 0
+        # How often names of unread answers were lost.
+        self._missed = 0
         # The kernel's counter of those answers. It outlives npc.
         self._counted = 0
         # For each cause, its count when it was last looked at, and its text with the time.
@@ -191,10 +193,12 @@ class DomainNames:
                 with work.attempt():
                     if self.listener is not None and self.listener.resolvers:
                         unread = await self._writer.look(lambda table: table.take_unread())
+                        self._missed += len(unread) >= answer_rules.UNREAD_ELEMENTS
                         waiting |= dict.fromkeys(unread, now_s + _CATCH_UP_S)
                 if waiting:
                     left = await self.keeper.catch_up(waiting)
                     waiting = {each: waiting[each] for each in left if waiting[each] > now_s}
+                    self._missed += len(left) > len(waiting)
                     self.times.save()
                     await self._write()
                 await asyncio.sleep(_TICK_S if waiting else _RETRY_S)
@@ -237,6 +241,7 @@ class DomainNames:
     def _note_warnings(self) -> None:
         counts = Counter[str]({str(limit): n for limit, n in self.over_limits.items()})
         counts[_REFUSED] = self.reader.refused
+        counts[_MISSED] = self._missed
         for cause in counts - self._counts:
             text, now_s = self._warning(cause), self._loop.time()
             if cause not in self._warnings or self._warnings[cause][1] < now_s - _WARNED_S:
@@ -245,6 +250,11 @@ class DomainNames:
         self._counts = counts
 
     def _warning(self, cause: str) -> str:
+        if cause == _MISSED:
+            return (
+                "some DNS answers passed while npc did not read, and it could not ask for their "
+                "names; these stay closed until a pod looks them up again"
+            )
         if cause == _REFUSED and self.reader.last_refused:
             name, address = self.reader.last_refused
             return (
