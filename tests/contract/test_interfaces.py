@@ -25,7 +25,7 @@ READ_ONLY = """
     weave.gossip.v1.Secrets:
     weave.host.v1.Host: GetStatus
     weave.ipam.v1.Ipam: GetStatus List Lookup WatchRing
-    weave.npc.v1.Npc: DryRun Explain GetStatus ListDrops ListFlows WatchDrops WatchFlows
+    weave.npc.v1.Npc: DryRun Explain GetStatus ListDrops ListFlows ReadRecord WatchDrops WatchFlows
     weave.router.v1.Router: Check GetStatus Inspect ListAttachments ListGroups ReadFirewall
 """
 

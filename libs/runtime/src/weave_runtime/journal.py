@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import Any
 
 import msgspec
 
 from weave_runtime.retried import Retried
-
-T = TypeVar("T")
 
 _SPARE_BYTES = 64 << 10
 
@@ -25,8 +23,8 @@ class Journal:
         # The number of bytes that may be appended before the file is rewritten.
         self._room = 0
 
-    def read(self, kind: type[T]) -> Iterator[T]:
-        """All lines. It skips unreadable ones, such as a power cut leaves."""
+    def read(self, kind: Any) -> Iterator[Any]:
+        """All lines of a type. It skips unreadable ones, such as a power cut leaves."""
         lines = []
         with self._writing.attempt(), suppress(FileNotFoundError):
             lines = self._path.read_bytes().splitlines()

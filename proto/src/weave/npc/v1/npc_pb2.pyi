@@ -588,6 +588,7 @@ class DryRunResponse(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     CONNECTIONS_FIELD_NUMBER: _builtins.int
     CONNECTIONS_LEFT_OUT_FIELD_NUMBER: _builtins.int
+    RECORD_FIELD_NUMBER: _builtins.int
     differences_left_out: _builtins.int
     denied_pairs: _builtins.int
     """Pairs of pods with at least one connection that would be denied, or allowed."""
@@ -611,6 +612,12 @@ class DryRunResponse(_message.Message):
 
     @_builtins.property
     def connections(self) -> _containers.RepeatedCompositeFieldContainer[Global___DryRunResponse.Connections]: ...
+    @_builtins.property
+    def record(self) -> Global___Record:
+        """The record of this node, with only the edges that would get another verdict. `verdict` and
+        `reasons` are those after the change.
+        """
+
     def __init__(
         self,
         *,
@@ -624,10 +631,11 @@ class DryRunResponse(_message.Message):
         node: _builtins.str = ...,
         connections: _abc.Iterable[Global___DryRunResponse.Connections] | None = ...,
         connections_left_out: _builtins.int = ...,
+        record: Global___Record | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_pairs", b"allowed_pairs", "connections", b"connections", "connections_left_out", b"connections_left_out", "denied_pairs", b"denied_pairs", "differences", b"differences", "differences_left_out", b"differences_left_out", "is_incomplete", b"is_incomplete", "node", b"node", "notes", b"notes", "policies", b"policies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_pairs", b"allowed_pairs", "connections", b"connections", "connections_left_out", b"connections_left_out", "denied_pairs", b"denied_pairs", "differences", b"differences", "differences_left_out", b"differences_left_out", "is_incomplete", b"is_incomplete", "node", b"node", "notes", b"notes", "policies", b"policies", "record", b"record"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -899,7 +907,7 @@ class Flow(_message.Message):
     """The same as RFC 3339 text, or empty."""
     state: Global___FlowState.ValueType
     connections: _builtins.int
-    """The number of connections. Blocked ones are counted once a minute."""
+    """The number of connections."""
     direction: _builtins.str
     """"egress" from a pod of this node, "ingress" to one, "local" between two of them."""
     protocol: _builtins.str
@@ -951,19 +959,23 @@ class ListFlowsRequest(_message.Message):
 
     POD_FIELD_NUMBER: _builtins.int
     BLOCKED_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     pod: _builtins.str
-    """"namespace/pod". Empty: all pods of this node."""
+    """Only connections with this pod at either end: "namespace/pod". It may be on another node."""
     blocked: _builtins.bool
     """Only blocked connections."""
+    namespace: _builtins.str
+    """Only connections with a pod of this namespace at either end."""
     def __init__(
         self,
         *,
         pod: _builtins.str = ...,
         blocked: _builtins.bool = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "pod", b"pod"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "namespace", b"namespace", "pod", b"pod"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1001,18 +1013,21 @@ class WatchFlowsRequest(_message.Message):
 
     POD_FIELD_NUMBER: _builtins.int
     BLOCKED_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     pod: _builtins.str
     """As in ListFlowsRequest."""
     blocked: _builtins.bool
+    namespace: _builtins.str
     def __init__(
         self,
         *,
         pod: _builtins.str = ...,
         blocked: _builtins.bool = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "pod", b"pod"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "namespace", b"namespace", "pod", b"pod"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1025,10 +1040,10 @@ class WatchFlowsResponse(_message.Message):
     FLOWS_FIELD_NUMBER: _builtins.int
     LEFT_OUT_FIELD_NUMBER: _builtins.int
     left_out: _builtins.int
-    """At least this number of new connections is not in `flows`, because there were too many."""
+    """At least this number of connections is not in `flows`, because there were too many."""
     @_builtins.property
     def flows(self) -> _containers.RepeatedCompositeFieldContainer[Global___Flow]:
-        """At most 100 with new connections."""
+        """At most 100 with new connections, and as many with blocked ones."""
 
     def __init__(
         self,
@@ -1043,3 +1058,289 @@ class WatchFlowsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WatchFlowsResponse: _TypeAlias = WatchFlowsResponse  # noqa: Y015
+
+@_typing.final
+class ReadRecordRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LAST_S_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    EXPLAIN_FIELD_NUMBER: _builtins.int
+    last_s: _builtins.int
+    """The length of the period, which ends now. 0: all that the node has."""
+    namespace: _builtins.str
+    """Only edges with a pod of this namespace at either end, and those whose pods are not known."""
+    explain: _builtins.bool
+    """Also judge each edge by the present policies."""
+    def __init__(
+        self,
+        *,
+        last_s: _builtins.int = ...,
+        namespace: _builtins.str = ...,
+        explain: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["explain", b"explain", "last_s", b"last_s", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadRecordRequest: _TypeAlias = ReadRecordRequest  # noqa: Y015
+
+@_typing.final
+class ReadRecordResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORD_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def record(self) -> Global___Record: ...
+    def __init__(
+        self,
+        *,
+        record: Global___Record | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadRecordResponse: _TypeAlias = ReadRecordResponse  # noqa: Y015
+
+@_typing.final
+class Record(_message.Message):
+    """The connections of one node's pods in a period, by workload."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Party(_message.Message):
+        """One end of connections."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        @_typing.final
+        class LabelsEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.str
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+        KIND_FIELD_NUMBER: _builtins.int
+        NAMESPACE_FIELD_NUMBER: _builtins.int
+        NAME_FIELD_NUMBER: _builtins.int
+        CONTROLLER_FIELD_NUMBER: _builtins.int
+        LABELS_FIELD_NUMBER: _builtins.int
+        ADDRESS_FIELD_NUMBER: _builtins.int
+        DOMAIN_FIELD_NUMBER: _builtins.int
+        kind: _builtins.str
+        """"pod", "node", "outside", "unknown" for an address of the pod network without a known pod, or
+        "other" for the destinations that a limit has summed up. A node without a name, and "outside"
+        without an address, are the sources that a limit has summed up.
+        """
+        namespace: _builtins.str
+        """Of a pod."""
+        name: _builtins.str
+        """That of the pod's workload, as far as the pod's name and labels show it, or that of the node."""
+        controller: _builtins.str
+        """"Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job" or "Pod"."""
+        address: _builtins.str
+        """Of a node, or outside."""
+        domain: _builtins.str
+        """As in Flow.End."""
+        @_builtins.property
+        def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+            """At most 32, without those that differ between the pods or the revisions of a workload."""
+
+        def __init__(
+            self,
+            *,
+            kind: _builtins.str = ...,
+            namespace: _builtins.str = ...,
+            name: _builtins.str = ...,
+            controller: _builtins.str = ...,
+            labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+            address: _builtins.str = ...,
+            domain: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "controller", b"controller", "domain", b"domain", "kind", b"kind", "labels", b"labels", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Edge(_message.Message):
+        """Connections to one port, after the DNAT of Services."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SOURCE_FIELD_NUMBER: _builtins.int
+        DESTINATION_FIELD_NUMBER: _builtins.int
+        DIRECTION_FIELD_NUMBER: _builtins.int
+        PROTOCOL_FIELD_NUMBER: _builtins.int
+        PORT_FIELD_NUMBER: _builtins.int
+        VIA_FIELD_NUMBER: _builtins.int
+        ANSWERED_FIELD_NUMBER: _builtins.int
+        UNANSWERED_FIELD_NUMBER: _builtins.int
+        BLOCKED_FIELD_NUMBER: _builtins.int
+        OPEN_FIELD_NUMBER: _builtins.int
+        LAST_UNIX_S_FIELD_NUMBER: _builtins.int
+        LAST_FIELD_NUMBER: _builtins.int
+        VERDICT_FIELD_NUMBER: _builtins.int
+        REASONS_FIELD_NUMBER: _builtins.int
+        source: _builtins.int
+        """Positions in `parties`, from 0."""
+        destination: _builtins.int
+        direction: _builtins.str
+        """As in Flow. If the ends are on two nodes, both may have the same connections."""
+        protocol: _builtins.str
+        port: _builtins.int
+        via: _builtins.str
+        """What the source connected to, if this node translated it: the address of a Service, or "node"."""
+        answered: _builtins.int
+        """New connections that got an answer."""
+        unanswered: _builtins.int
+        """Those that this node let pass, and that were refused or got no answer."""
+        blocked: _builtins.int
+        """Those that policies blocked on this node."""
+        open: _builtins.int
+        """The most that were found open at once, whenever they began."""
+        last_unix_s: _builtins.float
+        """When the last one began, or was found open."""
+        last: _builtins.str
+        """The same as RFC 3339 text."""
+        verdict: _builtins.str
+        """With `explain`: "allowed" or "denied". Empty: not asked, or an end is not known."""
+        @_builtins.property
+        def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """One sentence for each policy decision."""
+
+        def __init__(
+            self,
+            *,
+            source: _builtins.int = ...,
+            destination: _builtins.int = ...,
+            direction: _builtins.str = ...,
+            protocol: _builtins.str = ...,
+            port: _builtins.int = ...,
+            via: _builtins.str = ...,
+            answered: _builtins.int = ...,
+            unanswered: _builtins.int = ...,
+            blocked: _builtins.int = ...,
+            open: _builtins.int = ...,
+            last_unix_s: _builtins.float = ...,
+            last: _builtins.str = ...,
+            verdict: _builtins.str = ...,
+            reasons: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "blocked", b"blocked", "destination", b"destination", "direction", b"direction", "last", b"last", "last_unix_s", b"last_unix_s", "open", b"open", "port", b"port", "protocol", b"protocol", "reasons", b"reasons", "source", b"source", "unanswered", b"unanswered", "verdict", b"verdict", "via", b"via"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Gap(_message.Message):
+        """A part of the period in which the node did not record the namespace."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+        SINCE_FIELD_NUMBER: _builtins.int
+        UNTIL_UNIX_S_FIELD_NUMBER: _builtins.int
+        UNTIL_FIELD_NUMBER: _builtins.int
+        since_unix_s: _builtins.float
+        since: _builtins.str
+        """The same as RFC 3339 text."""
+        until_unix_s: _builtins.float
+        until: _builtins.str
+        """The same as RFC 3339 text."""
+        def __init__(
+            self,
+            *,
+            since_unix_s: _builtins.float = ...,
+            since: _builtins.str = ...,
+            until_unix_s: _builtins.float = ...,
+            until: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["since", b"since", "since_unix_s", b"since_unix_s", "until", b"until", "until_unix_s", b"until_unix_s"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NODE_FIELD_NUMBER: _builtins.int
+    SINCE_UNIX_S_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    UNTIL_UNIX_S_FIELD_NUMBER: _builtins.int
+    UNTIL_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
+    GAPS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    POD_RANGES_FIELD_NUMBER: _builtins.int
+    PARTIES_FIELD_NUMBER: _builtins.int
+    EDGES_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    since_unix_s: _builtins.float
+    """The period. It begins earlier than asked, because the node keeps sums of 5 minutes for an hour,
+    of an hour for a day, and then of six hours.
+    """
+    since: _builtins.str
+    """The same as RFC 3339 text."""
+    until_unix_s: _builtins.float
+    until: _builtins.str
+    """The same as RFC 3339 text."""
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The namespaces that the node records now. "*": all. Empty: recording is off."""
+
+    @_builtins.property
+    def gaps(self) -> _containers.RepeatedCompositeFieldContainer[Global___Record.Gap]: ...
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What else is missing, as sentences."""
+
+    @_builtins.property
+    def pod_ranges(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"10.32.0.0/12"."""
+
+    @_builtins.property
+    def parties(self) -> _containers.RepeatedCompositeFieldContainer[Global___Record.Party]: ...
+    @_builtins.property
+    def edges(self) -> _containers.RepeatedCompositeFieldContainer[Global___Record.Edge]: ...
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        since_unix_s: _builtins.float = ...,
+        since: _builtins.str = ...,
+        until_unix_s: _builtins.float = ...,
+        until: _builtins.str = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
+        gaps: _abc.Iterable[Global___Record.Gap] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+        pod_ranges: _abc.Iterable[_builtins.str] | None = ...,
+        parties: _abc.Iterable[Global___Record.Party] | None = ...,
+        edges: _abc.Iterable[Global___Record.Edge] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["edges", b"edges", "gaps", b"gaps", "namespaces", b"namespaces", "node", b"node", "notes", b"notes", "parties", b"parties", "pod_ranges", b"pod_ranges", "since", b"since", "since_unix_s", b"since_unix_s", "until", b"until", "until_unix_s", b"until_unix_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Record: _TypeAlias = Record  # noqa: Y015

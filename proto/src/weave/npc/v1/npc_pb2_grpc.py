@@ -84,6 +84,11 @@ class NpcStub:
                 request_serializer=weave_dot_npc_dot_v1_dot_npc__pb2.WatchFlowsRequest.SerializeToString,
                 response_deserializer=weave_dot_npc_dot_v1_dot_npc__pb2.WatchFlowsResponse.FromString,
                 _registered_method=True)
+        self.ReadRecord = channel.unary_unary(
+                '/weave.npc.v1.Npc/ReadRecord',
+                request_serializer=weave_dot_npc_dot_v1_dot_npc__pb2.ReadRecordRequest.SerializeToString,
+                response_deserializer=weave_dot_npc_dot_v1_dot_npc__pb2.ReadRecordResponse.FromString,
+                _registered_method=True)
 
 
 class NpcServicer:
@@ -158,8 +163,8 @@ class NpcServicer:
 
     def ListFlows(self, request, context):
         """Returns the open connections of this node's pods, and the latest blocked ones. Connections
-        that differ only by the client's port are one flow. Errors: NOT_FOUND (the pod is not on this
-        node), INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
+        that differ only by the client's port are one flow. Errors: NOT_FOUND (unknown pod),
+        INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -168,6 +173,14 @@ class NpcServicer:
     def WatchFlows(self, request, context):
         """Sends new and blocked connections from now on, once a second. While no caller watches, npc reads no
         new connections. Errors: as ListFlows, and RESOURCE_EXHAUSTED (too many callers).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadRecord(self, request, context):
+        """Returns which workloads have talked to whom, as this node has recorded it in the last eight days.
+        It also answers while recording is off. Errors: UNAVAILABLE (policies not known yet).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -225,6 +238,11 @@ def add_NpcServicer_to_server(servicer, server):
                     servicer.WatchFlows,
                     request_deserializer=weave_dot_npc_dot_v1_dot_npc__pb2.WatchFlowsRequest.FromString,
                     response_serializer=weave_dot_npc_dot_v1_dot_npc__pb2.WatchFlowsResponse.SerializeToString,
+            ),
+            'ReadRecord': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadRecord,
+                    request_deserializer=weave_dot_npc_dot_v1_dot_npc__pb2.ReadRecordRequest.FromString,
+                    response_serializer=weave_dot_npc_dot_v1_dot_npc__pb2.ReadRecordResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -497,6 +515,33 @@ class Npc:
             '/weave.npc.v1.Npc/WatchFlows',
             weave_dot_npc_dot_v1_dot_npc__pb2.WatchFlowsRequest.SerializeToString,
             weave_dot_npc_dot_v1_dot_npc__pb2.WatchFlowsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadRecord(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weave.npc.v1.Npc/ReadRecord',
+            weave_dot_npc_dot_v1_dot_npc__pb2.ReadRecordRequest.SerializeToString,
+            weave_dot_npc_dot_v1_dot_npc__pb2.ReadRecordResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -66,12 +66,16 @@ class NpcStub:
     """
     ListFlows: _grpc.UnaryUnaryMultiCallable[_npc_pb2.ListFlowsRequest, _npc_pb2.ListFlowsResponse]
     """Returns the open connections of this node's pods, and the latest blocked ones. Connections
-    that differ only by the client's port are one flow. Errors: NOT_FOUND (the pod is not on this
-    node), INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
+    that differ only by the client's port are one flow. Errors: NOT_FOUND (unknown pod),
+    INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
     """
     WatchFlows: _grpc.UnaryStreamMultiCallable[_npc_pb2.WatchFlowsRequest, _npc_pb2.WatchFlowsResponse]
     """Sends new and blocked connections from now on, once a second. While no caller watches, npc reads no
     new connections. Errors: as ListFlows, and RESOURCE_EXHAUSTED (too many callers).
+    """
+    ReadRecord: _grpc.UnaryUnaryMultiCallable[_npc_pb2.ReadRecordRequest, _npc_pb2.ReadRecordResponse]
+    """Returns which workloads have talked to whom, as this node has recorded it in the last eight days.
+    It also answers while recording is off. Errors: UNAVAILABLE (policies not known yet).
     """
 
 @_typing.type_check_only
@@ -112,12 +116,16 @@ class NpcAsyncStub(NpcStub):
     """
     ListFlows: _aio.UnaryUnaryMultiCallable[_npc_pb2.ListFlowsRequest, _npc_pb2.ListFlowsResponse]  # type: ignore[assignment]
     """Returns the open connections of this node's pods, and the latest blocked ones. Connections
-    that differ only by the client's port are one flow. Errors: NOT_FOUND (the pod is not on this
-    node), INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
+    that differ only by the client's port are one flow. Errors: NOT_FOUND (unknown pod),
+    INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
     """
     WatchFlows: _aio.UnaryStreamMultiCallable[_npc_pb2.WatchFlowsRequest, _npc_pb2.WatchFlowsResponse]  # type: ignore[assignment]
     """Sends new and blocked connections from now on, once a second. While no caller watches, npc reads no
     new connections. Errors: as ListFlows, and RESOURCE_EXHAUSTED (too many callers).
+    """
+    ReadRecord: _aio.UnaryUnaryMultiCallable[_npc_pb2.ReadRecordRequest, _npc_pb2.ReadRecordResponse]  # type: ignore[assignment]
+    """Returns which workloads have talked to whom, as this node has recorded it in the last eight days.
+    It also answers while recording is off. Errors: UNAVAILABLE (policies not known yet).
     """
 
 class NpcServicer(metaclass=_abc_1.ABCMeta):
@@ -209,8 +217,8 @@ class NpcServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_npc_pb2.ListFlowsResponse, _abc.Awaitable[_npc_pb2.ListFlowsResponse]]:
         """Returns the open connections of this node's pods, and the latest blocked ones. Connections
-        that differ only by the client's port are one flow. Errors: NOT_FOUND (the pod is not on this
-        node), INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
+        that differ only by the client's port are one flow. Errors: NOT_FOUND (unknown pod),
+        INVALID_ARGUMENT (not a pod), UNAVAILABLE (policies not known yet).
         """
 
     @_abc_1.abstractmethod
@@ -221,6 +229,16 @@ class NpcServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_npc_pb2.WatchFlowsResponse], _abc.AsyncIterator[_npc_pb2.WatchFlowsResponse]]:
         """Sends new and blocked connections from now on, once a second. While no caller watches, npc reads no
         new connections. Errors: as ListFlows, and RESOURCE_EXHAUSTED (too many callers).
+        """
+
+    @_abc_1.abstractmethod
+    def ReadRecord(
+        self,
+        request: _npc_pb2.ReadRecordRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_npc_pb2.ReadRecordResponse, _abc.Awaitable[_npc_pb2.ReadRecordResponse]]:
+        """Returns which workloads have talked to whom, as this node has recorded it in the last eight days.
+        It also answers while recording is off. Errors: UNAVAILABLE (policies not known yet).
         """
 
 def add_NpcServicer_to_server(servicer: NpcServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
