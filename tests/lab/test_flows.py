@@ -15,7 +15,6 @@ from weave_lab import Lab, LabSpec
 pytestmark = pytest.mark.lab
 
 SERVICE, SERVICE_PORT = "10.96.0.10", 80
-# npc reports a blocked port once a minute, so each attempt has another one.
 BLOCKED_PORT = 9000
 CONNECT = f"""
 for ((port = {BLOCKED_PORT}; ; port++)); do

@@ -21,6 +21,7 @@ from weave_npc.flows.drops import Drops
 from weave_npc.flows.flows import Flows
 from weave_npc.kernel.connections import Alike
 from weave_npc.kernel.drop_log import Drop
+from weave_npc.kernel.tally import Counted
 
 DB, WEB, FAR, OUTSIDE = "10.1.0.1", "10.1.0.2", "10.2.0.1", "192.0.2.7"
 ONLY_WEB = {
@@ -58,6 +59,22 @@ class Names:
         return self._known.get(place, "")
 
 
+class Counters:
+    """Those of blocked connections."""
+
+    is_idle = True
+
+    def __init__(self):
+        self.added = {}
+
+    async def read(self):
+        found, self.added = self.added, {}
+        return found
+
+    def close(self):
+        pass
+
+
 class Kernel:
     """Plays connections and drops."""
 
@@ -66,11 +83,18 @@ class Kernel:
         self.new: list[Alike] = []
         self.left_out = 0
         self.sockets = 0
+        self.counters = Counters()
         self._dropped: list[Drop] = []
         self._near, self._far = socket.socketpair()
 
-    def drop(self, source: str, target: str, port: int, direction: Direction | None) -> None:
-        self._dropped.append(Drop(direction, as_flow(source, target, "TCP", port)))
+    def drop(
+        self, source: str, target: str, port: int, direction: Direction | None, count: int = 1
+    ) -> None:
+        flow = as_flow(source, target, "TCP", port)
+        self._dropped.append(Drop(direction, flow))
+        if direction:
+            counted = Counted(flow.source, flow.destination, flow.protocol, port, None, count, 0)
+            self.counters.added.setdefault(direction, []).append(counted)
         self._far.send(b".")
 
     async def tracked(self, addresses: Collection[Prefix]) -> AsyncIterator[list[Alike]]:
@@ -126,8 +150,9 @@ def enforcement() -> Enforcement:
 
 @asynccontextmanager
 async def serving(enforcement: Enforcement, kernel: Kernel) -> AsyncIterator[Flows]:
-    drops = Drops(enforcement, lambda: kernel)  # type: ignore[arg-type, return-value]
+    drops = Drops(enforcement, lambda: kernel, lambda: kernel.counters)  # type: ignore[arg-type, return-value]
     task = asyncio.create_task(drops.run())
+    await drops.blocked.is_counting.wait()
     try:
         yield Flows(enforcement, drops, kernel.tracked, Names, kernel.open_new)  # type: ignore[arg-type]
     finally:

@@ -97,7 +97,7 @@ async def test_blocked_connections_can_be_listed_alone(
 
 
 @in_virtual_time
-async def test_pod_limits_the_connections_and_must_be_on_this_node(
+async def test_pod_or_namespace_at_either_end_limits_the_connections(
     enforcement: Enforcement, kernel: Kernel
 ) -> None:
     kernel.open = [alike(WEB, DB, 5432), alike(OUTSIDE, WEB, 443)]
@@ -107,8 +107,12 @@ async def test_pod_limits_the_connections_and_must_be_on_this_node(
         await asyncio.sleep(1)
 
         found = await flows.present(Question("shop/db"))
-        with pytest.raises(Absent, match="it is on node n2"):
-            await flows.present(Question("shop/far"))
+        of_remote = await flows.present(Question("shop/far"))
+        assert list(map(ends, of_remote.flows)) == [("shop/far", "shop/db", 1)]
+        assert (await flows.present(Question(namespace="other"))).flows == []
+        assert len((await flows.present(Question(namespace="shop"))).flows) == 4
+        with pytest.raises(Absent, match="there is no pod shop/none"):
+            await flows.present(Question("shop/none"))
         with pytest.raises(Invalid, match="use namespace/name"):
             await anext(flows.follow(Question("db")))
 
@@ -121,13 +125,13 @@ async def test_follower_gets_new_and_blocked_connections_together(
 ) -> None:
     async with serving(enforcement, kernel) as flows, following(flows, Question()) as found:
         kernel.new = [alike(WEB, DB, 5432, 2, asked=SERVICE)]
-        kernel.drop(FAR, DB, 5432, Direction.INGRESS)
+        kernel.drop(FAR, DB, 5432, Direction.INGRESS, 700)
 
         first = await found
 
     assert [(each.state, each.amount.connections) for each in first.flows] == [
         (State.NEW, 2),
-        (State.BLOCKED, 1),
+        (State.BLOCKED, 700),
     ]
     assert first.flows[0].service == End("shop/database", Prefix.parse(SERVICE), 80)
     assert all(each.time_s for each in first.flows)

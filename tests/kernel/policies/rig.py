@@ -15,6 +15,7 @@ from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.prefix import Prefix
 from weave_npc.config import Config
 from weave_npc.core.verdicts.staging import ANNOTATION
+from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
 from weave_npc.kernel.table import PolicyTable
@@ -67,7 +68,8 @@ class Rig:
         table = self.host.space.call(PolicyTable)
         drops = self.host.space.call(DropLog)
         connections = self.host.space.call(Connections)
-        kernel = KernelAccess(lambda: table, lambda: drops, lambda: connections)
+        blocked = self.host.space.call(BlockedReader)
+        kernel = KernelAccess(lambda: table, lambda: drops, lambda: connections, lambda: blocked)
         made = PolicyNode(config, self.api.client(), store, random.Random(1), kernel)
         task = asyncio.ensure_future(made.run())
         try:
@@ -81,6 +83,7 @@ class Rig:
             table.close()
             drops.close()
             connections.close()
+            blocked.close()
 
     def events(self) -> list[dict[str, Any]]:
         return [item for path, item in self.api.objects.items() if "/events/" in path]

@@ -11,6 +11,7 @@ from weave.npc.v1 import npc_pb2 as pb
 from weave_npc.core.verdicts.staging import Staging
 from weave_npc.metrics import PolicyCollector
 from weave_npc.service.service import NpcService
+from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel
 
@@ -19,6 +20,7 @@ async def test_blocked_connection_is_reported_once_with_its_reason(rig: Rig) -> 
     await rig.put_policy("closed", CLOSED | FROM_WEB)
     async with rig.service() as made:
         await admit(made, "db", DB)
+        await made.drops.blocked.is_counting.wait()
         told = asyncio.ensure_future(anext(made.drops.watch()))
         await asyncio.sleep(0)
 
@@ -33,14 +35,14 @@ async def test_blocked_connection_is_reported_once_with_its_reason(rig: Rig) -> 
             "nearest: rule 1 of NetworkPolicy shop/closed: it wants app=web, "
             "shop/other has app=other"
         )
-        assert made.drops.counts.total() == 1
+        await eventually(lambda: made.drops.blocked.counts.total() == 3)
         await made.writer.verify()
         families = {metric.name: metric for metric in PolicyCollector(made).collect()}
         [sample] = [s for s in families["weavenpc_blocked_connections"].samples if s.value]
-        assert (sample.value, sample.labels) == (1, {"protocol": "tcp", "direction": "ingress"})
+        assert (sample.value, sample.labels) == (3, {"protocol": "tcp", "direction": "ingress"})
         pairs = families["weavenpc_namespaces_blocked_connections"].samples
         [sample] = [s for s in pairs if s.value]
-        assert (sample.value, sample.labels) == (1, {"source": "shop", "destination": "shop"})
+        assert (sample.value, sample.labels) == (3, {"source": "shop", "destination": "shop"})
         [sample] = families["weavenpc_allowed_connections"].samples
         assert sample.labels == {"policy": "NetworkPolicy shop/closed"}
 
@@ -95,7 +97,7 @@ async def test_staged_policy_reports_connections_without_blocking_them(rig: Rig)
         families = {metric.name: metric for metric in PolicyCollector(made).collect()}
         [sample] = families["weavenpc_staged_blocked_connections"].samples
         assert (sample.value, sample.labels) == (1, {"policy": "NetworkPolicy shop/staged"})
-        assert not made.drops.counts
+        assert not made.drops.blocked.counts
         event = await rig.event("WeavePolicyWouldBlock")
         assert event["type"] == "Normal"
         assert event["involvedObject"]["name"] == "staged"

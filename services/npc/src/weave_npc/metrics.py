@@ -34,11 +34,11 @@ class PolicyCollector(Collector):
         node = self._node
         blocked = CounterMetricFamily(
             "weavenpc_blocked_connections",
-            "Connections that policies blocked, as the kernel reported them: at most 100 a second.",
+            "Connections that policies blocked. A repeated first packet does not count again.",
             labels=["protocol", "direction"],
         )
         for direction, protocol in product(Direction, (*Protocol, None)):
-            count = node.drops.counts[direction, protocol]
+            count = node.drops.blocked.counts[direction, protocol]
             blocked.add_metric([(protocol or "ICMP").lower(), direction], count)
         yield blocked
         between = CounterMetricFamily(
@@ -46,7 +46,7 @@ class PolicyCollector(Collector):
             "Blocked connections by the namespaces of both ends: at most 100 pairs, then (other).",
             labels=["source", "destination"],
         )
-        for pair, count in node.drops.between.counts.items():
+        for pair, count in node.drops.blocked.between.counts.items():
             between.add_metric(pair, count)
         yield between
         allowed = CounterMetricFamily(
@@ -61,7 +61,7 @@ class PolicyCollector(Collector):
         yield allowed
         staged = CounterMetricFamily(
             "weavenpc_staged_blocked_connections",
-            "Connections that a staged policy would have blocked on this node.",
+            "Connections that a staged policy would block; a repeated one counts once a minute.",
             labels=["policy"],
         )
         for ref in node.cluster.policies.staged:

@@ -1,4 +1,4 @@
-"""Reports blocked connections: a line in the log for each, a counter, and a stream for watchers.
+"""Reports blocked connections: a line in the log, counters, and a stream for watchers.
 
 Staged policies block nothing. Connections that they would block are reported in the same way.
 """
@@ -9,19 +9,18 @@ import asyncio
 import logging
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
 from weave_model.groups import is_group
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.policy import Direction, PolicyRef
 from weave_npc.core.verdicts import explain
-from weave_npc.core.verdicts.namespace_pairs import NamespacePairs
 from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.core.verdicts.staging import would_block
 from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
+from weave_npc.flows.blocked_counts import BlockedCounts
+from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.drop_log import Drop, DropLog
 from weave_runtime.readers import keep_reading
 
@@ -57,14 +56,20 @@ class Blocked:
 class Drops:
     """Belongs to one event loop."""
 
-    def __init__(self, enforcement: Enforcement, open_log: Callable[[], DropLog]) -> None:
+    def __init__(
+        self,
+        enforcement: Enforcement,
+        open_log: Callable[[], DropLog],
+        open_counts: Callable[[], BlockedReader] = BlockedReader,
+    ) -> None:
         self._enforcement = enforcement
         self._world = enforcement.world
         self._open_log = open_log
         self._watchers: set[asyncio.Queue[Blocked]] = set()
         self.latest: deque[Blocked] = deque(maxlen=_LATEST)
-        self.counts: Counter[tuple[str, Protocol | None]] = Counter()
-        self.between = NamespacePairs(self._world)
+        self.blocked = BlockedCounts(
+            self._world, open_counts, lambda: [e.flow for e in self.latest]
+        )
         # What staged policies would have blocked, and the text of the latest connection for each.
         self.staged_counts: Counter[PolicyRef] = Counter()
         self.latest_staged: dict[PolicyRef, str] = {}
@@ -77,28 +82,24 @@ class Drops:
             source = self._open_log()
         except OSError as error:
             log.warning("blocked connections are not logged: %s", error)
+            self.blocked.is_told = False
+            await self.blocked.run()
             return
         loop = asyncio.get_running_loop()
         keep_reading(source.fileno(), lambda: self._read(source))
         try:
-            await asyncio.Event().wait()
+            await self.blocked.run()
         finally:
             loop.remove_reader(source.fileno())
             source.close()
 
     async def watch(self) -> AsyncIterator[Blocked]:
         """Connections that are blocked from now on."""
-        with self.waiting() as queue:
-            while True:
-                yield await queue.get()
-
-    @contextmanager
-    def waiting(self) -> Iterator[asyncio.Queue[Blocked]]:
-        """A queue of the connections that are blocked from now on."""
         queue: asyncio.Queue[Blocked] = asyncio.Queue(_WAITING)
         self._watchers.add(queue)
         try:
-            yield queue
+            while True:
+                yield await queue.get()
         finally:
             self._watchers.discard(queue)
 
@@ -107,9 +108,8 @@ class Drops:
             if drop.direction is None:
                 self._ask_staged(drop.flow)
                 continue
-            self.counts[drop.direction, drop.flow.protocol] += 1
-            self.between.add(drop.flow)
-            blocked = self._explain(drop)
+            self.blocked.has_news.set()
+            blocked = self.explain(drop)
             log.info("blocked: %s", blocked)
             self._tell(blocked)
 
@@ -133,7 +133,8 @@ class Drops:
                 queue.get_nowait()
             queue.put_nowait(blocked)
 
-    def _explain(self, drop: Drop) -> Blocked:
+    def explain(self, drop: Drop) -> Blocked:
+        """Why the present policies block it."""
         for judgement in decide(self._world, drop.flow).judgements:
             if judgement.direction is drop.direction and not judgement.allowed:
                 return self._in_words(drop.flow, judgement)

@@ -9,16 +9,18 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import chain
 
 from weave_model.errors import Absent, Exhausted, Invalid
 from weave_model.prefix import Prefix
 from weave_npc.cluster.service_names import ServiceNames
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Pod
+from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.verdicts.observation import Amount, Observed, Observer, Seen, State
+from weave_npc.flows.blocked_counts import Watched
 from weave_npc.flows.drops import Blocked, Drops
 from weave_npc.kernel.connections import Alike, NewConnections
 
@@ -41,10 +43,16 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """The wanted connections: of one pod ("namespace/pod") or of all; only blocked ones or all."""
+    """The wanted connections: with one pod ("namespace/pod") or a namespace at either end, or all;
+    only blocked ones or all."""
 
     pod: str = ""
     only_blocked: bool = False
+    namespace: str = ""
+
+    def names(self, pod: PodKey) -> bool:
+        """Whether the connections of a pod are wanted."""
+        return self.namespace in ("", pod.namespace) and (not self.pod or self.pod == str(pod))
 
 
 class Flows:
@@ -71,13 +79,15 @@ class Flows:
 
     async def present(self, question: Question) -> Found:
         """Open connections, and the latest blocked ones. Raises Absent and Invalid for a pod."""
+        self._require_pod(question)
+        await self._drops.blocked.refresh()
         local = self._enforcement.local_pods()
         addresses = self._addresses(question, local)
         counts, volumes = Counter[Seen](), Counter[Seen]()
         if not question.only_blocked:
             async for part in self._tracked(addresses):
                 open_ones = [each for each in part if each.group.is_open]
-                counts.update(_counted(open_ones))
+                counts.update(_counted(open_ones, local))
                 for each in open_ones:
                     volumes[_seen(each)] += each.volume
         most, names = counts.most_common(_LISTED), self._open_names()
@@ -89,34 +99,35 @@ class Flows:
             if number % _AT_ONCE == 0:
                 await asyncio.sleep(0)
         left_out = counts.total() - sum(each.amount.connections for each in flows)
-        return Found(flows + _blocked(observer, self._drops.latest, question), left_out)
+        return Found([*flows, *self._latest_drops(observer, question)], left_out)
 
     async def follow(self, question: Question) -> AsyncIterator[Found]:
         """New and blocked connections from now on. Raises the same errors, and Exhausted for too
         many followers."""
-        self._addresses(question, self._enforcement.local_pods())
+        self._require_pod(question)
         if self._followers == _FOLLOWERS:
             raise Exhausted(f"{_FOLLOWERS} callers already follow connections; close one of them")
         self._followers += 1
         with ExitStack() as stack:
             stack.callback(self._leave)
-            dropped = stack.enter_context(self._drops.waiting())
+            dropped = stack.enter_context(self._drops.blocked.watching())
             new = None if question.only_blocked else stack.enter_context(closing(self._open_new()))
             names = self._open_names()
             while True:
                 await asyncio.sleep(GATHER_S)
-                addresses = _of_pod(question, self._enforcement.local_pods())
-                connections, left_out = new.involving(addresses, _FOLLOWED) if new else ([], 0)
-                counts, now = _counted(connections), time.time()
-                await names.learn(seen.service for seen in counts if seen.service)
+                await self._drops.blocked.refresh()
                 local = self._enforcement.local_pods()
+                addresses = self._addresses(question, local)
+                connections, left_out = new.involving(addresses, _FOLLOWED) if new else ([], 0)
+                counts, now = _counted(connections, local), time.time()
+                await names.learn(seen.service for seen in counts if seen.service)
                 observer = Observer(self._enforcement.world, local, names.name)
                 flows = [
                     observer.accepted(seen, State.NEW, Amount(count), now)
                     for seen, count in counts.items()
                 ]
-                waiting = [dropped.get_nowait() for _ in range(dropped.qsize())]
-                flows += _blocked(observer, waiting, question)
+                blocked = self._new_drops(observer, dropped, question, addresses)
+                flows, left_out = flows + blocked.flows, left_out + blocked.left_out
                 if flows or left_out:
                     yield Found(flows, left_out)
 
@@ -124,28 +135,48 @@ class Flows:
         self._followers -= 1
 
     def _addresses(self, question: Question, local: Mapping[Prefix, Pod]) -> Collection[Prefix]:
-        addresses = _of_pod(question, local)
-        if question.pod and not addresses:
-            if "/" not in question.pod:
-                raise Invalid(f"{question.pod!r} does not name a pod: use namespace/name")
-            pods = self._enforcement.world.pods.items()
-            elsewhere = (pod.node for key, pod in pods if str(key) == question.pod and pod.node)
-            node = next(elsewhere, "")
-            where = f"; it is on node {node}" if node else ""
-            raise Absent(f"no pod {question.pod} with its own network runs on this node{where}")
-        return addresses
+        """Those of the wanted pods, also on other nodes."""
+        if not (question.pod or question.namespace):
+            return local.keys()
+        pods = chain(local.values(), self._enforcement.world.pods.values())
+        return {address for pod in pods if question.names(pod.key) for address in pod.addresses}
+
+    def _require_pod(self, question: Question) -> None:
+        if question.pod and "/" not in question.pod:
+            raise Invalid(f"{question.pod!r} does not name a pod: use namespace/name")
+        if question.pod and question.pod not in map(str, self._enforcement.world.pods):
+            raise Absent(f"there is no pod {question.pod} with its own network")
+
+    def _new_drops(
+        self, observer: Observer, watched: Watched, question: Question, wanted: Collection[Prefix]
+    ) -> Found:
+        """Empties `watched`."""
+        is_all = not (question.pod or question.namespace)
+        counts = [
+            (drop, count)
+            for drop, count in watched.most_common()
+            if drop and (is_all or drop.flow.source in wanted or drop.flow.destination in wanted)
+        ]
+        left_out = watched[None] + sum(count for _, count in counts[_FOLLOWED:])
+        watched.clear()
+        told = ((self._drops.explain(drop), count) for drop, count in counts[:_FOLLOWED])
+        return Found([_blocked(observer, *each) for each in told], left_out)
+
+    def _latest_drops(self, observer: Observer, question: Question) -> Iterator[Observed]:
+        latest = {each.flow: each for each in self._drops.latest if not each.is_staged}
+        for each in sorted(latest.values(), key=lambda each: each.time_s):
+            flow = _blocked(observer, each, self._drops.blocked.totals[each.flow] or 1)
+            ends = (end.name.partition("/")[::2] for end in (flow.source, flow.destination))
+            if any(question.names(PodKey(*end)) for end in ends):
+                yield flow
 
 
-def _of_pod(question: Question, local: Mapping[Prefix, Pod]) -> Collection[Prefix]:
-    if not question.pod:
-        return local.keys()
-    return {address for address, pod in local.items() if str(pod.key) == question.pod}
-
-
-def _counted(connections: Iterable[Alike]) -> Counter[Seen]:
+def _counted(connections: Iterable[Alike], local: Mapping[Prefix, Pod]) -> Counter[Seen]:
+    """Without those that only pass through this node."""
     counts: Counter[Seen] = Counter()
     for each in connections:
-        counts[_seen(each)] += each.count
+        if each.flow.source in local or each.flow.destination in local:
+            counts[_seen(each)] += each.count
     return counts
 
 
@@ -155,10 +186,6 @@ def _seen(connections: Alike) -> Seen:
     )
 
 
-def _blocked(observer: Observer, drops: Iterable[Blocked], question: Question) -> list[Observed]:
-    found = (
-        observer.blocked(each.flow, each.reason, each.time_s, each.domain)
-        for each in drops
-        if not each.is_staged
-    )
-    return [each for each in found if question.pod in ("", each.source.name, each.destination.name)]
+def _blocked(observer: Observer, drop: Blocked, count: int) -> Observed:
+    found = observer.blocked(drop.flow, drop.reason, drop.time_s, drop.domain)
+    return replace(found, amount=Amount(count))

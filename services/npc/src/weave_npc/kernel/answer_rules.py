@@ -46,7 +46,8 @@ from weave_npc.core.enforcement.rules import AddressIn, AskerSet, End
 from weave_npc.core.enforcement.table import Reading
 from weave_npc.core.names.reader import BURST_S
 from weave_npc.kernel import base, expressions, features
-from weave_npc.kernel.base import ADDRESS, BaseChain
+from weave_npc.kernel.base import BaseChain
+from weave_npc.kernel.expressions import ADDRESS
 
 LEASE_S = 2
 # The priority of a renewal. The next ones stand for the resolvers, in their order.
@@ -83,7 +84,7 @@ _NETWORK, _TRANSPORT = 1, 2
 _META_PRIORITY, _META_MARK, _META_DEVICE = 2, 3, 4
 _CT_STATE = 0
 _EQUAL, _NOT_EQUAL = 0, 1
-_UNTRACKED, _SYN, _UPDATE, _BYPASS = 64, b"\x02", 1, 1
+_UNTRACKED, _SYN, _BYPASS = 64, b"\x02", 1
 _SOURCE_OFFSET = {Family.IPV4: 12, Family.IPV6: 8}
 
 
@@ -180,7 +181,7 @@ def _note() -> Iterator[bytes]:
         keys.append(b"".join(key))
     yield from (each + expressions.is_known(UNREAD) + _ACCEPT for each in keys)
     yield from (each + _ACCEPT for each in _beyond(_NOTE_RATES, _NOTES_PER_S))
-    yield from (each + _update(UNREAD) + _ACCEPT for each in keys)
+    yield from (each + expressions.refresh(UNREAD) + _ACCEPT for each in keys)
 
 
 def _is_empty() -> bytes:
@@ -209,7 +210,7 @@ def _from_npc(reading: Reading) -> Iterator[bytes]:
     def is_marked(priority: int) -> bytes:
         return expressions.meta(_META_PRIORITY) + _is(_word(priority)) + expressions.is_local()
 
-    yield is_marked(RENEWAL) + _lease_key() + _update(_LEASE)
+    yield is_marked(RENEWAL) + _lease_key() + expressions.refresh(_LEASE)
     for priority, resolver in enumerate(reading.resolvers, RENEWAL + 1):
         family = resolver.family
         is_ours = is_marked(priority) + expressions.is_family(family)
@@ -239,17 +240,10 @@ def _over(name: str, per_s: int) -> Iterator[bytes]:
 
 
 def _beyond(name: str, per_s: int) -> Iterator[bytes]:
-    rate, second = per_s.to_bytes(8, "big"), (1).to_bytes(8, "big")
-    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, BURST_S * per_s), big(4, 0)
-    limit = nest(7, wire.text(1, "limit"), nest(2, *parts, big(5, 1)))
+    limit = expressions.of_element(expressions.limit(per_s, BURST_S * per_s, is_over=True))
     for family in Family:
         pod = expressions.is_family(family) + expressions.address(End.DESTINATION, family, 0)
-        yield pod + _update(f"{name}{family}", limit)
-
-
-def _update(name: str, *inner: bytes) -> bytes:
-    parts = big(4, 1), big(3, _UPDATE), wire.text(1, name), wire.attribute(6, bytes(8))
-    return expression("dynset", *parts, *inner, big(9, 0))
+        yield pod + expressions.refresh(f"{name}{family}", limit)
 
 
 def _store(base: int, offset: int, value: bytes, header_sum: int) -> bytes:

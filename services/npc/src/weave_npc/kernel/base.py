@@ -26,7 +26,8 @@ from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, LOST, STAGED
 from weave_npc.core.enforcement.local_pods import FROM, SELECTED, TO, TO_NODE
 from weave_npc.core.enforcement.rules import End, MidStream
 from weave_npc.core.policies.policy import Direction
-from weave_npc.kernel import expressions
+from weave_npc.kernel import blocked, expressions
+from weave_npc.kernel.expressions import ADDRESS
 
 CUT = "cut"
 LOG_GROUP = FOOTPRINT.log_group
@@ -40,7 +41,6 @@ LATE, LATE_S = "late", 2
 _SNAP_BYTES = 96
 _LOGS_PER_S, _LOG_BURST = 100, 200
 
-ADDRESS = {Family.IPV4: Type.IPV4, Family.IPV6: Type.IPV6}
 _ICMP = {Family.IPV4: 1, Family.IPV6: 58}
 # Numbers of the hooks: linux/netfilter.h.
 _INPUT, _FORWARD, _OUTPUT, _POSTROUTING = 1, 2, 3, 4
@@ -96,6 +96,7 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
         "to-this-node": BaseChain((cut,), (_INPUT, _SOURCE), _IS_CUT),
         "to-programs": BaseChain((known, *to_node), BEFORE_PROGRAMS),
     }
+    found |= {name: BaseChain(rules) for name, rules in blocked.chains().items()}
     # Only the maps lead there. The hooks of a deleted table run on for a moment with empty maps.
     found |= {JUDGED[each]: BaseChain((expressions.set_judged(each),)) for each in Direction}
     return found | {DROPPED[direction]: _dropped(direction) for direction in Direction}
@@ -112,6 +113,7 @@ def writing(messages: Messages, wanted: Mapping[str, BaseChain]) -> Iterator[Req
 def timed_sets(messages: Messages) -> Iterator[Request]:
     """The sets whose elements expire, such as the connections that were reported recently."""
     flags = SetFlag.DYNAMIC | SetFlag.TIMEOUT
+    yield from blocked.sets(messages)
     for family in Family:
         for side in (TO, FROM):
             name = late_set(side, family)
@@ -126,7 +128,7 @@ def timed_sets(messages: Messages) -> Iterator[Request]:
 def timed_names() -> frozenset[str]:
     """Their names."""
     names = (*_SEEN.values(), *_PINGED.values(), f"{LATE}-{TO}", f"{LATE}-{FROM}")
-    return frozenset(f"{name}{family}" for family in Family for name in names)
+    return frozenset(f"{name}{family}" for family in Family for name in names) | blocked.set_names()
 
 
 def late_set(side: str, family: Family) -> str:
@@ -159,6 +161,7 @@ def _dropped(direction: Direction) -> BaseChain:
     """Counts, reports the first packet of each connection, and drops. Packets of
     this node itself may pass."""
     rules = [expressions.is_local() + _ACCEPT, expressions.count(DROPPED[direction])]
+    rules.append(blocked.counting(direction))
     purpose = f"network policies do not allow this {direction}"
     return BaseChain((*rules, *_told(direction, _DROP), _DROP), purpose=purpose)
 

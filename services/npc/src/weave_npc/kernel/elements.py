@@ -21,8 +21,7 @@ from weave_npc.core.enforcement.table import (
     SetKind,
 )
 from weave_npc.core.names.lookups import Allowed, Lookup
-from weave_npc.kernel.base import ADDRESS
-from weave_npc.kernel.expressions import PROTOCOLS
+from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 _FLAGS = {Holds.BLOCKS: SetFlag.INTERVAL, Holds.CHAINS: SetFlag.MAP}

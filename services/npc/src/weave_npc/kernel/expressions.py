@@ -13,7 +13,7 @@ from weave_model import groups
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.conntrack import FIRST_CLIENT_PORT
-from weave_netlink.nftables import Code, big, decide, expression, register
+from weave_netlink.nftables import Code, Type, big, decide, expression, register
 from weave_npc.core.enforcement.local_pods import SELF
 from weave_npc.core.enforcement.rules import (
     AddressIn,
@@ -32,12 +32,15 @@ from weave_npc.core.enforcement.rules import (
 from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.policy import Direction
 
+ADDRESS = {Family.IPV4: Type.IPV4, Family.IPV6: Type.IPV6}
 # IANA protocol numbers.
 PROTOCOLS = {Protocol.TCP: 6, Protocol.UDP: 17, Protocol.SCTP: 132}
 # The bit of a connection's label that marks it as forbidden by policies.
 CUT_LABEL = 97
 # The bits of connections that the policies of their destination, or of their source, have seen.
 JUDGED_LABELS = {Direction.INGRESS: 98, Direction.EGRESS: 99}
+# The bit of a connection whose first answer is in the record.
+RECORDED_LABEL = 100
 
 _CODES = {Kind.ACCEPT: Code.ACCEPT, Kind.GOTO: Code.GOTO, Kind.JUMP: Code.JUMP}
 # Offset in the network header.
@@ -145,7 +148,12 @@ def seems_an_answer() -> bytes:
 
 def is_unjudged(direction: Direction) -> bytes:
     """The connection lacks the label of this direction."""
-    label = label_bits(JUDGED_LABELS[direction])
+    return lacks_label(JUDGED_LABELS[direction])
+
+
+def lacks_label(number: int) -> bytes:
+    """The packet has a connection, and that lacks this label."""
+    label = label_bits(number)
     return tracking(_CT_LABELS) + masked(label) + compare(_EQUAL, bytes(len(label)))
 
 
@@ -155,8 +163,13 @@ def was_judged(*directions: Direction) -> bytes:
 
 
 def set_judged(direction: Direction) -> bytes:
-    """Sets that label. A connection gets room for labels only while there is such a rule."""
-    value = expression("immediate", big(1, 1), _data(2, label_bits(JUDGED_LABELS[direction])))
+    """Sets that label."""
+    return set_label(JUDGED_LABELS[direction])
+
+
+def set_label(number: int) -> bytes:
+    """Sets a label. A connection gets room for labels only while there is such a rule."""
+    value = expression("immediate", big(1, 1), _data(2, label_bits(number)))
     return value + expression("ct", big(4, 1), big(2, _CT_LABELS))
 
 
@@ -235,11 +248,11 @@ def is_protocol(number: int) -> bytes:
     return meta(_L4PROTO) + compare(_EQUAL, bytes([number]))
 
 
-def limit(packets_per_second: int, burst: int) -> bytes:
-    """No more than so many packets pass on to the next expression."""
+def limit(packets_per_second: int, burst: int, *, is_over: bool = False) -> bytes:
+    """No more than so many packets pass on to the next expression, or only the others."""
     rate, second = packets_per_second.to_bytes(8, "big"), (1).to_bytes(8, "big")
-    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, burst), big(4, 0), big(5, 0)
-    return expression("limit", *parts)
+    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, burst), big(4, 0)
+    return expression("limit", *parts, big(5, is_over))
 
 
 def log(group: int, prefix: str, snap_bytes: int) -> bytes:
@@ -258,6 +271,17 @@ def remember(name: str) -> bytes:
     """Adds the key in the registers to a set."""
     no_timeout = wire.attribute(6, bytes(8))
     return expression("dynset", big(4, 1), big(3, 0), wire.text(1, name), no_timeout, big(9, 0))
+
+
+def refresh(name: str, *inner: bytes) -> bytes:
+    """Adds the key in the registers to a set, or renews it. `inner` is from `of_element`."""
+    parts = big(4, 1), big(3, 1), wire.text(1, name), wire.attribute(6, bytes(8))
+    return expression("dynset", *parts, *inner, big(9, 0))
+
+
+def of_element(whole: bytes) -> bytes:
+    """An expression of which each element of a set gets its own copy."""
+    return wire.attribute(7, whole[wire.ATTRIBUTE.size :])
 
 
 @functools.cache
@@ -300,12 +324,12 @@ def has_bits(mask: bytes) -> bytes:
     return masked(mask) + compare(_NOT_EQUAL, bytes(len(mask)))
 
 
-def masked(mask: bytes) -> bytes:
+def masked(mask: bytes, offset: int = 0) -> bytes:
     """Keeps only these bits of the loaded value."""
     return expression(
         "bitwise",
-        big(1, 1),
-        big(2, 1),
+        big(1, register(offset)),
+        big(2, register(offset)),
         big(3, len(mask)),
         big(6, 0),
         _data(4, mask),

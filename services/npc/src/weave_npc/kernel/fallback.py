@@ -41,7 +41,7 @@ def _without_pods() -> list[Request]:
     for side in (TO, FROM, TO_NODE):
         for family in Family:
             name = _set(side, family)
-            found += messages.set(name, [base.ADDRESS[family]]), messages.flush_set(name)
+            found += messages.set(name, [expressions.ADDRESS[family]]), messages.flush_set(name)
     return [*found, *base.writing(messages, _chains())]
 
 

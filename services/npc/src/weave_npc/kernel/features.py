@@ -16,7 +16,8 @@ from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import expressions
-from weave_npc.kernel.base import ADDRESS, LOG_GROUP
+from weave_npc.kernel.base import LOG_GROUP
+from weave_npc.kernel.expressions import ADDRESS
 
 TABLE = "weave-npc-question"
 _CHAIN, _SET, _COUNTER = "chain", "set", "counter"

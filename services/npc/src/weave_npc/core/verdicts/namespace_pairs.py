@@ -34,11 +34,11 @@ class NamespacePairs:
         # It always has an entry, so queries find data before the first connection.
         self.counts = Counter({OTHERS: 0})
 
-    def add(self, flow: Flow) -> None:
-        """Counts one connection."""
+    def add(self, flow: Flow, count: int = 1) -> None:
+        """Counts connections."""
         pair = Pair(self._area(flow.source), self._area(flow.destination))
         is_known = pair in self.counts or len(self.counts) <= MAX_PAIRS
-        self.counts[pair if is_known else OTHERS] += 1
+        self.counts[pair if is_known else OTHERS] += count
 
     def _area(self, address: Prefix) -> str:
         if pods := self._world.pods_at(address):
