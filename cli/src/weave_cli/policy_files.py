@@ -6,9 +6,10 @@ import codecs
 import json
 import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
+from typing import Any
 
 from weave.npc.v1 import npc_pb2
 from weave_cli.failure import Unusable
@@ -20,6 +21,16 @@ Document = npc_pb2.DryRunRequest.Document
 # It fits into a gRPC message.
 _MAX_SENT = 3 << 20
 _SUFFIXES = (".yaml", ".yml", ".json")
+_METADATA = dict.fromkeys(("name", "namespace", "labels"))
+_POD = {"metadata": _METADATA, "spec": {"hostNetwork": None, "containers": {"ports": None}}}
+_WORKLOAD = {"metadata": _METADATA, "spec": {"template": _POD}}
+# The fields that a dry run needs, by kind.
+_SELECTED: Mapping[str, Mapping[str, Any]] = {
+    "Namespace": {"metadata": _METADATA},
+    "Pod": _POD,
+    "CronJob": {"metadata": _METADATA, "spec": {"jobTemplate": _WORKLOAD}},
+    **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job"), _WORKLOAD),
+}
 _NOT_SPACE = re.compile(r"\S")
 
 
@@ -41,6 +52,11 @@ def read(paths: Sequence[str], *, recursive: bool = False) -> list[Document]:
     if sum(each.ByteSize() for each in found) > _MAX_SENT:
         raise Unusable(f"the policies have more than {_MAX_SENT >> 20} MiB: give fewer files")
     return found
+
+
+def of_text(text: str) -> list[Document]:
+    """The same for YAML in memory."""
+    return list(_documents("the suggestion", text.encode(), Reader()))
 
 
 def _files(path: str, recursive: bool) -> list[str]:
@@ -86,7 +102,7 @@ def _json_objects(text: str) -> list[object]:
 
 
 def _needed(found: object) -> object:
-    """Of other kinds only the name leaves this machine. They may be Secrets, or large."""
+    """Of other kinds, only what policies select leaves this machine. They may be Secrets."""
     if not isinstance(found, dict) or str(found.get("kind")).endswith("NetworkPolicy"):
         return found
     if found.get("kind") in ("NetworkPolicyList", "ClusterNetworkPolicyList"):
@@ -96,4 +112,13 @@ def _needed(found: object) -> object:
         kept["items"] = list(map(_needed, items))
     if isinstance(metadata := found.get("metadata"), dict):
         kept["metadata"] = {"name": metadata.get("name")}
-    return kept
+    return kept | _part(found, _SELECTED.get(str(found.get("kind")), {}))
+
+
+def _part(found: Any, shape: Mapping[str, Any] | None) -> Any:
+    """Only the fields that `shape` has. None stands for all."""
+    if shape is None or not isinstance(found, dict | list):
+        return found
+    if isinstance(found, list):
+        return [_part(each, shape) for each in found]
+    return {key: _part(found[key], inner) for key, inner in shape.items() if key in found}

@@ -346,9 +346,9 @@ def changes(answer):
 async def test_dry_run_tells_names_from_the_rest_of_the_outside(scene):
     answer = await scene.dry_run(*USUAL)
 
-    assert {(traffic, to[to.find("outside") :]) for _, traffic, to in changes(answer)} == {
-        ("all but TCP 443", "outside"),
-        ("TCP 443", "outside (except *.example.org, example.org)"),
+    assert {(traffic, to) for _, traffic, to in changes(answer) if "node" not in to} == {
+        ("all but TCP 443", "*.example.org, example.org"),
+        ("all traffic", "outside (except *.example.org, example.org)"),
     }
 
 

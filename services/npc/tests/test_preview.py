@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import threading
 from typing import Any
 
 import pytest
 
 from services.npc.tests.test_manifests import network, read
+from weave_cli import policy_files
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
 from weave_npc.core.changes.change import Outcome, compare
@@ -16,8 +18,9 @@ from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.verdicts import verdict
 from weave_npc.policies import preview
-from weave_npc.policies.manifests import Manifests
+from weave_npc.policies.manifests import Document, Manifests, read_manifests
 from weave_npc.service import connection_ends
+from weave_npc.service.preview_codec import preview_message
 from weave_runtime.testing.waiting import PATIENCE_S
 
 
@@ -88,3 +91,67 @@ async def test_the_work_for_many_policies_of_one_pod_is_linear(monkeypatch):
 
 def test_a_port_without_a_protocol_is_tcp():
     assert connection_ends.read_flow(shop(), "shop/web", "shop/db", "", 80).protocol == "TCP"
+
+
+def policy(name, spec):
+    metadata = {"name": name, "namespace": "shop"}
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": metadata,
+        "spec": spec,
+    }
+
+
+async def test_pair_has_one_entry_with_all_that_it_loses():
+    world, db = shop(), {"podSelector": {"matchLabels": {"app": "db"}}}
+    [former] = read(policy("db", db | {"ingress": [{"ports": [{"port": 5432}]}, {}]})).policies
+    world.put_policy(former.policy)
+
+    found = await preview.preview(world, read(policy("db", db)), [], delete=False)
+
+    [entry] = preview_message(found, 20, "n1").differences
+    assert (entry.traffic, len(entry.before), len(entry.after)) == ("all traffic", 2, 1)
+
+
+async def test_pod_templates_are_judged_and_other_objects_counted():
+    pod = {"metadata": {"labels": {"app": "new"}}, "spec": {"containers": [{"env": ["secret"]}]}}
+    named = {"metadata": {"name": "new"}}
+    objects = [
+        {"kind": "Deployment", **named, "spec": {"template": pod}},
+        *[{"kind": "Service", **named}] * 40,
+        policy("new", {"podSelector": {"matchLabels": {"app": "new"}}}),
+    ]
+    sent = policy_files.of_text("".join(map(json.dumps, objects)))
+    manifests = read_manifests([Document(each.place, each.object) for each in sent], "shop")
+
+    found = await preview.preview(shop(), manifests, [], delete=False)
+
+    assert not any(b"secret" in each.object for each in sent)
+    assert found.notes == [
+        "objects that are not policies of weave-net: 41 (40 Service, 1 Deployment)"
+    ]
+    [entry] = preview_message(found, 20, "n1").differences
+    assert entry.destinations == "shop/new (planned Deployment)"
+
+
+def test_comparison_stops_when_its_caller_has_left():
+    [closing] = read(policy("all", {"podSelector": {}})).policies
+    after = shop()
+    after.put_policy(closing.policy)
+
+    assert compare((shop(), after), 1000).differences
+    assert not compare((shop(), after), 1000, lambda: True).differences
+
+
+async def test_many_policies_are_named_with_a_count():
+    many = [
+        policy(f"p{n}", {"podSelector": {}, "ingress": [{"ports": [{"port": 2 * n + 1}]}]})
+        for n in range(100)
+    ]
+
+    found = await preview.preview(shop(), read(*many), [], delete=False)
+
+    [entry] = preview_message(found, 20, "n1").differences
+    assert "NetworkPolicy shop/p10 and 97 more" in entry.after[0]
+    assert len(entry.traffic) < 400

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
@@ -44,3 +45,15 @@ async def in_thread(work: Callable[[], T]) -> T:
     """Runs blocking work in a thread, and returns its result. No thread can be cancelled, so this
     waits like `uninterrupted`."""
     return await uninterrupted(asyncio.to_thread(work))
+
+
+async def in_thread_until_cancelled(work: Callable[[Callable[[], bool]], T]) -> T:
+    """Like `in_thread`. The work gets a function that says whether it may give up."""
+    is_cancelled = threading.Event()
+    task = asyncio.ensure_future(asyncio.to_thread(work, is_cancelled.is_set))
+    try:
+        await asyncio.wait({task})
+    finally:
+        is_cancelled.set()
+        result = await uninterrupted(task)
+    return result

@@ -7,23 +7,28 @@ from __future__ import annotations
 
 import difflib
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import msgspec
 
 from weave_model.errors import Invalid
+from weave_npc.core.facts import Labels, Pod
 from weave_npc.core.policies import cluster_policy, network_policy
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Parsed
 from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_npc.policies.schemas import ClusterNetworkPolicy, NetworkPolicy
+from weave_npc.policies.templates import planned_pod
 
 _API_VERSIONS = {
     network_policy.KIND: (network_policy.API_VERSION,),
     cluster_policy.KIND: cluster_policy.API_VERSIONS,
 }
+# The API server gives each namespace this label.
+_OWN_NAME = "kubernetes.io/metadata.name"
 _GROUPS = [versions[0].partition("/")[0] for versions in _API_VERSIONS.values()]
 
 
@@ -40,18 +45,24 @@ class Manifests(NamedTuple):
     policies: list[Parsed]
     others: list[str]
     # Those that the files create.
-    namespaces: frozenset[str] = frozenset()
+    namespaces: Mapping[str, Labels] = MappingProxyType({})
+    # Those that their workloads would start.
+    pods: Sequence[Pod] = ()
 
 
 def read_manifests(documents: Iterable[Document], namespace: str) -> Manifests:
     """Reads objects as JSON; `namespace` is for those that name none. Raises Invalid."""
     policies: dict[object, Parsed] = {}
-    others, namespaces = [], set()
+    others, namespaces, pods = [], {}, []
     for place, raw in _objects(documents):
         if not _is_policy(place, raw):
             others.append(f"{place}: {raw['kind']}")
             if raw["kind"] == "Namespace" and isinstance(raw.get("metadata"), dict):
-                namespaces.add(str(raw["metadata"].get("name")))
+                name, labels = str(raw["metadata"].get("name")), raw["metadata"].get("labels")
+                listed = labels.items() if isinstance(labels, dict) else ()
+                namespaces[name] = {key: str(value) for key, value in listed} | {_OWN_NAME: name}
+            elif pod := planned_pod(raw, namespace):
+                pods.append(pod)
             continue
         parsed = _policy(place, _without_nulls(raw), namespace)
         if parsed.policy.ref in policies:
@@ -60,7 +71,7 @@ def read_manifests(documents: Iterable[Document], namespace: str) -> Manifests:
         policies[parsed.policy.ref] = parsed
     if not policies:
         raise Invalid(f"no policy was found; {'; '.join(others[:5]) or 'there is no document'}")
-    return Manifests(list(policies.values()), others, frozenset(namespaces))
+    return Manifests(list(policies.values()), others, namespaces, pods)
 
 
 def _objects(documents: Iterable[Document]) -> Iterator[tuple[str, Mapping[str, Any]]]:

@@ -4,23 +4,27 @@ for running connections."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from weave_model.errors import Absent
+from weave_model.prefix import Family, Prefix
 from weave_npc.core.changes.change import Outcome, compare
 from weave_npc.core.changes.sides import Turn, Worlds
 from weave_npc.core.cluster.world import World
+from weave_npc.core.facts import Node, Pod
 from weave_npc.core.policies.policy import Parsed, Policy, PolicyRef
 from weave_npc.core.verdicts.explain import flow_text, judgement_text
+from weave_npc.core.verdicts.regions import spare_addresses
 from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide, domains_of
 from weave_npc.kernel.connections import Alike
 from weave_npc.policies.manifests import Manifests
-from weave_runtime.cancelling import in_thread
+from weave_runtime.cancelling import in_thread_until_cancelled
 
 # About 10 s on one CPU. A change for 5,000 pods and 1,000 policies takes a tenth.
 _STEPS = 500_000
+_NAMED_KINDS = 5
 _UNREAD = (
     "a name keeps a running connection only if npc has seen its lookup, and it reads none of some "
     "of these pods yet: stage the policy first"
@@ -45,6 +49,9 @@ class Preview:
     notes: list[str]
     outcome: Outcome
     connections: list[Running]
+    # All policies after the change, and the namespaces that it concerns. Empty: any.
+    after: list[Policy]
+    namespaces: set[str]
 
 
 async def preview(
@@ -60,12 +67,10 @@ async def preview(
             raise Absent(f"{ref}: there is no namespace {ref.namespace!r}")
     policies = dict(world.policies)
     said = [_change(policies, parsed, delete=delete) for parsed in manifests.policies]
-    notes = [
-        f"{each} is not a policy that weave-net enforces, and is left out"
-        for each in manifests.others
-    ]
+    notes = [_others_text(manifests.others)] if manifests.others else []
     notes += [f"{p.policy.ref}: {each}" for p in manifests.policies for each in p.problems]
-    facts = dict(world.namespaces), dict(world.nodes), list(world.pods.values())
+    namespaces, nodes = {**manifests.namespaces, **world.namespaces}, dict(world.nodes)
+    pods = list(world.pods.values())
     before, pod_space = list(world.policies.values()), world.pod_space
     live: Counter[Flow] = Counter()
     for each in running:
@@ -74,7 +79,9 @@ async def preview(
             live[replace(each.flow, names=tuple(domains_of(world, each.flow)))] += each.count
     unread = {flow.source for flow in live if world.lookups.asker(flow.source) is None}
 
-    def work() -> tuple[Outcome, list[Running]]:
+    def work(is_cancelled: Callable[[], bool]) -> tuple[Outcome, list[Running]]:
+        wanted = [pod for pod in manifests.pods if pod.key.namespace in known and not delete]
+        facts = namespaces, nodes, [*pods, *_planned(wanted, pods, nodes, pod_space.blocks)]
         made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
         worlds = made(before), made(policies.values())
         notes.extend(
@@ -82,7 +89,7 @@ async def preview(
             for policy, _ in manifests.policies
             if not delete and not any(worlds[1].members(policy.subject))
         )
-        outcome = compare(worlds, _STEPS)
+        outcome = compare(worlds, _STEPS, is_cancelled)
         # Only running connections have ends whose pods are unknown.
         for each in worlds:
             each.pod_space = pod_space
@@ -91,7 +98,12 @@ async def preview(
         return outcome, _running(worlds, live)
 
     # New pods must not wait for it.
-    return Preview(said, notes, *await in_thread(work))
+    outcome, connections = await in_thread_until_cancelled(work)
+    concerned = {parsed.policy.ref.namespace for parsed in manifests.policies}
+    after = list(policies.values())
+    return Preview(
+        said, notes, outcome, connections, after, set() if "" in concerned else concerned
+    )
 
 
 def turn_texts(turn: Turn) -> tuple[str, str]:
@@ -100,6 +112,29 @@ def turn_texts(turn: Turn) -> tuple[str, str]:
     silent = Judgement(direction, allowed=True, reason=Reason.NOT_SELECTED)
     before, after = (judgement_text(judged or silent) for judged in turn)
     return before, after
+
+
+def _others_text(others: Sequence[str]) -> str:
+    kinds = Counter(each.rpartition(": ")[2] for each in others)
+    listed = ", ".join(f"{count} {kind}" for kind, count in kinds.most_common(_NAMED_KINDS))
+    more = ", ..." if len(kinds) > _NAMED_KINDS else ""
+    return f"objects that are not policies of weave-net: {len(others)} ({listed}{more})"
+
+
+def _planned(
+    wanted: Sequence[Pod], pods: Sequence[Pod], nodes: Mapping[str, Node], blocks: Sequence[Prefix]
+) -> Iterator[Pod]:
+    """Those that do not run yet with the same labels, with addresses."""
+    if not wanted:
+        return
+    taken = {address for pod in pods for address in pod.addresses}
+    families = {each.family for each in (*taken, *blocks)} or {Family.IPV4}
+    taken.update(each for node in nodes.values() for each in (*node.addresses, *node.overlay))
+    spare = (spare_addresses(blocks, family, taken, len(wanted)) for family in sorted(families))
+    for pod, *addresses in zip(wanted, *spare, strict=True):
+        near = (each for each in pods if each.key.namespace == pod.key.namespace and each.addresses)
+        if not (pod.labels and any(pod.labels.items() <= each.labels.items() for each in near)):
+            yield replace(pod, addresses=tuple(addresses))
 
 
 def _change(policies: dict[PolicyRef, Policy], parsed: Parsed, *, delete: bool) -> str:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from weave.npc.v1 import npc_pb2 as pb
 from weave_npc.core.changes.change import Difference
 from weave_npc.core.changes.ends import ends_text
 from weave_npc.core.changes.traffic import traffic_text
 from weave_npc.policies.preview import Preview, turn_texts
+
+_NAMED_DECISIONS = 4
 
 
 def preview_message(preview: Preview, limit: int, node: str) -> pb.DryRunResponse:
@@ -32,7 +36,7 @@ def preview_message(preview: Preview, limit: int, node: str) -> pb.DryRunRespons
 
 
 def _difference_message(each: Difference) -> pb.DryRunResponse.Difference:
-    before, after = zip(*map(turn_texts, each.turns), strict=True)
+    before, after = map(_few, zip(*map(turn_texts, each.turns), strict=True))
     return pb.DryRunResponse.Difference(
         allowed=each.allowed,
         sources=ends_text(each.sources),
@@ -41,6 +45,12 @@ def _difference_message(each: Difference) -> pb.DryRunResponse.Difference:
         before=before,
         after=after,
     )
+
+
+def _few(texts: Iterable[str]) -> list[str]:
+    listed = list(dict.fromkeys(texts))
+    more = len(listed) - _NAMED_DECISIONS
+    return listed[:_NAMED_DECISIONS] + [f"and {more} more decisions"] * (more > 0)
 
 
 def _family_text(each: Difference) -> str:

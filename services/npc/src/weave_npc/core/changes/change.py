@@ -4,8 +4,9 @@ those that would be denied."""
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import product
 from typing import NamedTuple
 
 from weave_model.prefix import Family
@@ -16,6 +17,7 @@ from weave_npc.core.policies.policy import Direction, Peer
 
 # Sets of `Ends`: the connections from each source to each destination.
 _Rectangle = tuple[int, int]
+_Cause = tuple[Family, Span, Turn]
 _Traffic = tuple[frozenset[Family], tuple[Span, ...]]
 
 
@@ -24,7 +26,8 @@ class Difference:
     """Connections from each of the sources to each of the destinations change their verdict.
 
     Left out are connections of a pod to itself, and those between a pod and its own node.
-    `turns` has the directions that decide otherwise than before.
+    `turns` has the decisions that differ from before. A pair of ends has one difference for each
+    verdict, with all its traffic, unless its families differ.
     """
 
     allowed: bool
@@ -55,17 +58,17 @@ class _Kind(NamedTuple):
     turns: tuple[Turn, ...]
 
 
-def compare(worlds: Worlds, steps: int) -> Outcome:
+def compare(worlds: Worlds, steps: int, is_cancelled: Callable[[], bool] = bool) -> Outcome:
     """The differences between two worlds with the same pods and nodes. It ends after `steps`."""
     ends = Ends(worlds)
     egress, ingress = (sides(each, worlds, ends) for each in (Direction.EGRESS, Direction.INGRESS))
     ends.tell_apart_outside(_peers([*egress, *ingress]))
     for listed, direction in ((egress, Direction.EGRESS), (ingress, Direction.INGRESS)):
         listed.append(Side(direction, ends.others, ((), ()), {}))
-    comparison = _Comparison(ends, Answers(worlds, ends), steps)
+    comparison = _Comparison(ends, Answers(worlds, ends), steps, is_cancelled)
     for source in egress:
         for destination in ingress:
-            if source.is_changed or destination.is_changed:
+            if (source.is_changed or destination.is_changed) and not is_cancelled():
                 comparison.add(source, destination)
     return comparison.outcome()
 
@@ -73,10 +76,13 @@ def compare(worlds: Worlds, steps: int) -> Outcome:
 class _Comparison:
     """Collects differences from pairs of sides."""
 
-    def __init__(self, ends: Ends, answers: Answers, steps: int) -> None:
+    def __init__(
+        self, ends: Ends, answers: Answers, steps: int, is_cancelled: Callable[[], bool]
+    ) -> None:
         self._ends = ends
         self._answers = answers
         self._steps = steps
+        self._is_cancelled = is_cancelled
         self._families = [family for family in Family if ends.having(family) & ends.pods]
         self._found: defaultdict[_Kind, defaultdict[_Rectangle, set[tuple[Family, Span]]]]
         self._found = defaultdict(lambda: defaultdict(set))
@@ -84,16 +90,24 @@ class _Comparison:
 
     def add(self, source: Side, destination: Side) -> None:
         """Compares all traffic between two sides."""
-        changed: dict[bool, set[_Rectangle]] = {True: set(), False: set()}
-        for family in self._families:
-            for span in spans(source.edges, destination.edges):
-                if self._steps <= 0:
-                    return
-                for kind, rectangle in self._changes(source, destination, family, span):
-                    self._found[kind][rectangle].add((family, span))
-                    changed[kind.allowed].add(rectangle)
-        for allowed, rectangles in changed.items():
-            self._pairs[allowed] += _count(rectangles, self._ends.pods)
+        changed: dict[bool, defaultdict[_Rectangle, set[_Cause]]]
+        changed = {True: defaultdict(set), False: defaultdict(set)}
+        for family, span in product(self._families, spans(source.edges, destination.edges)):
+            if self._is_cancelled():
+                self._steps = 0
+            if self._steps <= 0:
+                break
+            for kind, rectangle in self._changes(source, destination, family, span):
+                changed[kind.allowed][rectangle].update((family, span, t) for t in kind.turns)
+        for allowed, found in changed.items():
+            for (x, y), causes in _disjoint(found):
+                if all(rectangle := self._apart(x, y)):
+                    turns = sorted({turn for _, _, turn in causes}, key=_turn_order)
+                    traffic = {(family, span) for family, span, _ in causes}
+                    self._found[_Kind(allowed, tuple(turns))][rectangle] |= traffic
+                sources, destinations = x & self._ends.pods, y & self._ends.pods
+                both = (sources & destinations).bit_count()
+                self._pairs[allowed] += sources.bit_count() * destinations.bit_count() - both
 
     def outcome(self) -> Outcome:
         """All that was found."""
@@ -177,17 +191,32 @@ def _by_family(traffic: Collection[tuple[Family, Span]]) -> Iterator[_Traffic]:
         yield frozenset(known), spans_of
 
 
-def _count(rectangles: Collection[_Rectangle], pods: int) -> int:
-    """The pairs of two pods in any of the rectangles."""
-    rows: list[_Rectangle] = []
-    for x, y in rectangles:
-        cut: list[_Rectangle] = []
-        rest = x & pods
-        for row, columns in rows:
-            if both := row & rest:
-                cut.append((both, columns | y & pods))
-            if other := row & ~rest:
-                cut.append((other, columns))
-            rest &= ~row
-        rows = [*cut, (rest, y & pods)] if rest else cut
-    return sum(x.bit_count() * y.bit_count() - (x & y).bit_count() for x, y in rows)
+def _disjoint(
+    found: Mapping[_Rectangle, set[_Cause]],
+) -> Iterator[tuple[_Rectangle, set[_Cause]]]:
+    """Each pair of ends once, with the causes of all rectangles that have it."""
+    for x, rectangles in _parts((rectangle[0], rectangle) for rectangle in found):
+        for y, having in _parts((rectangle[1], rectangle) for rectangle in rectangles):
+            yield (x, y), set[_Cause]().union(*(found[each] for each in having))
+
+
+def _parts(sets: Iterable[tuple[int, _Rectangle]]) -> list[tuple[int, list[_Rectangle]]]:
+    """Disjoint sets of ends, each with the rectangles of the given sets that it is a part of."""
+    equal: defaultdict[int, list[_Rectangle]] = defaultdict(list)
+    for mask, rectangle in sets:
+        equal[mask].append(rectangle)
+    parts: list[tuple[int, list[_Rectangle]]] = []
+    seen = 0
+    for mask, rectangles in equal.items():
+        if mask & seen:
+            inside = [(part & mask, had + rectangles) for part, had in parts if part & mask]
+            parts = inside + [(part & ~mask, had) for part, had in parts if part & ~mask]
+        if rest := mask & ~seen:
+            parts.append((rest, rectangles))
+        seen |= mask
+    return parts
+
+
+def _turn_order(turn: Turn) -> list[tuple[object, ...]]:
+    """Egress comes first."""
+    return [(each.direction, each.reason.name, each.policies, each.rule) for each in turn if each]

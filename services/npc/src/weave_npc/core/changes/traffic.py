@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from weave_npc.core.facts import Pod, Protocol
 from weave_npc.core.policies.policy import PortName, PortRange, Rule
 
 LAST_PORT = 0xFFFF
+_NAMED_SPANS = 30
 
 # Ports at which the verdict of some policies can change, by protocol.
 Edges = Mapping[Protocol, frozenset[int]]
@@ -67,8 +68,8 @@ def traffic_text(listed: Collection[Span]) -> str:
     if not rest:
         return "all traffic"
     if len(rest) < len(meant):
-        return f"all but {', '.join(map(_span_text, rest))}"
-    return ", ".join(map(_span_text, meant))
+        return f"all but {_spans_text(rest)}"
+    return _spans_text(meant)
 
 
 def joined(listed: Iterable[Span]) -> list[Span]:
@@ -102,6 +103,12 @@ def _complement(listed: Collection[Span]) -> list[Span]:
             for each in listed
         )
     ]
+
+
+def _spans_text(listed: Sequence[Span]) -> str:
+    more = len(listed) - _NAMED_SPANS
+    named = ", ".join(map(_span_text, listed[:_NAMED_SPANS]))
+    return f"{named} and {more} more ranges" if more > 0 else named
 
 
 def _span_text(span: Span) -> str:

@@ -28,6 +28,7 @@ from weave_npc.core.verdicts.verdict import (
     matches_port,
 )
 
+_NAMED_POLICIES = 3
 _SELECTS = {Direction.INGRESS: "destination", Direction.EGRESS: "source"}
 _FAR_END = {Direction.INGRESS: "source", Direction.EGRESS: "destination"}
 
@@ -75,7 +76,9 @@ def judgement_text(judgement: Judgement) -> str:
     """One direction in words."""
     verdict = "allowed" if judgement.allowed else "denied"
     where = f"{judgement.direction} {verdict}"
-    listed = ", ".join(map(str, judgement.policies))
+    listed = ", ".join(map(str, judgement.policies[:_NAMED_POLICIES]))
+    if (more := len(judgement.policies) - _NAMED_POLICIES) > 0:
+        listed += f" and {more} more"
     match judgement.reason:
         case Reason.RULE if judgement.domain:
             return f"{where} by rule {judgement.rule} of {listed}, for the name {judgement.domain}"

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable
-from itertools import pairwise
+from itertools import islice, pairwise
 
 from weave_model.prefix import Family, Prefix, cover
 from weave_npc.core.policies.policy import Networks
 
+# RFC 1112 and RFC 6666.
+_RESERVED = Prefix.parse("240.0.0.0/8"), Prefix.parse("100::/64")
 _NAMED_BLOCKS = 3
 
 
@@ -36,6 +38,15 @@ def free_address(blocks: Iterable[Prefix], taken: Collection[Prefix]) -> Prefix 
             if address not in taken:
                 return address
     return None
+
+
+def spare_addresses(
+    pod_space: Iterable[Prefix], family: Family, taken: Collection[Prefix], count: int
+) -> list[Prefix]:
+    """Addresses for pods that do not exist. Where the pod network has none, reserved ones."""
+    blocks = [block for block in (*pod_space, *_RESERVED) if block.family is family]
+    every = (Prefix.host(family, n) for block in blocks for n in range(block.address, block.end))
+    return list(islice((each for each in every if each not in taken), count))
 
 
 def blocks_text(blocks: Collection[Prefix]) -> str:
