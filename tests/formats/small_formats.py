@@ -2,6 +2,7 @@
 `record.py` stores. Releases from f2279f30 on have them."""
 
 import importlib.util
+import zlib
 
 import msgspec
 
@@ -24,11 +25,16 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.subnets import network_of
 from weave_npc.cluster import node_addresses
+from weave_npc.core.growth import Growth, Reading
 from weave_npc.core.names.lookups import Allowed, Lookup, Lookups
 from weave_npc.core.pods.marks import Mark
+from weave_npc.core.record.edges import Counts, Edge, Kind, Party
+from weave_npc.core.record.periods import Covered, Period, Span
 from weave_npc.domain_names.times_file import TimesFile
 from weave_npc.pods import pod_space
 from weave_npc.pods.marks_file import MarksFile
+from weave_npc.record.checkpoint import Checkpoint
+from weave_npc.record.files import RecordFiles
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges, live_settings
 from weave_runtime.testing.store import FakeStore
@@ -71,6 +77,12 @@ MESSAGES = {
     problems.TOPIC: problems.Published("0.2.0", (Problem("npc", "it waits"),)),
 }
 
+WEB = Party(Kind.POD, "shop", "web", "Deployment", (("app", "web"),))
+SERVER = Party(Kind.OUTSIDE, address="192.0.2.7", domain="example.org")
+EDGES = {Edge(WEB, SERVER, "egress", "TCP", 443, "10.96.0.7"): Counts(1000, 1, 2, 3, 4)}
+COVERED = [Covered(900.5, 1100.5, ("shop",))]
+CHECKPOINT = Checkpoint("f0", 1100.5, ("shop",), {"a": Growth({b"\x0a\xff": Reading(2, 7.5)})})
+
 
 async def small_formats(folder):
     """`folder` is empty."""
@@ -78,6 +90,7 @@ async def small_formats(folder):
     return {
         "files": files(folder / "files"),
         "messages": {topic: msgspec.json.encode(each).decode() for topic, each in MESSAGES.items()},
+        "record": record(folder / "record"),
         "network": network_of(RANGES),
         "ranges": {keeper.KEY: joined(RANGES), keeper.FORMER_KEY: joined(OLD_RANGES)},
         "returns": {fence_book.overflow_of(PEER): registered.hex()},
@@ -99,6 +112,14 @@ async def of_neighbours(folder):
         "origin": {key: value.decode() for key, value in (await store.load()).items()},
         "conflist": render(mtu=0, chain=["portmap"]),
     }
+
+
+def record(folder):
+    """Unpacked, because versions of zlib differ in their bytes."""
+    period = Period(covered=COVERED, notes=["a note"])
+    period.ledger.edges |= EDGES
+    RecordFiles(folder).save(Span(900, 300), period)
+    return {path.name: zlib.decompress(path.read_bytes()).decode() for path in folder.iterdir()}
 
 
 def files(folder):
@@ -123,6 +144,7 @@ def files(folder):
     lookups = Lookups()
     lookups.adopt([Allowed(LOOKUP, is_open=True)], 90.5)
     TimesFile(folder, lookups).save()
+    CHECKPOINT.save(folder)
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 

@@ -1,6 +1,7 @@
 """The part `small` of the samples is read whole, and written alike."""
 
 import json
+import zlib
 from types import SimpleNamespace
 
 import msgspec
@@ -25,6 +26,8 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
 from weave_npc.domain_names import times_file
 from weave_npc.pods import marks_file, pod_space
+from weave_npc.record.checkpoint import Checkpoint
+from weave_npc.record.files import RecordFiles
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges, live_settings
 from weave_runtime.testing.store import FakeStore
@@ -97,6 +100,21 @@ def test_chart_values_and_times_of_lookups_are_read(folder):
 
     is_stored, empty = (folder / live_settings.NAME).exists(), (live_settings.Settings(), {})
     assert found == ((given.SETTINGS, {given.LOOKUP: 90.5}) if is_stored else empty)
+
+
+@of_each_release
+def test_record_of_connections_is_read(sample, folder):
+    stored = sample["small"].get("record", {})
+    for name, text in stored.items():
+        (folder / name).write_bytes(zlib.compress(text.encode()))
+    files = RecordFiles(folder)
+
+    found, _ = files.total(files.spans(), ())
+
+    wanted = (given.EDGES, given.COVERED, ["a note"], given.CHECKPOINT)
+    assert (found.ledger.edges, found.covered, found.notes, Checkpoint.load(folder)) == (
+        wanted if stored else ({}, [], [], Checkpoint())
+    )
 
 
 @of_each_release

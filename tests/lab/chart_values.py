@@ -6,7 +6,12 @@ from tests.lab.faults.scene import request
 
 VARIABLES = {"WEAVE_LIVE_SETTINGS": "kube-system/weave-net-settings"}
 _FOLDER = "/api/v1/namespaces/kube-system/configmaps"
-_DEFAULTS = {"egress": "", "nameServers": "kube-system/kube-dns,169.254.20.10", "staging": "false"}
+_DEFAULTS = {
+    "egress": "",
+    "nameServers": "kube-system/kube-dns,169.254.20.10",
+    "staging": "false",
+    "record": "",
+}
 
 
 def put(lab, **data):

@@ -53,13 +53,17 @@ def pod_object(node: str, name: str, app: str) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def cluster_with_npc(name: str, nodes: int, variables: Mapping[str, str]) -> Iterator[Cluster]:
-    """`variables` are further options of all services."""
+def cluster_with_npc(
+    name: str, nodes: int, variables: Mapping[str, str], prepare=None
+) -> Iterator[Cluster]:
+    """`variables` are further options of all services. `prepare` gets the lab before its start."""
     environment = {"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": "mesh", **variables}
     spec = LabSpec(name=name, nodes=nodes, host="kubernetes", environment=environment)
     with Lab.create(spec) as lab:
         made = Cluster(lab)
         made.request("POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
+        if prepare:
+            prepare(lab)
         for node in lab.nodes():
             node.launch("npc")
         lab.start()

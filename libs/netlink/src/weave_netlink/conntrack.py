@@ -95,6 +95,8 @@ class Group(NamedTuple):
     volumes: list[int]
     # The kernel has missed the handshake, so these may be the true ends. None: `ends` are.
     reverse: Ends | None = None
+    # A packet of the other end has come.
+    is_answered: bool = True
 
 
 class GroupReader:
@@ -160,7 +162,8 @@ class GroupReader:
         if _is_picked_up(state):
             # Both ports count, so it is a group of its own.
             key, (ends, reverse) = (message,), _possible_ends(ends, there.source_port)
-        return self._groups.setdefault(key, Group(ends, labels, _is_open(state), [], [], reverse))
+        group = Group(ends, labels, _is_open(state), [], [], reverse, is_answered(entry))
+        return self._groups.setdefault(key, group)
 
 
 def _possible_ends(seen: Ends, port: int) -> tuple[Ends, Ends | None]:
@@ -205,7 +208,7 @@ def _common_part(kind: int, size: int, client_port: int) -> str:
         return f"{client_port}s{_CLIENT_PORT_BYTES}x{rest}s"
     if kind == _REPLY:
         return f"{size - _CLIENT_PORT_BYTES}s{_CLIENT_PORT_BYTES}x"
-    if kind in (ORIGINAL, _STATE, _LABELS):
+    if kind in (ORIGINAL, _STATE, _STATUS, _LABELS):
         return f"{size}s"
     return f"{wire.ATTRIBUTE.size}s{size - wire.ATTRIBUTE.size}x"
 
@@ -225,7 +228,7 @@ def set_labels(groups: Iterable[Group], mask: bytes, labels: bytes) -> list[Requ
     subject, tolerated = "label of a connection", (errno.ENOENT,)
     return [
         Request(_UPDATE, 0, headers[len(ends.source)] + handle + wanted, subject, tolerated)
-        for ends, _, _, handles, _, _ in groups
+        for ends, _, _, handles, *_ in groups
         for handle in handles
     ]
 
@@ -251,7 +254,7 @@ def get_first(group: Group) -> Request:
 
 def is_answered(entry: Entry) -> bool:
     """Whether a packet of the other end has come."""
-    return bool(int.from_bytes(entry.attributes[_STATUS], "big") & _SEEN_REPLY)
+    return bool(int.from_bytes(entry.attributes.get(_STATUS, b""), "big") & _SEEN_REPLY)
 
 
 def replace_with_labels(entry: Entry, labels: bytes) -> list[Request]:

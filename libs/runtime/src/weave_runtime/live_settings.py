@@ -22,7 +22,7 @@ from weave_runtime.pulse import pulse
 NAME = "settings-1.json"
 # The init container gives the router's copy this name.
 FORMER = f"{NAME}.former"
-EGRESS, NAME_SERVERS, STAGING = "egress", "nameServers", "staging"
+EGRESS, NAME_SERVERS, STAGING, RECORD = "egress", "nameServers", "staging", "record"
 # gossip starts at the same time.
 _RETRY_S = 0.1
 # Then gossip may be unable to start, and running pods need the router all the same.
@@ -49,7 +49,7 @@ class LiveOptions:
         chart="",
         harmless=True,
         help="on Kubernetes, the ConfigMap (namespace/name) with the values of egress, "
-        "name-servers and staging; it decides on those that have their defaults here",
+        "name-servers, staging and record; it decides on those that have their defaults here",
     )
 
 

@@ -50,6 +50,13 @@ def parse_name_server(text: str) -> str:
     raise ValueError("expected an IP address, or a Service as namespace/name")
 
 
+def parse_recorded(text: str) -> str:
+    """Reads an element of the option record. Raises ValueError."""
+    if not re.fullmatch(rf"\*|{_LABEL}", text):
+        raise ValueError("expected the name of a namespace, or * for all")
+    return text
+
+
 def _parse_domain(text: str) -> str:
     if not re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", normal_name(text)):
         raise ValueError("expected a domain such as cluster.local")
@@ -113,6 +120,13 @@ class Config(LiveOptions, StoreOptions):
         harmless=True,
         help=f"which policies the annotation {ANNOTATION} turns into reports: none (false), "
         "all but ClusterNetworkPolicies of the Admin tier (true), or all policies (admin)",
+    )
+    record: tuple[str, ...] = option(
+        (),
+        parse=parse_recorded,
+        chart="networkPolicy.record",
+        harmless=True,
+        help="the namespaces whose connections are recorded for eight days; *: all",
     )
     strict_node_egress: bool = option(
         False,

@@ -18,6 +18,7 @@ from weave_npc.cluster.events import EventWriter
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.flows.drops import Drops
+from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
 from weave_npc.kernel.table import PolicyTable
@@ -27,6 +28,7 @@ from weave_npc.policies.staged_reports import tell_staged
 from weave_npc.policies.unenforced import report_unenforced
 from weave_npc.service.chart_values import ChartValues
 from weave_npc.service.cluster import Cluster
+from weave_npc.service.recording import Recording
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.gaps import Gaps
@@ -49,6 +51,7 @@ class KernelAccess:
     table: Callable[[], TableInKernel] = PolicyTable
     drop_log: Callable[[], DropLog] = DropLog
     connections: Callable[[], Connections] = Connections
+    blocked: Callable[[], BlockedReader] = BlockedReader
 
 
 class PolicyNode:
@@ -90,7 +93,8 @@ class PolicyNode:
         )
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
         self.values = ChartValues(config, api)
-        self.drops = Drops(self.enforcement, kernel.drop_log)
+        self.drops = Drops(self.enforcement, kernel.drop_log, kernel.blocked)
+        self.recording = Recording(config, self.enforcement, self.cutter, self._pod_ranges)
         self._config = config
         self._events = EventWriter(api, self.name)
         self.gaps = Gaps(self._events, self.name)
@@ -118,6 +122,7 @@ class PolicyNode:
             tasks.create_task(self.writer.run())
             tasks.create_task(self.drops.run())
             tasks.create_task(self.cutter.run())
+            self.recording.follow(self.values.record, tasks)
             events = self._events
             tasks.create_task(events.run())
             policies, world = self.cluster.policies, self.enforcement.world
@@ -131,6 +136,7 @@ class PolicyNode:
         is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
         is_last = is_reset or removal.is_marked(self._run_dir)
         await self.writer.close(remove_table=is_last)
+        await self.recording.close(remove_table=is_last)
         if is_last and self.names:
             self.names.times.remove()
         await self.pods.close()
@@ -188,6 +194,12 @@ class PolicyNode:
         self.writer.request()
         if self.names:
             self.names.trust(self.values.name_servers)
+        if self._is_loaded:
+            self.recording.follow(self.values.record, self._tasks)
+
+    def _pod_ranges(self) -> Iterable[Prefix]:
+        rings = self.pods.directory.documents.rings.values()
+        return [ring.universe for ring in rings] or self.enforcement.world.pod_space.blocks
 
     def _plain_hosts(self) -> set[str]:
         return self.cluster.nodes.plain_hosts()

@@ -1,4 +1,4 @@
-"""Applies the chart values `networkPolicy.nameServers` and `.staging` while npc runs."""
+"""Applies the chart values `networkPolicy.nameServers`, `.staging` and `.record` while npc runs."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.settings import Parse, SettingsFollower
-from weave_npc.config import NAME_SERVERS, Config, parse_name_server
+from weave_npc.config import NAME_SERVERS, Config, parse_name_server, parse_recorded
 from weave_npc.core.verdicts.staging import Staging
 from weave_runtime import live_settings
 from weave_runtime.live_settings import Settings
@@ -19,6 +19,7 @@ class ChartValues:
     def __init__(self, config: Config, api: ApiClient) -> None:
         self.name_servers = config.name_servers
         self.staging = config.staging
+        self.record = config.record
         self.version = 0
         # Until then the defaults could enforce staged policies.
         self.is_read = asyncio.Event()
@@ -32,6 +33,8 @@ class ChartValues:
             parsers[live_settings.NAME_SERVERS] = _name_servers
         if config.staging is Staging.NONE:
             parsers[live_settings.STAGING] = _staging
+        if not config.record:
+            parsers[live_settings.RECORD] = _record
         if not (config.live_settings and parsers):
             self.is_read.set()
             return
@@ -41,6 +44,8 @@ class ChartValues:
                 self.name_servers = _name_servers(text)
             if text := settings.values.get(live_settings.STAGING):
                 self.staging = _staging(text)
+            if (text := settings.values.get(live_settings.RECORD)) is not None:
+                self.record = _record(text)
             self.version = settings.version
             on_change()
 
@@ -56,6 +61,13 @@ class ChartValues:
 def _name_servers(text: str) -> tuple[str, ...]:
     try:
         return tuple(map(parse_name_server, live_settings.items(text) or [""]))
+    except ValueError as error:
+        raise ValueError(f"{text!r}: {error}") from error
+
+
+def _record(text: str) -> tuple[str, ...]:
+    try:
+        return tuple(map(parse_recorded, live_settings.items(text)))
     except ValueError as error:
         raise ValueError(f"{text!r}: {error}") from error
 

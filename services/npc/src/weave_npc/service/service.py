@@ -119,7 +119,19 @@ class NpcService(NpcServicer):
         documents = [Document(each.place, each.object) for each in request.documents]
         namespace = request.namespace or "default"
         found = await self._node.preview(documents, namespace, delete=request.delete)
-        return preview_message(found, request.limit or _LISTED, self._node.name)
+        answer = preview_message(found, request.limit or _LISTED, self._node.name)
+        answer.record.CopyFrom(
+            await self._node.recording.read(0, found.namespaces, changed=found.after)
+        )
+        return answer
+
+    async def ReadRecord(
+        self, request: pb.ReadRecordRequest, context: Any
+    ) -> pb.ReadRecordResponse:
+        self._node.require_policies()
+        namespaces = [request.namespace] if request.namespace else []
+        found = await self._node.recording.read(request.last_s, namespaces, explain=request.explain)
+        return pb.ReadRecordResponse(record=found)
 
     async def ListDrops(self, request: pb.ListDropsRequest, context: Any) -> pb.ListDropsResponse:
         drops, policies = self._node.drops, self._node.enforcement.world.policies
@@ -141,7 +153,7 @@ class NpcService(NpcServicer):
 
     async def ListFlows(self, request: pb.ListFlowsRequest, context: Any) -> pb.ListFlowsResponse:
         self._node.require_policies()
-        found = await self._flows.present(Question(request.pod, request.blocked))
+        found = await self._flows.present(Question(request.pod, request.blocked, request.namespace))
         flows = map(codec.flow_message, found.flows)
         return pb.ListFlowsResponse(flows=flows, left_out=found.left_out)
 
@@ -149,7 +161,7 @@ class NpcService(NpcServicer):
         self, request: pb.WatchFlowsRequest, context: Any
     ) -> AsyncIterator[pb.WatchFlowsResponse]:
         self._node.require_policies()
-        question = Question(request.pod, request.blocked)
+        question = Question(request.pod, request.blocked, request.namespace)
         async with aclosing(self._flows.follow(question)) as parts:  # type: ignore[type-var]
             async for found in parts:
                 flows = map(codec.flow_message, found.flows)

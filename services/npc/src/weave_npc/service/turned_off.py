@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from contextlib import closing
 
 from weave_kubernetes.api import ApiClient
 from weave_model.errors import DomainError
 from weave_npc.config import Config
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.publisher_annotation import annotate
+from weave_npc.record.table import RecordTable
 from weave_npc.table.fallback_file import FallbackFile
 from weave_runtime import removal
 from weave_runtime.process import Supervisor
@@ -37,6 +39,8 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
             table.remove()
         finally:
             table.close()
+        with closing(RecordTable()) as record:
+            record.remove()
         if config.store_url:
             owner = f"npc:{config.kube_node}"
             store = await open_store(

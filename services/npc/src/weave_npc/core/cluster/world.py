@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Self
 
 from weave_model.prefix import Prefix
@@ -37,6 +37,8 @@ class World:
         self.lookups = Lookups()
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
+        # Gets each pod before it is replaced or removed.
+        self.on_departure: Callable[[Pod], None] | None = None
         self._membership = Membership()
         # The addresses of all nodes. None: not collected since their last change.
         self._of_nodes: set[Prefix] | None = None
@@ -215,6 +217,8 @@ class World:
 
     def _forget_addresses(self, key: PodKey) -> None:
         pod = self._membership.pods.get(key)
+        if pod is not None and self.on_departure:
+            self.on_departure(pod)
         for address in pod.addresses if pod is not None else ():
             others = tuple(each for each in self._at_address.pop(address) if each != key)
             if others:

@@ -1,0 +1,1 @@
+"""Who has talked to whom: edges between workloads, their limits, periods and verdicts."""

@@ -1,0 +1,101 @@
+"""Turns the addresses of connections into edges between workloads."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from weave_model.prefix import Prefix, format_address
+from weave_model.workloads import Workload, stable_labels, workload_of
+from weave_npc.core.cluster.overlay_addresses import known_as
+from weave_npc.core.cluster.world import World
+from weave_npc.core.facts import ISOLATED, OPEN, Node, Pod, Protocol
+from weave_npc.core.record.edges import OTHER, UNKNOWN, Edge, Kind, Party
+
+_MOST_LABELS = 32
+VIA_NODE = "node"
+
+
+class Ends(NamedTuple):
+    """Connections as the kernel tells them apart. Without a destination: all others of a source."""
+
+    source: Prefix
+    destination: Prefix | None
+    protocol: Protocol | None
+    port: int
+    # The destination before DNAT.
+    asked: Prefix | None
+
+
+def workload(pod: Pod) -> Workload:
+    """The name of a pod without an object ends with its uid."""
+    return workload_of(pod.key.namespace, pod.key.name.partition(" ")[0], pod.labels)
+
+
+def party(pod: Pod) -> Party:
+    """What a pod has in common with its successors."""
+    if pod.key.namespace in (ISOLATED, OPEN):
+        return UNKNOWN
+    found = workload(pod)
+    # Labels without a prefix, and those of app.kubernetes.io, are the usual ones of selectors.
+    labels = sorted(
+        stable_labels(found, pod.labels).items(),
+        key=lambda label: ("/" in label[0].removeprefix("app.kubernetes.io/"), label),
+    )
+    return Party(Kind.POD, *found, tuple(labels[:_MOST_LABELS]))
+
+
+class Parties:
+    """Knows the cluster of one moment. `departed` has the pods that have just lost addresses."""
+
+    def __init__(
+        self, world: World, node: str, local: Mapping[Prefix, Pod], departed: Mapping[Prefix, Pod]
+    ) -> None:
+        self._world = world
+        self._node = node
+        self._local = local
+        self._departed = departed
+        self._known: dict[Prefix, tuple[Party, bool]] = {}
+        self._nodes: dict[Prefix, Node] | None = None
+
+    def edge(self, ends: Ends) -> Edge:
+        """The edge of these connections."""
+        source, is_from_here = self._at(ends.source)
+        target, is_to_here = self._at(ends.destination) if ends.destination else (OTHER, False)
+        direction = ("local" if is_to_here else "egress") if is_from_here else "ingress"
+        if ends.destination and target.kind is Kind.OUTSIDE:
+            names = self._world.lookups.names_of(ends.source, ends.destination)
+            target = next((target._replace(domain=name) for name in names), target)
+        via = ""
+        if ends.asked and ends.asked != ends.destination:
+            via = VIA_NODE if self._at(ends.asked)[0].kind is Kind.NODE else _text(ends.asked)
+        return Edge(source, target, direction, str(ends.protocol or ""), ends.port, via)
+
+    def _at(self, address: Prefix) -> tuple[Party, bool]:
+        """Also whether it is a pod of this node."""
+        if address not in self._known:
+            pod = self._local.get(address) or next(iter(self._world.pods_at(address)), None)
+            if pod is None and (node := self._node_at(address)):
+                # Policies know a node by the addresses of its Node object.
+                named = known_as(node).get(address, (address,))[0]
+                self._known[address] = Party(Kind.NODE, name=node.name, address=_text(named)), False
+            elif pod := pod or self._departed.get(address):
+                self._known[address] = party(pod), pod.node == self._node
+            elif self._world.pod_space.contains(address):
+                self._known[address] = UNKNOWN, False
+            else:
+                self._known[address] = Party(Kind.OUTSIDE, address=_text(address)), False
+        return self._known[address]
+
+    def _node_at(self, address: Prefix) -> Node | None:
+        if self._nodes is None:
+            self._nodes = {
+                each: node
+                for node in self._world.nodes.values()
+                for each in (*node.other_addresses, *node.overlay, *node.addresses)
+            }
+        return self._nodes.get(address)
+
+
+def _text(address: Prefix) -> str:
+    return format_address(address.family, address.address)
