@@ -46,6 +46,7 @@ metadata:
 data:
   egress: ""
   nameServers: "kube-system/kube-dns,169.254.20.10,169.254.25.10"
+  record: ""
   staging: "false"
 ---
 # Source: weave-net/templates/rbac.yaml

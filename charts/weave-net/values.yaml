@@ -82,6 +82,8 @@ networkPolicy:
   podSource: auto
   # Whether a policy with the annotation `policy.weave-net.io/stage: "true"` only reports what it would block: `false`, `true`, or `admin` for the Admin tier, too.
   staging: false
+  # The namespaces whose connections each node records for eight days, for `kubectl weave flows --since` and `policy suggest`. `["*"]` stands for all.
+  record: []
   # Egress policies also judge the connections of a pod to its own node.
   strictNodeEgress: false
   # The resolvers whose answers open the `domainNames` of policies: addresses, and Services as `namespace/name`.

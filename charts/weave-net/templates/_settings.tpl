@@ -23,5 +23,8 @@ leave with their node's address. An image that stays while the agents get this c
 {{- else }}
 - {name: WEAVE_NAME_SERVERS, value: {{ join "," $root.Values.networkPolicy.nameServers | quote }}}
 - {name: WEAVE_STAGING, value: {{ $root.Values.networkPolicy.staging | quote }}}
+{{- with $root.Values.networkPolicy.record }}
+- {name: WEAVE_RECORD, value: {{ join "," . | quote }}}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -9,4 +9,5 @@ metadata:
 data:
   egress: {{ include "weave-net.egress" . | quote }}
   nameServers: {{ join "," .Values.networkPolicy.nameServers | quote }}
+  record: {{ join "," .Values.networkPolicy.record | quote }}
   staging: {{ .Values.networkPolicy.staging | quote }}

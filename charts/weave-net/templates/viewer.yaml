@@ -14,6 +14,10 @@ rules:
   # The agents, and the objects that a question names.
   - {apiGroups: [""], resources: [nodes, pods, services], verbs: [get, list]}
   - {apiGroups: [apps], resources: [daemonsets, deployments, statefulsets], verbs: [list]}
+  # `policy suggest` allows all addresses of the API server, and its calls of webhooks.
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], resourceNames: [kubernetes], verbs: [get]}
+  - {apiGroups: [admissionregistration.k8s.io], resources: [mutatingwebhookconfigurations, validatingwebhookconfigurations], verbs: [list]}
+  - {apiGroups: [apiregistration.k8s.io], resources: [apiservices], verbs: [list]}
   # kubectl uses `get` over WebSocket, and `create` over SPDY.
   - {apiGroups: [""], resources: [pods/portforward], resourceNames: [{{ $name }}-0, {{ $name }}-1], verbs: [get, create]}
 ---

@@ -6,7 +6,11 @@ from tests.k8s.rendering import containers, environment, one, render
 
 CHANGED = {
     "egress": [{"namespace": "shop", "addresses": ["192.0.2.10"]}],
-    "networkPolicy": {"nameServers": ["dns/coredns", "fd00::a"], "staging": "admin"},
+    "networkPolicy": {
+        "nameServers": ["dns/coredns", "fd00::a"],
+        "staging": "admin",
+        "record": ["shop", "pay"],
+    },
 }
 
 
@@ -17,6 +21,7 @@ def test_change_leaves_the_pods_as_they_are():
     assert one(after, "ConfigMap", "weave-net-settings")["data"] == {
         "egress": "shop/*=192.0.2.10",
         "nameServers": "dns/coredns,fd00::a",
+        "record": "shop,pay",
         "staging": "admin",
     }
 
