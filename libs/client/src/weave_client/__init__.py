@@ -13,6 +13,7 @@ from weave_client.asynchronous import AsyncNode
 from weave_client.calls import read_path
 from weave_client.channels import ANSWER_TIMEOUT_S, RUN_DIR, Certificates
 from weave_client.errors import NotAnswering, NotFound, ServiceError, errors_of
+from weave_client.record import Edge, Party, Record, read_record
 from weave_client.synchronous import Node
 from weave_client.values import (
     Allocation,
@@ -36,16 +37,20 @@ __all__ = [
     "Certificates",
     "Decision",
     "Drop",
+    "Edge",
     "End",
     "Flow",
     "Flows",
     "Node",
     "NotAnswering",
     "NotFound",
+    "Party",
     "Path",
     "Peer",
+    "Record",
     "ServiceError",
     "Verdict",
     "errors_of",
     "read_path",
+    "read_record",
 ]

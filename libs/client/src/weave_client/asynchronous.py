@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import datetime as dt
 import os
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, Self, TypeVar
@@ -25,6 +26,7 @@ from weave_client.channels import (
     RemoteChannels,
 )
 from weave_client.errors import LOST, NotAnswering, ServiceError, errors_of
+from weave_client.record import Record
 from weave_client.values import Allocation, Drop, Flows, Path, Peer, Verdict
 
 V = TypeVar("V")
@@ -85,13 +87,26 @@ class AsyncNode:
         """Yields each connection that policies of this node block from now on."""
         return self._watch(calls.watch_drops())
 
-    async def flows(self, pod: str = "", *, only_blocked: bool = False) -> Flows:
+    async def flows(
+        self, pod: str = "", *, only_blocked: bool = False, namespace: str = ""
+    ) -> Flows:
         """The connections of this node's pods. See `Node.flows`."""
-        return await self._ask(calls.flows(pod, only_blocked=only_blocked))
+        return await self._ask(calls.flows(pod, only_blocked=only_blocked, namespace=namespace))
 
-    def watch_flows(self, pod: str = "", *, only_blocked: bool = False) -> AsyncIterator[Flows]:
+    def watch_flows(
+        self, pod: str = "", *, only_blocked: bool = False, namespace: str = ""
+    ) -> AsyncIterator[Flows]:
         """Yields new and blocked connections from now on, at most once a second."""
-        return self._watch(calls.watch_flows(pod, only_blocked=only_blocked))
+        return self._watch(calls.watch_flows(pod, only_blocked=only_blocked, namespace=namespace))
+
+    async def record(
+        self, last: dt.timedelta | None = None, namespace: str = "", *, explain: bool = False
+    ) -> Record:
+        """Which workloads have talked to whom on this node, in the `last` time or in eight days.
+
+        With `explain`, each edge has the verdict of the present policies.
+        """
+        return await self._ask(calls.record(last, namespace, explain=explain))
 
     async def explain(
         self, source: str, destination: str, port: int | None = None, protocol: str = "TCP"
@@ -126,9 +141,10 @@ class AsyncNode:
 
     async def _ask(self, call: calls.Call[V]) -> V:
         method: Any = getattr(getattr(self, call.service), call.method)
+        timeout_s = self._timeout_s and max(self._timeout_s, call.patience_s)
         with self._errors_of(call.service):
             try:
-                return call.read(await method(call.request, timeout=self._timeout_s))
+                return call.read(await method(call.request, timeout=timeout_s))
             except grpc.RpcError:
                 # If the service is down, this names the socket.
                 self._channels.probe(call.service)

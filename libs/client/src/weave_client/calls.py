@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import functools
+import math
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
@@ -12,6 +13,7 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
+from weave_client.record import Record, read_record
 from weave_client.values import (
     Allocation,
     Cause,
@@ -48,6 +50,8 @@ class Call(Generic[V]):
     method: str
     request: Any
     read: Callable[[Any], V]
+    # An answer that takes much work gets at least this time.
+    patience_s: float = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,19 +131,29 @@ def watch_drops() -> Watch[Drop]:
     return Watch("npc", "WatchDrops", npc_pb2.WatchDropsRequest(), read)
 
 
-def flows(pod: str, *, only_blocked: bool) -> Call[Flows]:
+def flows(pod: str, *, only_blocked: bool, namespace: str = "") -> Call[Flows]:
     """Open connections, and the latest blocked ones."""
-    return Call("npc", "ListFlows", npc_pb2.ListFlowsRequest(pod=pod, blocked=only_blocked), _flows)
+    request = npc_pb2.ListFlowsRequest(pod=pod, blocked=only_blocked, namespace=namespace)
+    return Call("npc", "ListFlows", request, _flows)
 
 
-def watch_flows(pod: str, *, only_blocked: bool) -> Watch[Flows]:
+def watch_flows(pod: str, *, only_blocked: bool, namespace: str = "") -> Watch[Flows]:
     """New and blocked connections from now on."""
 
     def read(message: npc_pb2.WatchFlowsResponse) -> Iterator[Flows]:
         yield _flows(message)
 
-    request = npc_pb2.WatchFlowsRequest(pod=pod, blocked=only_blocked)
+    request = npc_pb2.WatchFlowsRequest(pod=pod, blocked=only_blocked, namespace=namespace)
     return Watch("npc", "WatchFlows", request, read)
+
+
+def record(last: dt.timedelta | None, namespace: str, *, explain: bool) -> Call[Record]:
+    """Who has talked to whom. Raises ValueError for a time that is not positive."""
+    if last is not None and last <= dt.timedelta():
+        raise ValueError(f"the time must be positive, not {last}")
+    last_s = min(math.ceil(last.total_seconds()), 0xFFFF_FFFF) if last else 0
+    request = npc_pb2.ReadRecordRequest(last_s=last_s, namespace=namespace, explain=explain)
+    return Call("npc", "ReadRecord", request, lambda answer: read_record(answer.record), 50)
 
 
 def explain(source: str, destination: str, port: int | None, protocol: str) -> Call[Verdict]:

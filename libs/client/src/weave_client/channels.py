@@ -28,7 +28,7 @@ _REPEATED = {
     "weave.gossip.v1.Gossip": ("GetStatus",),
     "weave.ipam.v1.Ipam": ("List",),
     "weave.router.v1.Router": ("GetStatus",),
-    "weave.npc.v1.Npc": ("Explain", "ListDrops", "ListFlows"),
+    "weave.npc.v1.Npc": ("Explain", "ListDrops", "ListFlows", "ReadRecord"),
 }
 _CONFIG = {
     "methodConfig": [

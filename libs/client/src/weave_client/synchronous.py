@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import os
 import time
 from collections.abc import Iterator
@@ -25,6 +26,7 @@ from weave_client.channels import (
     RemoteChannels,
 )
 from weave_client.errors import LOST, NotAnswering, ServiceError, errors_of
+from weave_client.record import Record
 from weave_client.values import Allocation, Drop, Flows, Path, Peer, Verdict
 
 V = TypeVar("V")
@@ -93,16 +95,27 @@ class Node:
         """Yields each connection that policies of this node block from now on."""
         return self._watch(calls.watch_drops())
 
-    def flows(self, pod: str = "", *, only_blocked: bool = False) -> Flows:
+    def flows(self, pod: str = "", *, only_blocked: bool = False, namespace: str = "") -> Flows:
         """The open connections of this node's pods, and the latest blocked ones.
 
-        `pod` ("namespace/name") limits them to one pod.
+        `pod` ("namespace/name") and `namespace` limit them to those with such a pod at either end.
         """
-        return self._ask(calls.flows(pod, only_blocked=only_blocked))
+        return self._ask(calls.flows(pod, only_blocked=only_blocked, namespace=namespace))
 
-    def watch_flows(self, pod: str = "", *, only_blocked: bool = False) -> Iterator[Flows]:
+    def watch_flows(
+        self, pod: str = "", *, only_blocked: bool = False, namespace: str = ""
+    ) -> Iterator[Flows]:
         """Yields new and blocked connections from now on, at most once a second."""
-        return self._watch(calls.watch_flows(pod, only_blocked=only_blocked))
+        return self._watch(calls.watch_flows(pod, only_blocked=only_blocked, namespace=namespace))
+
+    def record(
+        self, last: dt.timedelta | None = None, namespace: str = "", *, explain: bool = False
+    ) -> Record:
+        """Which workloads have talked to whom on this node, in the `last` time or in eight days.
+
+        With `explain`, each edge has the verdict of the present policies.
+        """
+        return self._ask(calls.record(last, namespace, explain=explain))
 
     def explain(
         self, source: str, destination: str, port: int | None = None, protocol: str = "TCP"
@@ -145,9 +158,10 @@ class Node:
 
     def _ask(self, call: calls.Call[V]) -> V:
         method: Any = getattr(getattr(self, call.service), call.method)
+        timeout_s = self._timeout_s and max(self._timeout_s, call.patience_s)
         with errors_of(call.service):
             try:
-                return call.read(method(call.request, timeout=self._timeout_s))
+                return call.read(method(call.request, timeout=timeout_s))
             except grpc.RpcError:
                 # If the service is down, this names the socket.
                 self._channels.probe(call.service)

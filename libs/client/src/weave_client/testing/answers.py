@@ -248,3 +248,16 @@ def flow(state: npc_pb2.FlowState.ValueType, **others: Any) -> npc_pb2.Flow:
         reasons=["egress allowed by rule 1 of NetworkPolicy shop/web"],
         **others,
     )
+
+
+def record() -> npc_pb2.Record:
+    """An hour in which shop/web has called shop/db."""
+    made = npc_pb2.Record(node="n1", since_unix_s=3600, until_unix_s=7200, namespaces=["shop"])
+    for name in ("web", "db"):
+        made.parties.add(
+            kind="pod", namespace="shop", name=name, controller="Deployment", labels={"app": name}
+        )
+    made.edges.add(
+        destination=1, direction="local", protocol="TCP", port=5432, answered=41, last_unix_s=7000
+    )
+    return made

@@ -25,6 +25,7 @@ from weave_client.testing.answers import (
     gossip_status,
     ipam_status,
     key,
+    record,
     router_status,
 )
 
@@ -86,6 +87,7 @@ class FakeNode:
                     direction="ingress", connection=BLOCKED, reason="ingress denied"
                 )
             ],
+            ("npc", "ReadRecord"): npc_pb2.ReadRecordResponse(record=record()),
             ("npc", "ListFlows"): npc_pb2.ListFlowsResponse(flows=[flow(npc_pb2.FLOW_STATE_OPEN)]),
             ("npc", "WatchFlows"): [
                 npc_pb2.WatchFlowsResponse(
