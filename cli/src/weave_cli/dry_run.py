@@ -7,14 +7,24 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import grpc
+import msgspec
 
 from weave.npc.v1 import npc_pb2
 from weave_cli.failure import Unusable
-from weave_client import Node, ServiceError, errors_of
+from weave_cli.record import listing
+from weave_cli.record.joining import join
+from weave_client import Node, Record, ServiceError, errors_of, read_record
 
-# A change that is about thousands of pods.
-_TIMEOUT_S = 60.0
+# For a change that is about thousands of pods. `kubectl weave` waits a little longer.
+_TIMEOUT_S = 55.0
 _ABOUT_THE_FILE = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)
+
+
+class Answer(msgspec.Struct):
+    """What `kubectl weave` gets from each node, so that it can join the records."""
+
+    text: str
+    record: Record
 
 
 def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
@@ -33,10 +43,16 @@ def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     )
     with _errors():
         answer = node.npc.DryRun(request, timeout=_TIMEOUT_S)
-    has_changes = bool(answer.differences or answer.connections)
+    record = read_record(answer.record)
+    joined = join([record])
+    has_changes = bool(answer.differences or answer.connections or listing.turned(joined))
     if answer.is_incomplete and not has_changes:
         raise Unusable("there was too much to compare: give fewer policies at once")
-    return "\n".join(_lines(answer)), int(has_changes)
+    text = "\n".join(_lines(answer))
+    if arguments.output == listing.RAW:
+        return msgspec.json.encode(Answer(text, record)).decode(), int(has_changes)
+    past = listing.consequences(joined, limit) if answer.HasField("record") else ()
+    return "\n\n".join(filter(None, [text, "\n".join(past)])), int(has_changes)
 
 
 @contextmanager
@@ -46,6 +62,9 @@ def _errors() -> Iterator[None]:
         with errors_of("npc"):
             yield
     except ServiceError as error:
+        if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
+            text = f"npc has not finished within {_TIMEOUT_S:g} s: give fewer policies at once"
+            raise Unusable(text) from error
         is_about_the_file = error.code in _ABOUT_THE_FILE
         raise Unusable(error.reason if is_about_the_file else str(error)) from error
 

@@ -10,6 +10,7 @@ from dataclasses import asdict, replace
 from weave_cli import reader, terminal, text
 from weave_cli.answers import ask
 from weave_cli.failure import Failure
+from weave_cli.record import listing
 from weave_client import End, Flow, Flows, Node, NotAnswering
 
 FORMATS = ("text", "json")
@@ -27,7 +28,10 @@ NO_NPC = (
 def flows(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """Prints open connections and the latest blocked ones; with `--follow` those from now on."""
     try:
-        _print(_found(node, arguments), arguments.output)
+        if arguments.since or arguments.output == listing.RAW:
+            listing.of_node(node, arguments)
+        else:
+            _print(_found(node, arguments), arguments.output)
     except NotAnswering as error:
         cni = ask(node, "cni").cni
         if cni is None or cni.enforces_policy:
@@ -37,15 +41,16 @@ def flows(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
 
 
 def _found(node: Node, arguments: argparse.Namespace) -> Iterator[Flows]:
+    wanted = {"only_blocked": arguments.dropped, "namespace": arguments.namespace}
     if arguments.follow:
         npc = ask(node, "npc").npc
         if npc is not None and not npc.ready:
             # For example until the API server answers. The watch itself says nothing.
             terminal.warn(f"npc is not ready: {npc.reason}")
         reader.end_watches_with_it(node)
-        yield from node.watch_flows(arguments.pod, only_blocked=arguments.dropped)
+        yield from node.watch_flows(arguments.pod, **wanted)
         return
-    found = node.flows(arguments.pod, only_blocked=arguments.dropped)
+    found = node.flows(arguments.pod, **wanted)
     if any(flow.bytes for flow in found.flows) and not _are_complete(node):
         found = replace(found, flows=tuple(replace(flow, bytes=0) for flow in found.flows))
     yield found

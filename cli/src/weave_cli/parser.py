@@ -16,6 +16,7 @@ from weave_cli.formats import FORMATS
 from weave_cli.host import add_dns_verbs
 from weave_cli.migration.parser import add_migration
 from weave_cli.policy_parser import add_policy
+from weave_cli.record.listing import RAW, duration
 from weave_cli.report import report
 from weave_cli.status_parts import PARTS, show_status
 from weave_cli.strict_parser import StrictParser
@@ -184,13 +185,17 @@ def _add_flows(verbs: Any) -> None:
     shown.add_argument(
         "--pod", default="", metavar="NAMESPACE/NAME", help="only connections of this pod"
     )
+    shown.add_argument("-n", "--namespace", default="", help="only connections of its pods")
+    shown.add_argument(
+        "--since", type=duration, metavar="TIME", help="from the record, by workload: 30m, 1h, 7d"
+    )
     shown.add_argument("--dropped", action="store_true", help="only blocked connections")
     shown.add_argument(
         "-o",
         "--output",
-        choices=flows.FORMATS,
+        choices=(*flows.FORMATS, RAW),
         default="text",
-        help="text (default), or json: one object on each line",
+        help=f"text (default), json: one object on each line, or {RAW}: as the node has it",
     )
 
 

@@ -7,11 +7,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from weave_cli.cluster import check, questions, report, status, web
+from weave_cli.cluster import check, questions, record, report, status, web
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
+from weave_cli.record.listing import duration
 from weave_cli.strict_parser import StrictParser
 from weave_model.version import VERSION
 
@@ -60,7 +61,7 @@ def common_options() -> argparse.ArgumentParser:
     add("--kubeconfig", default="", metavar="FILE", help="as for kubectl")
     add("--context", default="", metavar="NAME", help="as for kubectl")
     add("--as", dest="user", default="", help="as for kubectl")
-    add("-n", "--namespace", default="", help="of names and policies, or for the pods of `check`")
+    add("-n", "--namespace", default="", help="of names, flows and policies, or for `check`")
     add("--weave-namespace", default="", metavar="NAME", help="of the agents (default: search)")
     add("--node", action="append", default=[], help="ask only this node; can be repeated")
     add("--parallel", type=_positive, default=16, metavar="N", help="kubectl calls at a time (16)")
@@ -87,6 +88,7 @@ def make_parser() -> argparse.ArgumentParser:
     add = _verb(verbs, "flows", questions.flows, "list the connections of all pods")
     add("-f", "--follow", action="store_true", help="print new connections instead of open ones")
     add("--pod", default="", metavar="NAMESPACE/NAME", help="only connections of this pod")
+    add("--since", type=duration, metavar="TIME", help="from the record, by workload: 30m, 1h, 7d")
     add("--dropped", action="store_true", help="only blocked connections")
     add("-o", "--output", choices=FORMATS, default="text")
     _add_policy(verbs)
@@ -112,7 +114,10 @@ def _add_policy(verbs: Any) -> None:
     add("-o", "--output", choices=FORMATS, default="text")
     text = "check that each kernel has all policy rules, and repair it"
     _verb(verbs, "verify", lambda agents, _: questions.on_all(agents, "policy", "verify"), text)
-    add = _verb(verbs, "dry-run", questions.dry_run, "show what policies would change")
+    text = "print NetworkPolicies that allow the recorded connections of a namespace, and no others"
+    add = _verb(verbs, "suggest", record.suggestions, text)
+    add("--since", type=duration, default="8d", metavar="TIME", help="of the record (8d)")
+    add = _verb(verbs, "dry-run", record.dry_run, "show what policies would change")
     add("files", nargs="*", metavar="FILE", help="YAML or JSON, a folder, or - for standard input")
     add("-f", "--filename", action="append", default=[], metavar="FILE", help="the same")
     add("-R", "--recursive", action="store_true", help="also read subfolders")

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import argparse
 import json
-import re
 import threading
 from collections.abc import Callable, Sequence
 
 import msgspec
 
 from weave_cli import flows as node_flows
-from weave_cli import policy_files, text, traffic
 from weave_cli import staged as node_staged
+from weave_cli import text, traffic
+from weave_cli.cluster import record
 from weave_cli.cluster.agents import Agents
+from weave_cli.cluster.asking import ask_all, told
 from weave_cli.cluster.names import own_namespace, resolve
 from weave_cli.failure import Unusable
 from weave_cli.terminal import say, warn
@@ -21,7 +22,6 @@ from weave_client import Flow
 
 # Ctrl-C reaches kubectl first, and that is no fault of a node.
 _INTERRUPT_S = 0.5
-_DOCUMENT = re.compile(r"^standard input: document (\d+)")
 
 
 def connection(agents: Agents, options: argparse.Namespace) -> int:
@@ -77,27 +77,15 @@ def staged(agents: Agents, options: argparse.Namespace) -> int:
     return status
 
 
-def dry_run(agents: Agents, options: argparse.Namespace) -> int:
-    """All nodes say the same about pods, but each knows only its own running connections."""
-    documents = policy_files.read([*options.files, *options.filename], recursive=options.recursive)
-    if not documents:
-        raise Unusable("name a file or folder with policies, or - for standard input")
-    namespace = options.namespace or own_namespace(agents)
-    words = ["policy", "dry-run", "-", f"--namespace={namespace}", f"--limit={options.limit}"]
-    told: set[str] = set()
-
-    def show(_: str, out: str) -> None:
-        for paragraph in out.strip().split("\n\n"):
-            if paragraph not in told:
-                told.add(paragraph)
-                say(f"{paragraph}\n")
-
-    return _gather(agents, words + ["--delete"] * options.delete, show, documents)
-
-
 def flows(agents: Agents, options: argparse.Namespace) -> int:
     """One table for all nodes."""
+    if options.pod and "/" not in options.pod:
+        options.pod = f"{options.namespace or own_namespace(agents)}/{options.pod}"
+    if options.since:
+        return record.flows(agents, options)
     words = ["flows", "--output=json", f"--pod={options.pod}", *["--dropped"] * options.dropped]
+    if options.namespace and not options.pod:
+        words.append(f"--namespace={options.namespace}")
     columns = text.Columns()
     rows: list[Sequence[str]] = [("NODE", *node_flows.COLUMNS)] if options.output == "text" else []
 
@@ -123,40 +111,9 @@ def flows(agents: Agents, options: argparse.Namespace) -> int:
     return status
 
 
-def _gather(
-    agents: Agents,
-    words: Sequence[str],
-    show: Callable[[str, str], None],
-    documents: Sequence[policy_files.Document] = (),
-) -> int:
+def _gather(agents: Agents, words: Sequence[str], show: Callable[[str, str], None]) -> int:
     """Returns the highest exit status. That of a node without an answer is 2."""
-    stdin = "".join(map(_as_yaml, documents))
-    status = 0
-    missing: dict[str, list[str]] = {}
-    for node, done in agents.each(lambda n: agents.answer(n, *words, stdin=stdin), agents.nodes):
-        try:
-            if isinstance(done, Unusable):
-                raise done
-            show(node, done.out)
-        except Unusable as error:
-            cause = _DOCUMENT.sub(lambda found: documents[int(found[1]) - 1].place, str(error))
-            if "invalid choice: 'staged'" in cause:
-                cause = "the agent is too old for this question"
-            missing.setdefault(cause, []).append(node)
-            continue
-        status = max(status, done.status)
-        if done.err:
-            warn(f"{node}: {done.cause}")
-    for cause, nodes in missing.items():
-        warn(f"no answer from {', '.join(nodes)}: {cause}")
-    return 2 if missing else status
-
-
-def _as_yaml(document: policy_files.Document) -> str:
-    """JSON escapes an emoji as a surrogate pair, which libyaml refuses."""
-    plain = json.dumps(json.loads(document.object), ensure_ascii=False)
-    escaped = re.sub(r"[^ -~]", lambda found: f"\\U{ord(found[0]):08x}", plain)
-    return f"---\n{escaped}\n"
+    return told(*ask_all(agents, words, show))
 
 
 def _follow(agents: Agents, words: Sequence[str], show: Callable[[str, str], None]) -> int:

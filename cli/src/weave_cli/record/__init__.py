@@ -1,0 +1,1 @@
+"""Who has talked to whom: joins the records of the nodes, lists them, and suggests policies."""

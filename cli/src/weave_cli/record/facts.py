@@ -1,0 +1,136 @@
+"""What the objects of a cluster add to the record, so that rules are right on every node."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from weave_cli.record.selectors import Labels
+from weave_model.workloads import Workload, stable_labels, workload_of
+
+Object = Mapping[str, Any]
+# A protocol and a number.
+Port = tuple[str, int]
+
+
+@dataclass(slots=True)
+class Running:
+    """The pods of a workload."""
+
+    labels: list[Labels] = field(default_factory=list)
+    named_ports: dict[str, int] = field(default_factory=dict)
+    # Those that the kubelet calls. None: unknown.
+    probed: set[int] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """`targets`: the protocol, and the number or name of each port of the pods."""
+
+    namespace: str
+    name: str
+    selector: Labels
+    addresses: tuple[str, ...]
+    targets: tuple[tuple[str, int | str], ...]
+    # Clients outside the cluster can reach it.
+    is_exposed: bool
+    # They keep their addresses.
+    is_local: bool
+    has_dns: bool
+    # For each of the targets. 0: it has none.
+    node_ports: tuple[int, ...]
+
+    def ports_of(self, workload: Workload, running: Running) -> dict[Port, int]:
+        """Those of a workload that are behind this Service, each with its node port."""
+        wanted = self.selector.items()
+        is_behind = wanted and any(wanted <= each.items() for each in running.labels)
+        if not is_behind or workload.namespace != self.namespace:
+            return {}
+        return {
+            (protocol, running.named_ports.get(port, 0) if isinstance(port, str) else port): at
+            for (protocol, port), at in zip(self.targets, self.node_ports, strict=True)
+        }
+
+
+@dataclass(slots=True)
+class Facts:
+    """Any part may be empty. Rules then follow the record alone."""
+
+    running: defaultdict[Workload, Running] = field(default_factory=lambda: defaultdict(Running))
+    services: list[Service] = field(default_factory=list)
+    node_addresses: set[str] = field(default_factory=set)
+    # Those behind the Service `kubernetes`.
+    api_addresses: set[str] = field(default_factory=set)
+    api_ports: set[int] = field(default_factory=set)
+    # The namespaces and names of the Services that the API server calls.
+    webhooks: set[tuple[str, str]] = field(default_factory=set)
+
+    def add_labels(self, namespace: str, pod: str, labels: Labels) -> Running:
+        """Takes a pod of which nothing else is known."""
+        workload = workload_of(namespace, pod, labels)
+        running = self.running[workload]
+        if (stable := stable_labels(workload, labels)) not in running.labels:
+            running.labels.append(stable)
+        return running
+
+    def add_pod(self, pod: Object) -> None:
+        """Takes an object. Policies select no pod with the host's network."""
+        metadata, spec = pod["metadata"], pod["spec"]
+        if spec.get("hostNetwork") or pod["status"].get("phase") in ("Succeeded", "Failed"):
+            return
+        running = self.add_labels(
+            metadata["namespace"], metadata["name"], metadata.get("labels", {})
+        )
+        running.probed = running.probed or set()
+        for container in (*spec["containers"], *spec.get("initContainers", ())):
+            ports = container.get("ports", ())
+            running.named_ports |= {e["name"]: e["containerPort"] for e in ports if "name" in e}
+            running.probed.update(running.named_ports.get(p, p) for p in _probed(container))
+
+    def add_service(self, service: Object) -> None:
+        """Takes an object."""
+        metadata, spec = service["metadata"], service["spec"]
+        ports = spec.get("ports", ())
+        self.services.append(
+            Service(
+                metadata["namespace"],
+                metadata["name"],
+                spec.get("selector") or {},
+                tuple(spec.get("clusterIPs", ())),
+                tuple((e.get("protocol", "TCP"), e.get("targetPort", e["port"])) for e in ports),
+                is_exposed=spec.get("type") in ("NodePort", "LoadBalancer")
+                or "externalIPs" in spec,
+                node_ports=tuple(each.get("nodePort", 0) for each in ports),
+                is_local=spec.get("externalTrafficPolicy") == "Local",
+                has_dns=metadata["namespace"] == "kube-system"
+                and any(e["port"] == 53 for e in ports),
+            )
+        )
+
+    def add_nodes(self, nodes: Iterable[Object]) -> None:
+        """Takes objects."""
+        listed = (each for node in nodes for each in node["status"].get("addresses", ()))
+        self.node_addresses.update(e["address"] for e in listed if e["type"].endswith("IP"))
+
+    def add_webhooks(self, item: Object) -> None:
+        """Takes a configuration of webhooks, or an APIService."""
+        clients = [item.get("spec", {}), *(e["clientConfig"] for e in item.get("webhooks") or ())]
+        called = filter(None, (each.get("service") for each in clients))
+        self.webhooks.update((each["namespace"], each["name"]) for each in called)
+
+    def add_api_server(self, endpoint_slice: Object) -> None:
+        """Takes the EndpointSlice `kubernetes`."""
+        listed = endpoint_slice.get("endpoints") or ()
+        self.api_addresses.update(address for each in listed for address in each["addresses"])
+        self.api_ports.update(each["port"] for each in endpoint_slice.get("ports") or ())
+
+
+def _probed(container: Object) -> Iterator[Any]:
+    probes = (container.get(f"{kind}Probe") for kind in ("liveness", "readiness", "startup"))
+    for handler in filter(None, (*probes, *container.get("lifecycle", {}).values())):
+        if isinstance(handler, dict):
+            yield from (
+                handler[way]["port"] for way in ("httpGet", "tcpSocket", "grpc") if way in handler
+            )
