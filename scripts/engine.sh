@@ -94,5 +94,5 @@ with_python() { # <image> <input> <output> <script> <argument>...
 return_files() {
     [ "$(id -u)" -eq 0 ] && [ ! -O . ] && [ "$(uname -s)" = Linux ] || return 0
     find . -xdev \( -name .venv -o -name build -o -name __pycache__ -o -name '*.egg-info' -o -name '.*cache' \
-        -o -name .hypothesis -o -name _build.py -o -name 'lit-html.*' \) -prune -exec chown -hR --from=0 --reference=. {} + || true
+        -o -name .hypothesis -o -name _build.py -o -name 'lit-html.*' -o -name 'dagre.*' \) -prune -exec chown -hR --from=0 --reference=. {} + || true
 }

@@ -69,8 +69,8 @@ class Files(BuildHookInterface):  # type: ignore[type-arg]
         made = {"weave_model/_build.py": stamp(build_version()).encode()}
         for package in ROOT.glob("proto/src/weave/*/__init__.py"):
             made[f"weave/{package.parent.name}/py.typed"] = b""
-        if f"{_STATIC}/lit-html.js" not in files:
-            with self._optional("the library of the web UI"):
+        if not all(f"{_STATIC}/{name}" in files for name in front_end.FILES):
+            with self._optional("the libraries of the web UI"):
                 made |= {f"{_STATIC}/{name}": data for name, data in front_end.fetch().items()}
         for name, data in made.items():
             files[name] = work / name.replace("/", "-")

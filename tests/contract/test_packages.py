@@ -79,7 +79,7 @@ def test_fakes_for_other_packages_are_in_the_folder_testing() -> None:
 
 
 def test_library_of_the_web_ui_must_have_the_pinned_hash(monkeypatch) -> None:
-    monkeypatch.setattr(front_end, "download", lambda: b"another archive")
+    monkeypatch.setattr(front_end, "download", lambda _: b"another archive")
 
     with pytest.raises(ValueError, match="does not have the hash"):
         front_end.fetch()

@@ -19,7 +19,7 @@ from tests.plain_host.hosts import connect, hosts
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1200)]
 
 ASK = 'import dns.resolver; dns.resolver.resolve_at("169.254.1.1", "box.weave.local")'
-HAS_PAGE = "from weave_cli.web.server import read_files; assert 'lit-html.js' in read_files()"
+HAS_PAGE = "from weave_cli.web.server import read_files; assert 'dagre.js' in read_files()"
 
 
 def run(*argv, cwd="/", **variables):
@@ -115,10 +115,11 @@ def test_wheel_with_a_later_python(clone, wheel, venv, version):
 
 @pytest.fixture
 def registry(tmp_path):
-    """A local npm registry with one archive."""
-    archive = tmp_path / "lit-html/-" / front_end.ARCHIVE
-    archive.parent.mkdir(parents=True)
-    archive.write_bytes(front_end.download())
+    """A local npm registry with the libraries of the web UI."""
+    for package in front_end.PACKAGES:
+        archive = tmp_path / front_end.address(package)
+        archive.parent.mkdir(parents=True)
+        archive.write_bytes(front_end.download(package))
     handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=tmp_path)
     with http.server.HTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.serve_forever).start()

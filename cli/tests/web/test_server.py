@@ -198,7 +198,7 @@ async def test_each_request_of_a_browser_is_noted() -> None:
 
 
 def test_command_names_the_used_port(weave: Weave, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(command, "read_files", lambda: {"lit-html.js": None})
+    monkeypatch.setattr(command, "read_files", lambda: {"lit-html.js": None, "dagre.js": None})
     with socket.create_server(("127.0.0.1", 0)) as used:
         port = used.getsockname()[1]
         done = weave("web", "--port", str(port))

@@ -26,9 +26,9 @@ _KEY_BYTES = 16
 
 def web(access: Access, port: int, *, idle_s: float | None = IDLE_S) -> tuple[str, int]:
     """Serves the page. Ends after `idle_s` without a browser."""
-    if "lit-html.js" not in read_files():
+    if not {"lit-html.js", "dagre.js"} <= read_files().keys():
         raise Failure(
-            "the library of the page is missing: install weave-net again where the npm registry"
+            "a library of the page is missing: install weave-net again where the npm registry"
             " can be reached, or run `make front-end` in a checkout"
         )
     # The page itself shows that gossip is down.

@@ -82,6 +82,8 @@ class Cluster:
     limits: tuple[Limit, ...] = ()
     rings: tuple[Ring, ...] = ()
     problems: tuple[Problem, ...] = ()
+    # One sentence for each entry of the option egress.
+    egress: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

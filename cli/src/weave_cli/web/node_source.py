@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import datetime as dt
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
@@ -24,12 +25,14 @@ from weave_cli.web.documents import Follower
 from weave_cli.web.model import Cluster, Pod
 from weave_cli.web.reading import read
 from weave_cli.why.command import why
-from weave_client import Allocation, AsyncNode, Flows, ServiceError, Verdict, errors_of
+from weave_client import Allocation, AsyncNode, Flows, Record, ServiceError, Verdict, errors_of
 from weave_model.attachment import NODE_CONTAINER_ID
 
 # A service that hangs must not hold up the others for long.
 _TIMEOUT_S = 1.0
 _SHORT_ID = 12
+_NODES_AT_ONCE = 16
+_ONE_NODE = "this page asks only its own node. That of the chart value web.enabled=true asks all"
 _LOST = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE)
 
 _ASK: Mapping[str, Callable[[AsyncNode], Awaitable[Any]]] = {
@@ -75,6 +78,31 @@ class NodeSource:
         if self.has_all_flows:
             return cluster_flows(self._access, lambda: self._hosts().values())
         return self._fast.watch_flows()
+
+    async def records(
+        self, last: dt.timedelta, namespace: str
+    ) -> tuple[list[Record], dict[str, str]]:
+        """Those of the nodes, with verdicts, and the cause for each node without an answer."""
+        found: list[Record] = []
+        missing: dict[str, str] = {}
+        turns, hosts = asyncio.Semaphore(_NODES_AT_ONCE), self._hosts()
+
+        async def ask(peer: str, name: str) -> None:
+            is_own = peer == self._own_name
+            if not is_own and not (self._access.is_remote and peer in hosts):
+                missing[name] = "it is unreachable" if self._access.is_remote else _ONE_NODE
+                return
+            access = self._access if is_own else self._access.to(hosts[peer])
+            try:
+                async with turns, access.fast() as node:
+                    found.append(await node.record(last, namespace, explain=True))
+            except ServiceError as error:
+                missing[name] = str(error) if self._has_npc else NO_NPC
+
+        peers = self._answers["gossip"].peers if "gossip" in self._answers else ()
+        names = {self._own_name: "this node"} | {e.name: e.nickname or e.name for e in peers}
+        await asyncio.gather(*(ask(peer, name) for peer, name in names.items()))
+        return found, dict(sorted(missing.items()))
 
     def pods(self, peer: str = "") -> Iterator[Pod]:
         """The pods of one node, or of all. Without npc, only those of this node are known."""

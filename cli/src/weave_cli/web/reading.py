@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2
+from weave_cli import egress
 from weave_cli.answers import Answers, paths_of
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Ring
 from weave_cli.web.problems import Published, problems
@@ -37,8 +38,20 @@ def read(answers: Answers, documents: Documents) -> Cluster:
         paths=paths_of(answers),
         limits=tuple(_limits(documents.paths, nodes)),
         rings=tuple(map(_ring, answers.ipam.families)) if answers.ipam else (),
+        egress=tuple(map(_egress_text, egress.entries(answers))),
     )
     return replace(cluster, problems=tuple(problems(answers, cluster, documents.problems)))
+
+
+def _egress_text(entry: egress.Entry) -> str:
+    ways = [
+        f"leaves through {each.node} as {each.address}"
+        if each.node
+        else f"is refused: {each.reason}"
+        for each in entry.gateways
+        if not each.no_address
+    ]
+    return f"{entry.title} {', and '.join(ways) or 'has no address'}"
 
 
 def _nodes(gossip: gossip_pb2.GetStatusResponse, pods: Mapping[str, int]) -> tuple[Node, ...]:

@@ -17,6 +17,7 @@ from weave_cli.web.finding import find
 from weave_cli.web.questions import Questions
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.source import Source
+from weave_cli.web.workload_map import workload_map
 from weave_cli.web.workloads import matrix
 from weave_model.errors import Invalid
 from weave_runtime.http import NOT_FOUND, Page, PageServer
@@ -83,6 +84,10 @@ class Server(PageServer):
             case ["policies", port, *namespaces]:
                 ask = partial(matrix, self._source, _number(port), namespaces)
                 return _json(await self._questions.answer(tuple(question), ask))
+            case ["workloads", minutes, namespace]:
+                nodes = self._recorder.cluster.nodes
+                ask_map = partial(workload_map, self._source, nodes, _number(minutes), namespace)
+                return _json(await self._questions.answer(tuple(question), ask_map))
             case ["why", source, destination, port]:
                 ask_why = partial(self._source.why, source, destination, _number(port))
                 return _json(await self._questions.answer(tuple(question), ask_why))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from collections.abc import AsyncIterator, Iterator
 from typing import Protocol
 
 from weave_cli.web.model import Cluster, Pod
-from weave_client import Flows, Verdict
+from weave_client import Flows, Record, Verdict
 
 
 class Source(Protocol):
@@ -21,6 +22,11 @@ class Source(Protocol):
 
     def flows(self) -> AsyncIterator[Flows]:
         """New and blocked connections from now on. Raises Failure and ServiceError."""
+
+    async def records(
+        self, last: dt.timedelta, namespace: str
+    ) -> tuple[list[Record], dict[str, str]]:
+        """Those of the nodes, with verdicts, and the cause for each node without an answer."""
 
     def pods(self, peer: str = "") -> Iterator[Pod]:
         """The known pods of one node, or of all."""

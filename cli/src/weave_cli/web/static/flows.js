@@ -95,8 +95,8 @@ function matrix(sums, sources, destinations) {
 const cell = (sum) =>
   sum
     ? html`<td class="number">
-        ${sum.passed ? count(sum.passed) : nothing}
-        ${sum.blocked ? html`<span class="bad" title="blocked">✕ ${count(sum.blocked)}</span>` : nothing}
+        ${sum.passed ? count(sum.passed) : nothing}${sum.passed && sum.blocked ? "," : nothing}
+        ${sum.blocked ? html`<span class="bad">✕ ${count(sum.blocked)} blocked</span>` : nothing}
       </td>`
     : html`<td></td>`;
 

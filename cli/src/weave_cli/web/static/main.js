@@ -28,6 +28,7 @@ const view = {
   finding: { text: "", found: null },
   filter: { minutes: MINUTES[0], blocked: false, text: "", namespaces: new Set() },
   policies: { ...NO_ANSWER, ...NO_QUESTION },
+  talks: { minutes: 60, namespace: "", hasRoutine: false, drawing: null, focus: "", chosen: "", fault: "", isAsking: false },
   question: { words: null, why: "" },
   isNarrow: narrow.matches,
 };
@@ -77,6 +78,23 @@ const actions = {
     asked.why = await answerTo(() => view.policies === asked, "why", chosen.from.example, chosen.to.example, asked.port);
     draw();
   },
+  async survey(changes) {
+    const asked = Object.assign(view.talks, changes, { fault: "", isAsking: {} }).isAsking;
+    const isWanted = () => view.talks.isAsking === asked;
+    draw();
+    try {
+      const drawing = await answerTo(isWanted, "workloads", view.talks.minutes, view.talks.namespace);
+      if (isWanted()) Object.assign(view.talks, { drawing, focus: "", chosen: "" });
+    } finally {
+      if (isWanted()) view.talks.isAsking = false;
+    }
+    draw();
+  },
+  point(changes) {
+    Object.assign(view.talks, { chosen: "" }, changes);
+    draw();
+    document.querySelector('[aria-label="Arrow"]')?.scrollIntoView({ block: "nearest" });
+  },
   async examine(words) {
     const asked = { words, why: "" };
     view.question = asked;
@@ -96,6 +114,7 @@ const safe = Object.fromEntries(
       } catch (error) {
         if (!(error instanceof Refused || error instanceof Lost)) throw error;
         if (name === "compare" || name === "choose") view.policies.fault = error.message;
+        if (name === "survey") view.talks.fault = error.message;
         if (name === "examine") view.question.why = error.message;
         draw();
       }
@@ -140,6 +159,7 @@ async function follow() {
       const { revision, ...parts } = await ask("now", view.revision);
       // The command has just begun, and no service has answered yet.
       if (revision === 0) continue;
+      if (!view.live) safe.survey({});
       view.revision = revision;
       view.live = { ...view.live, ...parts };
       view.lost = "";

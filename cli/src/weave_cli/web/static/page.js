@@ -10,12 +10,16 @@ import { paths } from "./paths.js";
 import { policies } from "./policies.js";
 import { ring } from "./ring.js";
 import { notice, time } from "./time.js";
+import { workloads } from "./workloads.js";
 import { counted, nameOf } from "./words.js";
 
 export function page(view, actions) {
   const state = view.past ?? view.live;
   const { selected } = view;
   const own = ownName(state);
+  const talks = section("full", "Workloads", workloads(view.talks, actions));
+  // A cluster that records has them on the first screen.
+  const isFirst = view.talks.drawing?.period;
   return html`
     <header>
       <h1>weave-net</h1>
@@ -25,17 +29,22 @@ export function page(view, actions) {
     ${view.lost ? html`<p class="lost" role="alert">${view.lost}</p>` : nothing}
     ${notice(view, actions.travel)}
     <main>
+      ${isFirst ? talks : nothing}
       ${section("wide", "Nodes", [map(state, selected, actions.select, view.isNarrow), finding(view.finding, actions)])}
       ${section("", "Problems", [problems(state, actions.select), html`<h3>Events</h3>`, events(state, actions.travel)])}
       ${section("", nameOf(state, selected) || "Node", node(state, selected, view.past ? null : view.pods))}
-      ${section("", `Paths from ${own}`, paths(state, selected, actions.select))}
+      ${section("", `Paths from ${own}`, [paths(state, selected, actions.select), gateways(state.egress)])}
       ${section("", "Addresses", ring(state, selected, actions.select))}
       ${section("full", state.has_all_flows ? "Connections" : `Connections of pods on ${own}`, flows(view, actions))}
+      ${isFirst ? nothing : talks}
       ${section("full", "Policies", policies(view, actions))}
     </main>`;
 }
 
 const section = (size, title, content) => html`<section class=${size}><h2>${title}</h2>${content}</section>`;
+
+const gateways = (entries) =>
+  entries?.length ? html`<h3>Egress gateways</h3><ul class="news">${entries.map((entry) => html`<li>${entry}</li>`)}</ul>` : nothing;
 
 const ownName = (state) => state.nodes.find((each) => each.is_self)?.name ?? "this node";
 

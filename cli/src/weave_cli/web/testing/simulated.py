@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import datetime as dt
 import random
+import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from weave_cli.answers import Answers
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Pod, Ring
 from weave_cli.web.problems import problems
-from weave_client import Cause, Decision, End, Flow, Flows, Path, Verdict
+from weave_client import Cause, Decision, Edge, End, Flow, Flows, Party, Path, Record, Verdict
 
 UNIVERSE = "10.32.0.0/12"
 # As in the mesh, see docs/adr/0006.
@@ -103,6 +104,21 @@ class SimulatedCluster:
     def new_flows(self) -> tuple[Flow, ...]:
         """The connections of one second."""
         return tuple(self._flow() for _ in range(self._random.randrange(1, 12)))
+
+    async def records(
+        self, last: dt.timedelta, namespace: str
+    ) -> tuple[list[Record], dict[str, str]]:
+        """Each workload calls its server."""
+        now, edges = dt.datetime.fromtimestamp(time.time(), dt.UTC), []
+        for number, (source, (destination, port)) in enumerate(self._workloads.items(), 1):
+            ends = (each.split("/") for each in (source, destination))
+            one, other = (Party("pod", at, name, "Pod", {"app": name}) for at, name in ends)
+            edge = Edge(one, other, "local", "TCP", port, now, answered=37 * number)
+            if (source, destination) == _DENIED:
+                edge = replace(edge, answered=0, blocked=41, is_allowed=False, reasons=(_REASON,))
+            if namespace in ("", one.namespace, other.namespace):
+                edges.append(edge)
+        return [Record("n1", now - last, now, ("*",), tuple(edges))], {}
 
     def pods(self, peer: str = "") -> Iterator[Pod]:
         """The pods of one node, or of all."""
