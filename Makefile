@@ -24,10 +24,10 @@ E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py p
 # The tools of `make docs` have a folder of their own, so that no other target installs them.
 DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 
-# The library of the page of `weave web`. The lock file pins its version and hash.
+# The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-system e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -63,7 +63,7 @@ build: loops ## Compile the CNI executable, the fast path, the loops of sleeve a
 	@$(MAKE) --silent -C services/router/bpf
 	@$(RETURN_FILES)
 
-front-end: $(FRONT_END) ## Install the library of the page of `weave web`, with npm
+front-end: $(FRONT_END) ## Install the libraries of the page of `weave web`, with npm
 
 $(FRONT_END): cli/front-end/npm-shrinkwrap.json
 	scripts/install-debian-packages front-end
@@ -71,6 +71,8 @@ $(FRONT_END): cli/front-end/npm-shrinkwrap.json
 	mkdir -p build
 	cp -r cli/front-end build/front-end
 	npm --prefix build/front-end ci --silent --ignore-scripts --no-audit --no-fund
+	cp build/front-end/node_modules/@dagrejs/dagre/LICENSE $(@D)/dagre.LICENSE
+	cp build/front-end/node_modules/@dagrejs/dagre/dist/dagre.esm.js $(@D)/dagre.js
 	cp build/front-end/node_modules/lit-html/LICENSE $(basename $@).LICENSE
 	cp build/front-end/node_modules/lit-html/lit-html.js $@
 	@touch $@
@@ -308,6 +310,11 @@ e2e-egress: root setup ## The steps of docs/egress.md with CoreDNS, keepalived, 
 	scripts/install-debian-packages loads resolvers
 	$(BIN)/python -m tests.outside.coredns
 	$(MAKE) e2e E2E=tests/k8s/suite/egress.py
+
+e2e-record: root setup ## The steps of docs/write-policies.md with an application of ten workloads; needs what e2e-egress needs
+	scripts/install-debian-packages browser
+	$(BIN)/python -m tests.outside.coredns
+	$(MAKE) e2e E2E=tests/k8s/suite/record.py
 
 e2e-kubeadm: root setup ## Clusters of real kubeadm, with a reset and a second join of their machines; needs root and KUBE_BIN_DIR
 	scripts/install-debian-packages cluster

@@ -25,6 +25,7 @@ from bench import (
     names,
     path_cost,
     processes,
+    record,
     routes,
     settings,
     steps,
@@ -155,6 +156,7 @@ def main() -> int:
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--egress", action="store_true", help="only egress addresses")
     parser.add_argument("--lookups", action="store_true", help="only domain names in policies")
+    parser.add_argument("--record", action="store_true", help="only the record of connections")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     parser.add_argument("--full-node", action="store_true", help="only a node with 1,000 pods")
     arguments = parser.parse_args()
@@ -168,6 +170,7 @@ def main() -> int:
             ("multicast", multicast),
             ("egress", egress),
             ("lookups", lookups),
+            ("record", record),
             ("names", names),
             ("full_node", full_node),
         ):
@@ -196,6 +199,7 @@ def main() -> int:
                 rows += multicast.rows(rounds, tell)
                 rows += egress.rows(rounds, tell)
                 rows += lookups.rows(rounds, tell)
+                rows += record.rows(rounds, tell)
                 rows += names.answer_rows(tell)
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
