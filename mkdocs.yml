@@ -21,6 +21,7 @@ nav:
       - address-range.md
       - firewalls.md
       - network-policy.md
+      - write-policies.md
       - egress.md
       - encryption.md
       - multicast.md
