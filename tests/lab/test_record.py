@@ -8,7 +8,8 @@ from collections import Counter
 
 import pytest
 
-from tests.lab import chart_values
+from tests.disturbances.site import VARIANTS
+from tests.lab import chart_values, encrypted_lab
 from tests.lab.kubernetes import PODS, cluster_with_npc
 from tests.lab.spaces import host, inside
 from tests.waiting import wait_until
@@ -22,51 +23,63 @@ PORT, CLOSED, SERVICE = 8000, 8001, "10.96.0.10"
 BOTH = {"IPALLOC_RANGE": "10.32.0.0/12,fd00:32::/64"}
 
 
-@pytest.fixture(scope="module")
-def cluster():
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param(name, marks=[pytest.mark.nightly] * (name != "plain")) for name in VARIANTS
+    ],
+)
+def site(request):
     """Only `web` may reach `db`."""
-    variables = chart_values.VARIABLES | BOTH
-    with cluster_with_npc("t-record", 2, variables, chart_values.put) as made:
+    variables = chart_values.VARIABLES | BOTH | VARIANTS[request.param]
+    sleeves = contextlib.ExitStack()
+
+    def prepare(lab):
+        chart_values.put(lab)
+        for node in lab.nodes() if request.param == "encryption" else ():
+            sleeves.enter_context(encrypted_lab.sleeve(node))
+
+    with cluster_with_npc(f"t-rec-{request.param[:3]}", 2, variables, prepare) as made, sleeves:
         yield made
 
 
 @pytest.fixture
-def recording(cluster):
-    turn(cluster, "*")
+def recording(site):
+    turn(site, "*")
 
 
-def turn(cluster, value):
-    chart_values.put(cluster.lab, record=value)
-    for node in cluster.lab.nodes():
+def turn(site, value):
+    chart_values.put(site.lab, record=value)
+    for node in site.lab.nodes():
         wait_until(lambda node=node: has_table(node) is bool(value))
-    wait_until(lambda: all(",".join(e.namespaces) == value for e in records(cluster)))
+    wait_until(lambda: all(",".join(e.namespaces) == value for e in records(site)))
 
 
 def has_table(node):
     return "weave-record" in host(node).run("nft", "list", "tables")
 
 
-def records(cluster):
+def records(site):
     found = []
-    for node in cluster.lab.nodes():
+    for node in site.lab.nodes():
         with Node(node.layout.run_dir) as client:
             found.append(client.record(explain=True))
     return found
 
 
-def links(cluster, source):
+def links(site, source):
     """Connections, blocked and unanswered ones, by destination."""
     return {
         words.place(e.destination, e.protocol, e.port): (e.connections, e.blocked, e.unanswered)
-        for e in join(records(cluster)).links
+        for e in join(records(site)).links
         if e.source.name == source
     }
 
 
-def expect(cluster, source, wanted):
+def expect(site, source, wanted):
     with contextlib.suppress(AssertionError, TimeoutError):
-        wait_until(lambda: links(cluster, source) == wanted)
-    assert links(cluster, source) == wanted
+        wait_until(lambda: links(site, source) == wanted)
+    assert links(site, source) == wanted
 
 
 @contextlib.contextmanager
@@ -137,33 +150,33 @@ def talk(pod, address, times):
     inside(pod).call(work)
 
 
-def known_everywhere(cluster, *pods):
-    for node in cluster.lab.nodes():
+def known_everywhere(site, *pods):
+    for node in site.lab.nodes():
         for pod in pods:
             asked = ["weave", "policy", "explain", f"default/{pod.name}", "outside"]
             wait_until(lambda node=node, asked=asked: node.exec(asked).returncode == 0)
 
 
-def test_connection_that_is_older_than_the_recording_counts(cluster):
-    client, server = cluster.add_pod("n1", "pool", "pool"), cluster.add_pod("n2", "old", "old")
-    known_everywhere(cluster, client, server)
-    refused = cluster.lab.node("n1").exec(["weave", "flows", "--since=1h", "-n", "default"])
+def test_connection_that_is_older_than_the_recording_counts(site):
+    client, server = site.add_pod("n1", "pool", "pool"), site.add_pod("n2", "old", "old")
+    known_everywhere(site, client, server)
+    refused = site.lab.node("n1").exec(["weave", "flows", "--since=1h", "-n", "default"])
     assert (refused.returncode, "networkPolicy.record={default}" in refused.stderr) == (2, True)
     connect = lambda: socket.create_connection((server.address, PORT))  # noqa: E731
 
     with serving(inside(server)), inside(client).call(connect):
-        npc = cluster.lab.node("n1").service_process("npc").pid
-        turn(cluster, "default")
+        npc = site.lab.node("n1").service_process("npc").pid
+        turn(site, "default")
 
-        expect(cluster, "pool", {f"default/old:{PORT}": (1, 0, 0)})
-    assert cluster.lab.node("n1").service_process("npc").pid == npc
+        expect(site, "pool", {f"default/old:{PORT}": (1, 0, 0)})
+    assert site.lab.node("n1").service_process("npc").pid == npc
 
 
 @pytest.mark.usefixtures("recording")
-def test_each_connection_counts_once_with_its_outcome(cluster):
-    web, guest = cluster.add_pod("n1", "web", "web"), cluster.add_pod("n1", "guest", "guest")
-    db, near = cluster.add_pod("n2", "db", "db"), cluster.add_pod("n1", "near", "near")
-    known_everywhere(cluster, web, guest, db, near)
+def test_each_connection_counts_once_with_its_outcome(site):
+    web, guest = site.add_pod("n1", "web", "web"), site.add_pod("n1", "guest", "guest")
+    db, near = site.add_pod("n2", "db", "db"), site.add_pod("n1", "near", "near")
+    known_everywhere(site, web, guest, db, near)
     node = host(web.node)
     translate = f"ip daddr {SERVICE} tcp dport 80 dnat to {db.address}:{PORT}"
     node.run(
@@ -184,7 +197,7 @@ def test_each_connection_counts_once_with_its_outcome(cluster):
         assert call(guest, db.address, [PORT], 1.5) == {"TimeoutError": 1}
 
     expect(
-        cluster,
+        site,
         "web",
         {
             f"default/db:{PORT}": (607, 0, 0),
@@ -195,9 +208,9 @@ def test_each_connection_counts_once_with_its_outcome(cluster):
             "default/near (ICMP)": (1, 0, 0),
         },
     )
-    expect(cluster, "guest", {f"default/db:{PORT}": (0, 201, 0)})
-    assert all(link.namespaces for link in join(records(cluster)).links)
-    assert {via for e in join(records(cluster)).links for via in e.via} == {SERVICE}
+    expect(site, "guest", {f"default/db:{PORT}": (0, 201, 0)})
+    assert all(link.namespaces for link in join(records(site)).links)
+    assert {via for e in join(records(site)).links for via in e.via} == {SERVICE}
     said = db.node.exec(["weave", "flows", "--since=1h", "--dropped", "--pod=default/guest"])
     [_, row] = said.stdout.splitlines()
     assert row.split()[:5] == ["default/guest", f"default/db:{PORT}", "-", "201", "-"]
@@ -211,9 +224,22 @@ def test_each_connection_counts_once_with_its_outcome(cluster):
 
 
 @pytest.mark.usefixtures("recording")
-def test_job_counts_after_its_pod_is_gone_and_beside_a_port_scan(cluster):
-    scanner, store = cluster.add_pod("n1", "scan", "scan"), cluster.add_pod("n2", "store", "store")
-    known_everywhere(cluster, scanner, store)
+def test_repeated_syn_that_a_service_sends_to_another_pod_counts_once(site):
+    client = site.add_pod("n1", "patient", "patient")
+    first, second = (site.add_pod("n1", f"db-{n}", "db").address for n in (1, 2))
+    in_turn = f"ip daddr 10.96.0.11 dnat to numgen inc mod 2 map {{ 0: {first}, 1: {second} }}"
+    chain = f"chain a {{ type nat hook prerouting priority -100; {in_turn}; }}"
+    host(client.node).run("nft", f"table ip turns {{ {chain}; }}")
+
+    assert call(client, "10.96.0.11", [PORT], 1.5) == {"TimeoutError": 1}
+
+    expect(site, "patient", {f"default/db:{PORT}": (0, 1, 0)})
+
+
+@pytest.mark.usefixtures("recording")
+def test_job_counts_after_its_pod_is_gone_and_beside_a_port_scan(site):
+    scanner, store = site.add_pod("n1", "scan", "scan"), site.add_pod("n2", "store", "store")
+    known_everywhere(site, scanner, store)
 
     with serving(inside(store)):
         assert call(scanner, store.address, range(10_000, 50_000)).total() == 40_000
@@ -222,58 +248,58 @@ def test_job_counts_after_its_pod_is_gone_and_beside_a_port_scan(cluster):
             labels = {"batch.kubernetes.io/job-name": name[:-6]}
             metadata = {"namespace": "default", "name": name, "uid": name, "labels": labels}
             spec = {"nodeName": "n1", "containers": [{}]}
-            cluster.request("POST", PODS, {"metadata": metadata, "spec": spec})
+            site.request("POST", PODS, {"metadata": metadata, "spec": spec})
             job = scanner.node.add_pod(name, name)
             assert call(job, store.address, [PORT]) == {"connected": 1}
             job.node.delete_pod(name)
-            cluster.request("DELETE", f"{PODS}/{name}", {})
+            site.request("DELETE", f"{PODS}/{name}", {})
 
-    expect(cluster, "backup", {f"default/store:{PORT}": (3, 0, 0)})
-    [own, _] = records(cluster)
+    expect(site, "backup", {f"default/store:{PORT}": (3, 0, 0)})
+    [own, _] = records(site)
     assert sum(e.unanswered for e in own.edges if e.source.name == "scan") == 40_000
     assert len(own.edges) < 300
     assert any("failed attempts of default/scan" in each for each in join([own]).remarks)
 
 
 @pytest.mark.usefixtures("recording")
-def test_kill_loses_nothing_and_a_flush_is_named(cluster):
-    client, server = cluster.add_pod("n1", "steady", "x"), cluster.add_pod("n1", "peer", "y")
+def test_kill_loses_nothing_and_a_flush_is_named(site):
+    client, server = site.add_pod("n1", "steady", "x"), site.add_pod("n1", "peer", "y")
     node, target = client.node, f"default/peer:{PORT}"
 
     with serving(inside(server)):
         call(client, server.address, [PORT] * 5)
-        expect(cluster, "steady", {target: (5, 0, 0)})
-        gaps = records(cluster)[0].gaps
+        expect(site, "steady", {target: (5, 0, 0)})
+        gaps = records(site)[0].gaps
         for number, end in enumerate((node.stop, node.kill), 2):
             end("npc")
             call(client, server.address, [PORT] * 5)
             node.launch("npc")
             node.wait_ready()
             wait_until(lambda: node.exec(["weave", "flows", "--since=1h"]).returncode == 0)
-            expect(cluster, "steady", {target: (5 * number, 0, 0)})
-        assert len(records(cluster)[0].gaps) == len(gaps)
+            expect(site, "steady", {target: (5 * number, 0, 0)})
+        assert len(records(site)[0].gaps) == len(gaps)
 
         saved = host(node).run("nft", "list", "ruleset")
         loaded = node.exec(["nft", "-f", "-"], stdin=f"flush ruleset\n{saved}")
         assert loaded.returncode == 0, loaded.stderr
-        wait_until(lambda: len(records(cluster)[0].gaps) == len(gaps) + 1)
+        wait_until(lambda: len(records(site)[0].gaps) == len(gaps) + 1)
         call(client, server.address, [PORT])
 
-    expect(cluster, "steady", {target: (16, 0, 0)})
-    assert any(each.startswith("n1 did not record from") for each in join(records(cluster)).remarks)
+    expect(site, "steady", {target: (16, 0, 0)})
+    assert any(each.startswith("n1 did not record from") for each in join(records(site)).remarks)
 
 
-def test_record_stays_when_recording_is_turned_off(cluster):
-    turn(cluster, "other")
-    client, server = cluster.add_pod("n1", "private", "x"), cluster.add_pod("n1", "too", "y")
+def test_record_stays_when_recording_is_turned_off(site):
+    turn(site, "other")
+    client, server = site.add_pod("n1", "private", "x"), site.add_pod("n1", "too", "y")
     with serving(inside(server)):
         call(client, server.address, [PORT])
-    before = join(records(cluster)).links
+    before = join(records(site)).links
 
-    turn(cluster, "")
+    turn(site, "")
 
-    assert join(records(cluster)).links == before
-    assert links(cluster, "private") == {}
+    assert join(records(site)).links == before
+    assert links(site, "private") == {}
     with Node(client.node.layout.run_dir) as node:
         [*_, (since, until)] = node.record(dt.timedelta(hours=1), "default").gaps
     assert since < until

@@ -1,7 +1,8 @@
 """Counts the connections that policies block, in the table of the policies.
 
 conntrack forgets a dropped packet. So a set tells the repetitions of a first packet from new
-connections: by the ports, and for TCP also by the sequence number.
+connections: by the ports, and for TCP also by the sequence number. It has the destination before
+DNAT, because a Service may choose another pod for each repetition.
 """
 
 from __future__ import annotations
@@ -14,13 +15,13 @@ from weave_netlink.nftables import Code, Messages, SetFlag, Type, big, decide, e
 from weave_netlink.policy_table import TABLE
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_netlink.wire import Request
-from weave_npc.core.enforcement.rules import MidStream
+from weave_npc.core.enforcement.rules import End, MidStream
 from weave_npc.core.facts import Protocol
 from weave_npc.core.growth import Growth
 from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
-from weave_npc.kernel.tally import ROOMY, SWEEP_S, Counted, Tally
+from weave_npc.kernel.tally import ROOMY, SWEEP_S, Counted, Tally, asked
 from weave_runtime.cancelling import in_thread
 
 _TALLIES = {direction: Tally(f"blocked-{direction}") for direction in Direction}
@@ -99,7 +100,8 @@ def _first(direction: Direction) -> Iterator[bytes]:
     yield is_tcp + expressions.payload(_TRANSPORT, 4, 4) + set_mark
     for family in Family:
         at, name = 2 * family.octets, f"{_ATTEMPTS}{family}"
-        key = expressions.pair_key(family) + expressions.payload(_TRANSPORT, 0, 2, at)
+        key = expressions.is_family(family) + expressions.address(End.SOURCE, family, 0)
+        key += asked(family, family.octets) + expressions.payload(_TRANSPORT, 0, 2, at)
         key += expressions.payload(_TRANSPORT, 2, 2, at + 4) + expressions.meta(_META_MARK, at + 8)
         yield key + expressions.is_known(name) + key + expressions.refresh(name) + _RETURN
         yield key + expressions.refresh(name)

@@ -136,8 +136,7 @@ class Tally:
         at = (2 + self.is_tracked) * width
         port = expressions.payload(_TRANSPORT, 2, 2, at + 4)
         if self.is_tracked:
-            others = _tracked(_CT_DESTINATION[family], _ORIGINAL, width)
-            others += _tracked(_CT_SOURCE[family], _REPLY, 2 * width)
+            others = asked(family, width) + _tracked(_CT_SOURCE[family], _REPLY, 2 * width)
         else:
             others = expressions.address(End.DESTINATION, family, width)
         if not has_port:
@@ -146,6 +145,11 @@ class Tally:
         elif self.is_tracked:
             port = _tracked(_CT_SOURCE_PORT, _REPLY, at + 4)
         return self._source(family) + others + expressions.meta(_L4PROTO, at) + port
+
+
+def asked(family: Family, offset: int) -> bytes:
+    """Loads the destination that the connection had before DNAT."""
+    return _tracked(_CT_DESTINATION[family], _ORIGINAL, offset)
 
 
 def _has_protocol(protocol: Protocol | None) -> bytes:
