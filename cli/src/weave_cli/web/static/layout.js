@@ -49,7 +49,7 @@ const sizeOf = ({ lines }) => ({ width: Math.max(...lines.map((line) => line.len
 
 function laidOut(sizes, arrows, length) {
   const graph = new Graph({ compound: true, multigraph: true });
-  graph.setGraph({ rankdir: "LR", nodesep: 14, edgesep: 10, ranksep: 22, marginx: 12, marginy: 26 });
+  graph.setGraph({ rankdir: "LR", acyclicer: "greedy", nodesep: 14, edgesep: 10, ranksep: 22, marginx: 12, marginy: 26 });
   for (const [box, size] of sizes) {
     graph.setNode(box.id, { ...size });
     if (!groupOf(box)) continue;
@@ -57,7 +57,8 @@ function laidOut(sizes, arrows, length) {
     graph.setParent(box.id, `group ${groupOf(box)}`);
   }
   for (const arrow of arrows) {
-    const label = { ...sizeOf(arrow), labelpos: "c", minlen: length(arrow) };
+    // Where arrows form a circle, a blocked one goes backwards.
+    const label = { ...sizeOf(arrow), labelpos: "c", weight: arrow.is_blocked ? 1 : 10, minlen: length(arrow) };
     graph.setEdge(arrow.from.id, arrow.to.id, label, arrow.id);
   }
   layout(graph);
