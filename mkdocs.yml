@@ -37,6 +37,7 @@ nav:
   - Reference:
       - security.md
       - report-a-vulnerability.md
+      - host.md
       - performance.md
       - api.md
       - examples.md
