@@ -5,6 +5,7 @@ import datetime as dt
 import socket
 import threading
 from collections import Counter
+from functools import partial
 
 import pytest
 
@@ -162,7 +163,7 @@ def test_connection_that_is_older_than_the_recording_counts(site):
     known_everywhere(site, client, server)
     refused = site.lab.node("n1").exec(["weave", "flows", "--since=1h", "-n", "default"])
     assert (refused.returncode, "networkPolicy.record={default}" in refused.stderr) == (2, True)
-    connect = lambda: socket.create_connection((server.address, PORT))  # noqa: E731
+    connect = partial(socket.create_connection, (server.address, PORT))
 
     with serving(inside(server)), inside(client).call(connect):
         npc = site.lab.node("n1").service_process("npc").pid
