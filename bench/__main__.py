@@ -20,6 +20,7 @@ from bench import (
     flannel,
     full_node,
     handmade,
+    last_release,
     lookups,
     multicast,
     names,
@@ -153,6 +154,7 @@ def main() -> int:
     )
     parser.add_argument("--settings", action="store_true", help="only TCP with each setting")
     parser.add_argument("--flannel", action="store_true", help="only the comparison with flannel")
+    parser.add_argument("--last-release", action="store_true", help="only a comparison with it")
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--egress", action="store_true", help="only egress addresses")
     parser.add_argument("--lookups", action="store_true", help="only domain names in policies")
@@ -167,6 +169,7 @@ def main() -> int:
             return report(settings.rows(arguments.rounds, tell), check=arguments.check)
         for option, part in (
             ("flannel", flannel),
+            ("last_release", last_release),
             ("multicast", multicast),
             ("egress", egress),
             ("lookups", lookups),

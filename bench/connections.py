@@ -6,7 +6,8 @@ import os
 import statistics
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from bench.figures import Row, quartiles
 from bench.plugin import BenchError
@@ -20,16 +21,24 @@ PAIRS_A_ROUND = 4
 def compare_connections(
     measure: str, ours: Way, reference: Way, rounds: int, floor: float
 ) -> list[Row]:
+    """See `compare_rates`."""
+    row = compare_rates(measure, ours, reference, PAIRS_A_ROUND * rounds, _rate)
+    return [replace(row, floor=floor)]
+
+
+def compare_rates(
+    measure: str, ours: Way, reference: Way, pairs: int, rate: Callable[[Way], float]
+) -> Row:
     """The medians, and the median of the ratios of two measurements in a row."""
     rates: dict[str, list[float]] = {ours.name: [], reference.name: []}
-    for number in range(PAIRS_A_ROUND * rounds):
+    for number in range(pairs):
         for way in (ours, reference) if number % 2 else (reference, ours):
-            rates[way.name].append(_rate(way))
+            rates[way.name].append(rate(way))
     ratios = [a / b for a, b in zip(rates[ours.name], rates[reference.name], strict=True)]
     mine, theirs = (f"{statistics.median(rates[way.name]):.0f}/s" for way in (ours, reference))
     name = f"{measure} against {reference.name}"
     figure = statistics.median(ratios)
-    return [Row(name, mine, theirs, figure, floor, is_at_least=True, spread=quartiles(ratios))]
+    return Row(name, mine, theirs, figure, is_at_least=True, spread=quartiles(ratios))
 
 
 def _rate(way: Way) -> float:

@@ -15,6 +15,7 @@ from bench import handmade, settings, throughput
 from bench.connections import compare_connections
 from bench.figures import Row
 from bench.throughput import Way
+from bench.web_server import compare_requests
 from tests.kernel.namespaces import Netns, join, netns
 
 PODS = "10.244.0.0/16"
@@ -61,6 +62,10 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
         tell(name)
         with settings.between_pods(settings.SETTINGS[name]) as (ours, mtu), by_hand(mtu) as theirs:
             found += compare(f"with {name}", ours, theirs, rounds, tell)
+            mine, other = (replace(way, service=settings.SERVICE) for way in (ours, theirs))
+            found += compare_requests(
+                f"nginx behind a Service with {name}", mine, other, 4 * rounds
+            )
     return found
 
 
@@ -87,7 +92,8 @@ def by_hand(mtu: int) -> Iterator[Way]:
             for place, commands in ((node, _NODE), (pod, _POD)):
                 for line in filter(None, commands.format(**values).splitlines()):
                     place.run(*shlex.split(line))
-        (_, client), (_, server) = made
+        (node, client), (_, server) = made
+        settings.add_service(node.command(), "10.244.2.2")
         yield Way("flannel's data path", server.command(), client.command(), "10.244.2.2")
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator, Mapping
+import subprocess
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from bench import handmade, throughput
@@ -15,11 +16,12 @@ from tests.lab.test_fast_path import ON, fast_path
 from tests.lab.test_paths import paths
 from tests.waiting import wait_until
 
-_CHART = {
+CHART = {
     "WEAVE_PASSWORD": "the secret of a benchmark, and no other",
     "WEAVE_ENCRYPTION": "off",
     "WEAVE_RESERVE_MTU": "false",
 }
+SERVICE = "10.96.0.10"
 _DIRECT = {"WEAVE_DIRECT": "1"}
 # The speed of a virtual core changes within a second. Many short pairs give a steadier median.
 SHORTER = 8
@@ -49,11 +51,17 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     return found
 
 
+def add_service(node: Sequence[str], pod: str) -> None:
+    """Leads `SERVICE` to the address of a pod, as kube-proxy does. `node` enters the client's."""
+    rule = f"-t nat -A PREROUTING -d {SERVICE} -p tcp -j DNAT --to-destination {pod}"
+    subprocess.run([*node, "iptables", *rule.split()], check=True)
+
+
 @contextlib.contextmanager
 def between_pods(variables: Mapping[str, str]) -> Iterator[tuple[Way, int]]:
     """A connection that a policy allows, and the MTU of its pods."""
     kind = "direct" if "WEAVE_DIRECT" in variables else "vxlan"
-    with cluster_with_npc("bench-set", 2, {**_CHART, **variables}) as cluster:
+    with cluster_with_npc("bench-set", 2, {**CHART, **variables}) as cluster:
         nodes = cluster.lab.nodes()
         client, server = cluster.add_pod("n1", "web", "web"), cluster.add_pod("n2", "db", "db")
         handmade.make_bare(cluster.lab.layout.wire_netns)
@@ -65,4 +73,5 @@ def between_pods(variables: Mapping[str, str]) -> Iterator[tuple[Way, int]]:
             wait_until(lambda: not any(fast_path(node)["Reason"] for node in nodes))
         (link,) = json.loads(client.exec(["ip", "-json", "link", "show", "eth0"]).stdout)
         way = Way("weave-net", server.enter(), client.enter(), server.address)
+        add_service(nodes[0].enter(), server.address)
         yield replace(way, burst=way.burst // SHORTER), link["mtu"]

@@ -37,6 +37,8 @@ CHUNK = memoryview(bytes(1 << 20))
 # The load of other programs often lasts as long as some of these bursts.
 BURSTS_A_ROUND = 10
 _UDP_ASSURED_S = 2.5
+# By then a busy TCP connection has the fast path, if its nodes have one.
+_ADMITTED_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +96,7 @@ def compare(
             ends = {ours.name: mine, reference.name: theirs}
             for name in ends if number % 2 else reversed(ends):
                 _rate(ends[name], drain, ours.burst)
+            time.sleep(_ADMITTED_S)
             for _ in range(BURSTS_A_ROUND):
                 for name in ends if len(rates[ours.name]) % 2 else reversed(ends):
                     rates[name].append(_rate(ends[name], drain, ours.burst))
@@ -141,7 +144,7 @@ def turn_times(
     ):
         ends = {ours.name: mine, reference.name: theirs}
         # Connection tracking calls a UDP connection assured only after two seconds.
-        warm = time.monotonic() + (_UDP_ASSURED_S if ours.protocol == "udp" else 0)
+        warm = time.monotonic() + (_UDP_ASSURED_S if ours.protocol == "udp" else _ADMITTED_S)
         while True:
             for each in ends.values():
                 _turn(each, echo)

@@ -1,0 +1,58 @@
+"""The working tree beside the last release, both with npc, a policy and the default values."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+
+from bench import flannel, handmade, processes, settings
+from bench.figures import Row
+from bench.throughput import BURST, Way
+from tests.lab.kubernetes import FROM_WEB, Cluster, passes
+from tests.upgrade import releases
+from tests.upgrade.mixed_lab import MixedLab, Scenario
+from tests.waiting import wait_until
+from weave_lab import Lab, LabSpec, Node
+from weave_lab.services import NPC, SERVICES
+
+
+def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
+    """Rates between two nodes, and the cost of an idle node. Both labs run at the same time."""
+    former = releases.built(releases.chosen())
+    with (
+        _running("bench-now", releases.WORKING_TREE) as (ours, now),
+        _running("bench-then", former) as (theirs, then),
+    ):
+        found = flannel.compare("with default values", ours, theirs, rounds, tell)
+        tell("idle")
+        return found + _idle(now, then)
+
+
+def _idle(*nodes: Node) -> list[Row]:
+    pids = [[processes.pid_of(node, service) for service in (*SERVICES, NPC)] for node in nodes]
+    before = [sum(map(processes.processor_s, each)) for each in pids]
+    # Some work comes once a minute.
+    time.sleep(seconds := 60)
+    after = [sum(map(processes.processor_s, each)) for each in pids]
+    used = [(end - start) / seconds * 100 for start, end in zip(before, after, strict=True)]
+    sizes = [sum(map(processes.pss_mb, each)) for each in pids]
+    return [
+        Row(measure, f"{ours:.2f} {unit}", f"{theirs:.2f} {unit}", ours / theirs)
+        for measure, (ours, theirs), unit in (("idle CPU", used, "%"), ("PSS", sizes, "MiB"))
+    ]
+
+
+@contextlib.contextmanager
+def _running(name: str, release: releases.Release) -> Iterator[tuple[Way, Node]]:
+    variables = {"EXPECT_NPC": "true", **settings.CHART, **settings.SETTINGS["default values"]}
+    with Lab.create(LabSpec(name=name, nodes=2, host="kubernetes", environment=variables)) as lab:
+        cluster = Cluster(lab)
+        cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
+        cluster.put_policy("only-web", FROM_WEB)
+        MixedLab(lab, Scenario("vxlan", "file")).run(release, lab.nodes())
+        client, server = cluster.add_pod("n1", "web", "web"), cluster.add_pod("n2", "db", "db")
+        handmade.make_bare(lab.layout.wire_netns)
+        wait_until(lambda: passes(client, server))
+        ends = server.enter(), client.enter(), server.address
+        yield Way(release.name, *ends, burst=BURST // settings.SHORTER), lab.node("n2")
