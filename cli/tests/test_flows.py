@@ -54,6 +54,20 @@ def test_bytes_are_shown_if_all_are_counted(
     assert weave("flows").out.splitlines()[1].split()[3] == shown
 
 
+@pytest.mark.parametrize(
+    ("size", "reason", "cause"),
+    [(9, "", "fast path"), (0, "", "fast path"), (0, "off", "nf_conntrack_acct=1"), (9, "off", "")],
+)
+def test_missing_bytes_have_a_reason(node, weave, size, reason, cause):
+    node.answers["npc", "ListFlows"].flows[0].bytes = size
+    node.answers["router", "GetStatus"].fast_path.reason = reason
+
+    said = weave("flows").err
+
+    assert cause in said
+    assert bool(said) == bool(cause)
+
+
 def test_ipv6_address_without_a_name_is_in_brackets(node: FakeNode, weave: Weave) -> None:
     [flow] = node.answers["npc", "ListFlows"].flows
     flow.destination.CopyFrom(npc_pb2.Flow.End(address="fd00::1", port=80))
