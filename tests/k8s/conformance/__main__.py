@@ -11,9 +11,9 @@ import time
 from contextlib import nullcontext
 from pathlib import Path
 
-from tests.k8s import enclosure, proxy
+from tests.k8s import enclosure, fast_path, proxy
 from tests.k8s.agents import CHART, wait_ready
-from tests.k8s.cluster import FOLDER, ROOT, Cluster, download_programs
+from tests.k8s.cluster import FOLDER, ROOT, Cluster, download_programs, wait
 from tests.k8s.conformance import image, programs, suites
 from tests.k8s.conformance.kills import EVERY_S, kills_of_npc
 from tests.k8s.conformance.results import Result, Verdict
@@ -45,7 +45,7 @@ def main() -> None:
         if not options.running:
             cluster.up([ROOT / "build" / "images" / "weave-net.tar"])
         if not _CELLS.exists():
-            _prepare(cluster, options.proxy, options.pod_source)
+            _prepare(cluster, options.proxy, options.pod_source, options.fast_path)
         with kills_of_npc(cluster) if mode.with_kills else nullcontext():
             results = [_run(name, cluster, mode) for name in options.suites or _SUITES]
         tested = _CELLS.read_text()
@@ -69,6 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--proxy", choices=proxy.MODES, default=proxy.MODES[0])
     parser.add_argument("--pod-source", choices=("auto", "api", "mesh"), default="auto")
+    parser.add_argument("--fast-path", choices=("off", "auto"), default="off")
     parser.add_argument(
         "--running",
         action="store_true",
@@ -77,17 +78,17 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _prepare(cluster: Cluster, proxy_mode: str, pod_source: str) -> None:
+def _prepare(cluster: Cluster, proxy_mode: str, pod_source: str, fast: str) -> None:
     with tempfile.TemporaryDirectory(prefix="weave-conformance-") as folder:
         image.load(cluster, Path(folder))
     suites.define_cluster_policies(cluster)
-    cluster.helm(
-        "install", "weave-net", str(ROOT / CHART), "--set", f"networkPolicy.podSource={pod_source}"
-    )
+    values = f"networkPolicy.podSource={pod_source},fastPath={fast}"
+    cluster.helm("install", "weave-net", str(ROOT / CHART), "--set-string", values)
     wait_ready(cluster)
+    wait("the fast path is as wanted", lambda: fast_path.is_on(cluster) == (fast == "auto"))
     proxy.start(cluster, proxy_mode)
     _CELLS.write_text(f"`{_commit()}` | {proxy_mode}")
-    print(f"networkPolicy.podSource={pod_source}", flush=True)
+    print(values, flush=True)
 
 
 def _run(name: str, cluster: Cluster, mode: suites.Mode) -> Result:
