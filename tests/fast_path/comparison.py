@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass
 
 from tests.fast_path.frames import (
@@ -17,15 +18,20 @@ from tests.fast_path.frames import (
     random_frames,
     whole_frames,
 )
-from tests.fast_path.site import PORT, Site
+from tests.fast_path.site import FAR, PORT, Site
 from tests.lab.encrypted_lab import router_of
+from tests.lab.spaces import host
 from tests.lab.test_fast_path import SOON_S
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Node
+from weave_netlink import conntrack, conntrack_search
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 
 # Packets of a connection in `compare_random`, about.
 _PACKETS = 20
+# Of services/router/bpf/admission.h: half of its queue, and the packets before a request.
+_ASKING, _FIRST_PACKETS = 32, 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +68,7 @@ def _compare(
     """Sends the packets twice, each time over new connections."""
     _switch(site, "on")
     _begin(site, connections)
+    _get_admitted(site, [each for each in connections if each.there.protocol == TCP])
     # The router reads the counters again.
     _switch(site, "on")
     before = _counters(site)
@@ -114,6 +121,25 @@ def _begin(site: Site, connections: Sequence[Connection]) -> None:
         return all(map(_is_assured, site.nodes))
 
     wait_until(are_assured, SOON_S)
+
+
+def _get_admitted(site: Site, connections: Sequence[Connection]) -> None:
+    """Sends until the routers have relaxed the entries. They take few requests at a time."""
+    for start in range(0, len(connections), _ASKING):
+        some = connections[start : start + _ASKING]
+        packets = _empty(site, [way for each in some for way in (each.there, each.back)], ACK)
+
+        def are_relaxed(packets=packets, some=some) -> bool:
+            site.send(packets * _FIRST_PACKETS)
+            return all(_is_relaxed(site.nodes[each.back.sender == FAR], each.back) for each in some)
+
+        wait_until(are_relaxed, SOON_S)
+
+
+def _is_relaxed(node: Node, way: Way) -> bool:
+    request = conntrack.find(conntrack.Direction(way.source, way.target, TCP, *way.ports))
+    with closing(host(node).call(lambda: NetlinkSocket(NETLINK_NETFILTER))) as kernel:
+        return conntrack_search.has_liberal(kernel.get(request).payload)
 
 
 def _empty(site: Site, ways: Sequence[Way], flags: int) -> list[tuple[int, bytes]]:

@@ -10,11 +10,12 @@ from collections.abc import Iterator, Sequence
 
 from tests.fast_path.frames import TCP, UDP, Connection, Way
 from tests.kernel.packets import frame, packet_socket, udp_packet
-from tests.lab.spaces import inside, mac
+from tests.lab.spaces import host, inside, mac
 from tests.lab.test_direct import kinds
 from tests.lab.test_fast_path import ON, SOON_S, fast_path, rule
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
+from weave_router.core.planner.switches import LIBERAL
 
 # The first two are on the same node.
 NEAR, BESIDE, FAR = range(3)
@@ -111,6 +112,8 @@ def site(*, direct: bool = False) -> Iterator[Site]:
         pods = [n1.add_pod("near"), n1.add_pod("beside"), n2.add_pod("far")]
         for node in lab.nodes():
             rule(node, "proxy", "ct state invalid drop")
+            # Sequence numbers are random, and only the fast path would relax their entries.
+            host(node).set_sysctl(LIBERAL, "1")
         for server in (BESIDE, FAR):
             _translate(n1, server, pods[server])
         sockets = [stack.enter_context(_deaf(pod)) for pod in pods]

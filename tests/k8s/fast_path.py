@@ -44,9 +44,12 @@ def download_through_service(cluster: Cluster, name: str, mode: str) -> None:
         time.sleep(2 * PAUSE_S)
         before = _delivered(cluster)
 
-        assert inside(cluster, client, "download", *[address] * _DOWNLOADS) == ""
+        def are_counted() -> bool:
+            # A download can end before the routers have admitted its connection.
+            assert inside(cluster, client, "download", *[address] * _DOWNLOADS) == ""
+            return _delivered(cluster) > before + _PACKETS
 
-        wait("the routers count the packets", lambda: _delivered(cluster) > before + _PACKETS)
+        wait("the routers count the packets", are_counted)
     finally:
         proxy.stop(cluster)
         cluster.kubectl("delete", "service", name)

@@ -1,70 +1,219 @@
-"""The fast path needs both settings of connection tracking, because kube-proxy drops invalid
-packets. Each test has a control without its setting."""
+"""What the fast path needs of conntrack, and what it leaves as it is. kube-proxy drops invalid
+packets, and a connection through a Service breaks with its entry."""
 
 from __future__ import annotations
 
 import socket
 import struct
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.kernel.cluster import Node, cluster
-from tests.kernel.test_fast_path_tunnel import connected, counters
+from tests.kernel.test_fast_path_tunnel import PORT, connected, counters
 from tests.kernel.test_flow_cache import PROGRAMS
+from tests.waiting import wait_until
+from weave_netlink import conntrack
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.core.planner.switches import TRACKING
+from weave_router.kernel.flow_cache.layout import LEASE_NS
 from weave_router.kernel.linux import LinuxKernel
 
-pytestmark = [pytest.mark.kernel, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.kernel]
 
 MIB = 1 << 20
+DAY_S = 24 * 3600
 LIBERAL, IGNORES_RESETS = TRACKING
 RULES = """table inet proxy { counter invalid { }
     chain c { type filter hook forward priority -1; ct state invalid counter name invalid; }; }"""
+FAMILIES = pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6], ids=["v4", "v6"])
 
 
 @pytest.fixture
-def node() -> Iterator[Node]:
+def plain() -> Iterator[Node]:
     with cluster(1, pods=2, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as nodes:
         (made,) = nodes.nodes
-        made.options(fast_path=True, uplinks=("eth0",))
         made.netns.run("nft", RULES)
-        counters(made)
         yield made
 
 
-def invalid_packets(node: Node, mebibytes: int) -> int:
-    """Sends so much over a new connection, and ends it with a reset."""
-    near, far = connected(node.pods[0], node.pods[1], socket.AF_INET)
-    block = bytes(MIB)
+@pytest.fixture
+def node(plain: Node) -> Node:
+    turn_on(plain)
+    return plain
 
-    def discard() -> None:
+
+def turn_on(node):
+    node.options(fast_path=True, uplinks=("eth0",))
+    counters(node)
+
+
+def make_fast(node, near, far):
+    before = counters(node).local
+
+    def is_fast():
+        for _ in range(20):
+            near.sendall(b"?")
+            far.recv(1)
+        return counters(node).local > before + 20
+
+    near.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    wait_until(is_fast)
+
+
+def send(near, far, mebibytes):
+    def discard():
         left, room = mebibytes * MIB, bytearray(MIB)
         while left:
             left -= far.recv_into(room, MIB, socket.MSG_TRUNC) or pytest.fail("it has ended")
 
-    with near, far, ThreadPoolExecutor(1) as reader:
+    block = bytes(MIB)
+    with ThreadPoolExecutor(1) as reader:
         reading = reader.submit(discard)
         for _ in range(mebibytes):
             near.sendall(block)
         reading.result()
-        near.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        near.close()
-        with pytest.raises(ConnectionResetError):
-            far.recv(1)
+
+
+def reset(near, far):
+    near.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    near.close()
+    with pytest.raises(ConnectionResetError):
+        far.recv(1)
+
+
+def invalid_packets(node):
     listed = node.netns.run("nft", "reset", "counter", "inet", "proxy", "invalid")
     return int(listed.split("packets ")[1].split()[0])
 
 
-@pytest.mark.parametrize(("setting", "mebibytes"), [(LIBERAL, 256), (IGNORES_RESETS, 3072)])
-def test_no_packet_is_invalid_only_with_the_setting(
-    node: Node, setting: str, mebibytes: int
-) -> None:
+def seconds_left(node):
+    listed = node.netns.run("cat", "/proc/net/nf_conntrack").splitlines()
+    (line,) = (each for each in listed if f"dport={PORT} " in each)
+    return int(line.split()[4])
+
+
+def leave_unacknowledged(node, near, far):
+    """The first byte after a lease takes the normal path, and one answer acknowledges both."""
+
+    def is_short():
+        time.sleep(1.5 * LEASE_NS / 1e9)
+        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
+        for _ in range(2):
+            near.sendall(b"?")
+        for _ in range(2):
+            far.recv(1)
+        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        return seconds_left(node) <= 300
+
+    make_fast(node, near, far)
+    wait_until(is_short)
+
+
+@FAMILIES
+def test_no_packet_is_invalid_although_the_host_stays_strict(node, family):
+    near, far = connected(*node.pods, family)
+    with near, far:
+        make_fast(node, near, far)
+        send(near, far, 256)
+
+    assert invalid_packets(node) == 0
+    assert node.netns.run("sysctl", "-n", LIBERAL).strip() == "0"
+
+
+@pytest.mark.parametrize("setting", ["1", "0"])
+def test_a_late_reset_is_valid_only_with_the_setting(node, setting):
     """After 2 GiB, the number of a reset seems older than the last one that tracking has seen."""
-    assert invalid_packets(node, mebibytes) == 0
-    assert counters(node).local > 0
+    near, far = connected(*node.pods, socket.AF_INET)
+    with near, far:
+        make_fast(node, near, far)
+        node.netns.set_sysctl(IGNORES_RESETS, setting)
+        send(near, far, 3072)
+        reset(near, far)
 
-    node.netns.run("sysctl", "-w", f"{setting}=0")
+    assert (invalid_packets(node) == 0) == (setting == "1")
 
-    assert invalid_packets(node, mebibytes) > 0
+
+def test_short_connections_get_no_entry(node):
+    for _ in range(50):
+        near, far = connected(*node.pods, socket.AF_INET)
+        with near, far:
+            near.sendall(b"?")
+            far.sendall(far.recv(1))
+            near.recv(1)
+
+    assert counters(node).learned == 0
+
+
+def test_a_new_connection_with_the_same_ports_is_relaxed_again(node):
+    node.pods[0].netns.set_sysctl("net/ipv4/ip_local_port_range", "40000 40000")
+
+    for _ in range(3):
+        near, far = connected(*node.pods, socket.AF_INET)
+        with near, far:
+            send(near, far, 32)
+            make_fast(node, near, far)
+            reset(near, far)
+
+    assert invalid_packets(node) == 0
+
+
+def test_a_relaxed_entry_still_tells_which_end_has_opened_it(node):
+    """Otherwise a client without window scaling could escape a new policy."""
+    node.pods[0].netns.set_sysctl("net/ipv4/tcp_window_scaling", "0")
+    node.pods[0].netns.set_sysctl("net/ipv4/ip_local_port_range", "2000 2000")
+    reader = conntrack.GroupReader(lambda ends: ends.port == PORT)
+    near, far = connected(*node.pods, socket.AF_INET)
+
+    with near, far:
+        make_fast(node, near, far)
+        kernel = node.netns.call(lambda: NetlinkSocket(NETLINK_NETFILTER))
+        for datagram in kernel.datagrams(conntrack.dump(), bool):
+            reader.read(datagram, bool)
+        kernel.close()
+
+    assert [group.reverse for group in reader.take()] == [None]
+
+
+@FAMILIES
+@pytest.mark.parametrize("event", ["turned on", "flush"])
+def test_an_idle_connection_keeps_its_entry(plain, family, event):
+    if event == "flush":
+        turn_on(plain)
+    near, far = connected(*plain.pods, family)
+    with near, far:
+        if event == "flush":
+            plain.foreign("flush ruleset")
+        turn_on(plain)
+        leave_unacknowledged(plain, near, far)
+
+        plain.netns.call(lambda: plain.kernel.tracking.prolong(plain.inputs.options.universes))
+
+        assert seconds_left(plain) > DAY_S
+
+
+def test_a_connection_keeps_its_entry_after_the_end_of_the_fast_path(plain):
+    near, far = connected(*plain.pods, socket.AF_INET)
+    with near, far:
+        turn_on(plain)
+        leave_unacknowledged(plain, near, far)
+        send(near, far, 64)
+
+        plain.netns.call(plain.kernel.remove_flow_cache)
+        plain.kernel.tracking.forget_sequences(plain.inputs.options.universes)
+        plain.options(fast_path=False)
+        send(near, far, 1)
+
+        wait_until(lambda: seconds_left(plain) > DAY_S)
+        assert invalid_packets(plain) == 0
+
+
+def test_a_connection_that_was_reset_is_not_prolonged(node):
+    near, far = connected(*node.pods, socket.AF_INET)
+    with near, far:
+        make_fast(node, near, far)
+        reset(near, far)
+
+    assert node.netns.call(lambda: node.kernel.tracking.prolong(node.inputs.options.universes)) == 0

@@ -170,12 +170,14 @@ def test_the_address_of_a_peer_counts_only_at_the_device_that_leads_to_it(rig: R
 
 def test_a_connection_from_a_tunnel_counts_only_for_its_peer(rig: Rig) -> None:
     """The firewall of the host may block the other peer."""
-    other = "192.0.2.3"
     rig.know(4, 0)
-    rig.loaded.map("weave_peers")[packed(other)] = PEER.pack(1450, LOOPBACK)
+    peers, inner = rig.loaded.map("weave_peers"), datagram(4)
 
-    assert rig.run("weave_from_wire", tunnelled(datagram(4))) == REDIRECTED
-    assert rig.run("weave_from_wire", tunnelled(datagram(4), other)) == NORMAL
+    assert rig.run("weave_from_wire", tunnelled(inner)) == REDIRECTED
+    for number in range(16_000):
+        other = f"198.18.{number >> 8}.{number & 255}"
+        peers[packed(other)] = PEER.pack(1450, LOOPBACK)
+        assert rig.run("weave_from_wire", tunnelled(inner, other)) == NORMAL, other
 
 
 def test_an_ipv6_packet_does_not_fit_an_ipv4_connection(rig: Rig) -> None:

@@ -27,6 +27,7 @@ from tests.lab.egress_lab import (
 )
 from tests.lab.encrypted_lab import wire
 from tests.lab.kubernetes import cluster_with_npc
+from tests.lab.spaces import connected, exchange
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
@@ -104,8 +105,8 @@ def test_fast_path_carries_packets_between_pods_but_none_to_a_gateway():
         pod, other = n1.pod("pay-0"), n2.add_pod("other")
         assert status(n1).fast_path.sent == status(n1).fast_path.learned == 0
 
-        with egress_lab.Server(lambda work: egress_lab.inside(other, work)).running():
-            wait_until(lambda: exchanges_large(pod, other.address) and status(n1).fast_path.sent)
+        with connected(pod, other, other.address, 7000, 7000) as ends:
+            wait_until(lambda: exchange(*ends) or status(n1).fast_path.sent)
 
 
 def test_policies_apply_on_the_node_of_the_pod():

@@ -72,8 +72,13 @@ def fast_path(node: Node) -> dict[str, Any]:
 def uses(node: Node, counter: str, work: Callable[[], object]) -> None:
     """Fails unless packets use the fast path during this work."""
     before = fast_path(node)[counter]
-    work()
-    wait_until(lambda: fast_path(node)[counter] > before + 100, SOON_S)
+
+    def has_counted() -> bool:
+        # A quick machine can finish before the router has admitted the connection.
+        work()
+        return bool(fast_path(node)[counter] > before + 100)
+
+    wait_until(has_counted, SOON_S)
 
 
 def test_data_between_nodes_arrives_unchanged(lab: Lab, pods: list[Pod]) -> None:
@@ -206,7 +211,7 @@ def test_nothing_is_left_when_it_is_switched_off(lab: Lab, pods: list[Pod]) -> N
         exchange(near, far)
 
     assert fast_path(n2)["Reason"]
-    tracking = "net.netfilter.nf_conntrack_tcp_be_liberal"
+    tracking = "net.netfilter.nf_conntrack_tcp_ignore_invalid_rst"
     assert n2.exec(["sysctl", "-n", tracking]).stdout.strip() == "0"
     assert "0x00200000" not in n2.exec(["nft", "list", "table", "inet", "weave"]).stdout
 

@@ -17,7 +17,8 @@
  * like one of a local pod.
  *
  * docs/adr/0022 gives the reasons. Only IPv4 carries tunnels here. Inside, both families pass. */
-#include "state.h"
+#include "admission.h"
+#include "arrival.h"
 
 /* Came inside IPsec. A stored connection would also let in packets that IPsec has not checked. */
 static __always_inline int is_decrypted(struct __sk_buff *skb)
@@ -54,13 +55,13 @@ static __always_inline int from_device(struct __sk_buff *skb, const int is_wire)
 	struct key key = {};
 	__u32 headers;
 	/* The kernel has taken a VLAN tag out of the frame, and a device would add it again. */
-	if (skb->pkt_type || skb->vlan_present || !config || !config->is_on || !(headers = parse(ethernet, end, skb->len, &key)))
+	if (skb->pkt_type || skb->vlan_present || !config || !(headers = parse(ethernet, end, skb->len, &key)))
 		return TC_ACT_UNSPEC;
 	key.origin |= skb->ifindex << 8;
-	if (headers == CONNECTION_ENDS) {
-		bpf_map_delete_elem(&weave_flows, &key);
+	if (headers == CONNECTION_ENDS)
+		forget(&key);
+	if (headers == CONNECTION_ENDS || !config->is_on)
 		return TC_ACT_UNSPEC;
-	}
 	struct flow flow;
 	__u16 class = class_and_hops(ethernet);
 	if (!is_known(&key, &flow, config)) {
@@ -182,18 +183,15 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	}
 	struct flow flow;
-	__u16 class = class_and_hops(inner), arrived = arrival(&key, sender, class);
+	__u16 class = class_and_hops(inner);
 	if (!is_known(&key, &flow, config)) {
-		struct note *note = only(&weave_note);
-		if (note) {
-			note->stage = NOTHING_NOTED;
-			note->epoch = config->epoch;
-		}
-		skb->tc_index = is_decrypted(skb) ? 0 : arrived | (class & ECN_BITS) >> 8;
+		struct arrival arrival = { .key = key, .sender = sender, .epoch = config->epoch, .class_and_hops = class };
+		if (!is_decrypted(skb))
+			skb->tc_index = remember_arrival(&arrival);
 		return TC_ACT_UNSPEC;
 	}
 	/* Several datagrams in one packet would keep the marks of the tunnel, and the pod could not divide them. */
-	if (flow.arrival != arrived || flow.class_and_hops != (class & ~ECN_BITS) || (is_udp(&key) && skb->gso_size))
+	if (flow.sender != sender || flow.class_and_hops != (class & ~ECN_BITS) || (is_udp(&key) && skb->gso_size))
 		return TC_ACT_UNSPEC;
 	forward(skb, inner);
 	if (bpf_skb_adjust_room(skb, -OUTER_BYTES, BPF_ADJ_ROOM_MAC, BPF_F_ADJ_ROOM_FIXED_GSO | (is_ipv6 ? DECAP_L3_IPV6 : 0)))
@@ -235,12 +233,16 @@ SEC("tc") int weave_to_tunnel(struct __sk_buff *skb)
 	struct note *note = only(&weave_note);
 	if (note && leaves(skb, note))
 		note->stage = LEFT_BY_TUNNEL;
+	/* A node in the same kernel would take the ticket of a relayed packet for one of its own. */
+	skb->tc_index = 0;
 	return TC_ACT_UNSPEC;
 }
 
 /* Completes the flow of the noted packet, which leaves through this network device, and stores it. */
 static __always_inline void store_sent(struct __sk_buff *skb, struct note *note, struct config *config, struct flow *flow)
 {
+	if (!is_admitted(&note->sent))
+		return;
 	flow->expires_ns = bpf_ktime_get_ns() + config->lease_ns;
 	flow->epoch = note->epoch;
 	flow->device = skb->ifindex;
@@ -307,44 +309,34 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	/* npc must see each DNS answer, for policies with domain names. */
 	if (key.source_port == bpf_htons(53))
 		return TC_ACT_UNSPEC;
-	struct flow flow = {
-		.expires_ns = bpf_ktime_get_ns() + config->lease_ns, .epoch = note->epoch, .device = skb->ifindex, .mtu = MAX_BYTES };
+	struct flow flow = { .way = TO_POD, .device = skb->ifindex, .mtu = MAX_BYTES };
+	struct arrival before;
 	__u16 class = class_and_hops(data) + 1;
-	flow.class_and_hops = class & ~ECN_BITS;
 	__builtin_memcpy(flow.macs, data, 12);
-	if (origin != config->tunnel_device) {
-		key.origin |= origin << 8;
-		if (note->stage != SENT_BY_POD || skb->tc_index != note->number || note->sent.origin != key.origin ||
-		    class != note->class_and_hops || compare(&note->sent, &key, &flow.translation))
+	struct key back = { .source_port = key.destination_port, .destination_port = key.source_port, .origin = key.origin | skb->ifindex << 8 };
+	if (origin == config->tunnel_device) {
+		if (!recall_arrival(skb->tc_index, &before))
+			return TC_ACT_UNSPEC;
+	} else {
+		if (note->stage != SENT_BY_POD || skb->tc_index != note->number)
 			return TC_ACT_UNSPEC;
 		note->stage = NOTHING_NOTED;
-		flow.way = TO_POD;
+		key.origin |= origin << 8;
+		before = (struct arrival){ .key = note->sent, .epoch = note->epoch, .class_and_hops = note->class_and_hops };
 		__builtin_memcpy(flow.source_mac, note->source_mac, 6);
-		store(&note->sent, &flow);
-		return TC_ACT_UNSPEC;
 	}
-	/* If a rule has changed more than ECN, no packet will fit the entry. */
-	flow.arrival = skb->tc_index & ~3;
-	if (!flow.arrival || (skb->tc_index & 3) != (class & ECN_BITS) >> 8)
-		return TC_ACT_UNSPEC;
-	/* An answer to a pod that has called a Service: its flow names the address that the answer really comes from. */
-	struct key back = { .source_port = key.destination_port, .destination_port = key.source_port, .origin = key.origin | skb->ifindex << 8 };
 	__builtin_memcpy(back.source, key.destination, 16);
 	__builtin_memcpy(back.destination, key.source, 16);
-	struct flow other;
-	if (recall(&back, &other) && other.translation.kind == NEW_DESTINATION && other.epoch == config->epoch &&
-	    other.expires_ns + config->lease_ns > bpf_ktime_get_ns()) {
-		flow.translation.kind = NEW_SOURCE;
-		flow.translation.port = key.source_port;
-		__builtin_memcpy(flow.translation.address, key.source, 16);
-		key.source_port = other.translation.port;
-		__builtin_memcpy(key.source, other.translation.address, 16);
-	}
-	/* Many packets may be on their way before the first one is stored. */
-	if (recall(&key, &other) && other.epoch == flow.epoch && other.device == flow.device &&
-	    other.expires_ns > flow.expires_ns - config->lease_ns / 2)
+	if (class != before.class_and_hops || compare(&before.key, &key, &flow.translation) || !is_admitted(&back))
 		return TC_ACT_UNSPEC;
-	store(&key, &flow);
+	flow.expires_ns = bpf_ktime_get_ns() + config->lease_ns;
+	flow.epoch = before.epoch;
+	flow.sender = before.sender;
+	flow.class_and_hops = class & ~ECN_BITS;
+	/* Many packets may be on their way before the first one is stored. A torn entry only delays this one. */
+	struct flow *other = bpf_map_lookup_elem(&weave_flows, &before.key);
+	if (!other || other->epoch != flow.epoch || other->device != flow.device || other->expires_ns < flow.expires_ns - config->lease_ns / 2)
+		store(&before.key, &flow);
 	return TC_ACT_UNSPEC;
 }
 

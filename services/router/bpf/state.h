@@ -43,15 +43,16 @@ struct flow {
 	/* The normal path has seen only packets with this class, without ECN, and this number of hops. */
 	__u16 way, class_and_hops;
 	__u8 source_mac[6];
-	union {
-		__u16 mtu;
-		/* Of a connection from a tunnel: see `arrival`. */
-		__u16 arrival;
-	};
+	__u16 mtu;
 	__u8 macs[12], header[HEADER_BYTES];
 	struct translation translation;
-	/* For the queue of the network device. */
-	__u32 priority, mark;
+	union {
+		/* For the queue of the network device, as is the mark. */
+		__u32 priority;
+		/* Of a connection from a tunnel: the address of its peer. */
+		__u32 sender;
+	};
+	__u32 mark;
 	/* Fits only these fields and their key. */
 	__u32 seal;
 };
@@ -116,18 +117,6 @@ static __always_inline __u32 seal(const struct key *key, const struct flow *flow
 	for (int i = 0; i < 5; i++)
 		sum += ends[i] * (factor *= SEAL_FACTOR);
 	return sum >> 32;
-}
-
-/* 13 bits that tell which peer sent a packet, and what it was before the rules of this node. The packet carries them through
- * the normal path, in tc_index. The highest bit is 1, and the two lowest ones are free (layout.py has the same function). */
-static __always_inline __u16 arrival(const struct key *key, __u32 sender, __u16 class_and_hops)
-{
-	const __u64 *ends = (const void *)key;
-	__u64 factor = SEAL_FACTOR, sum = (bpf_ntohl(sender) | (__u64)(class_and_hops & ~ECN_BITS) << 32) * factor;
-#pragma unroll
-	for (int i = 0; i < 5; i++)
-		sum += ends[i] * (factor *= SEAL_FACTOR);
-	return 0x8000 | sum >> 51 << 2;
 }
 
 static __always_inline void store(struct key *key, struct flow *flow)

@@ -19,7 +19,7 @@ from weave_router.core.encryption import Mode
 from weave_router.core.planner.flow_cache import FlowCache, wanted
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.planner.peer_path import Path, PathKind
-from weave_router.core.planner.switches import TRACKING
+from weave_router.core.planner.switches import LATE_RESETS, LIBERAL, TRACKING
 from weave_router.core.settings import FastPath
 from weave_router.core.state import Sysctl
 from weave_router.errors import KernelRefused
@@ -159,7 +159,7 @@ async def test_a_router_without_it_removes_what_the_one_before_left(
     """Even if an administrator has changed the settings."""
     async with world.router(fast_path=FastPath.AUTO) as router:
         await eventually(lambda: not router.node.fast_path.found.reason)
-    world.kernel.apply([Add(Sysctl(TRACKING[0], value))])
+    world.kernel.apply([Add(Sysctl(LATE_RESETS, value))])
 
     async with world.router():
         assert_clear(world)
@@ -176,6 +176,39 @@ async def test_a_setting_that_was_on_before_stays_on(world: World) -> None:
         found = world.kernel.found(TRACKING).sysctls
 
     assert found == {Sysctl(TRACKING[0], "1"), Sysctl(TRACKING[1], "0")}
+
+
+@pytest.mark.parametrize("option", FastPath)
+async def test_conntrack_is_strict_again_after_an_upgrade(world, monkeypatch, option):
+    """Open connections of 0.2.0 have relied on the setting, so they are relaxed first."""
+    async with world.router() as router:
+        world.kernel.apply([Add(Sysctl(path, "1")) for path in TRACKING])
+        router.node.fast_path.loosen(TRACKING)
+        router.node.on_change()
+        await router.reconciler.settled()
+    seen = []
+    monkeypatch.setattr(
+        world.kernel.tracking,
+        "loosen",
+        lambda _: seen.extend(world.kernel.found([LIBERAL]).sysctls),
+    )
+
+    async with world.router(fast_path=option):
+        await eventually(lambda: world.kernel.found([LIBERAL]).sysctls == {Sysctl(LIBERAL, "0")})
+
+    assert seen == [Sysctl(LIBERAL, "1")]
+
+
+async def test_entries_are_prolonged_again_and_again_and_at_the_end(world, monkeypatch):
+    calls = []
+    monkeypatch.setattr(fast_path, "_WATCH_S", 0.01)
+    monkeypatch.setattr(world.kernel.tracking, "prolong", calls.append)
+    async with world.router(fast_path=FastPath.AUTO):
+        await eventually(lambda: len(calls) > 1)
+    calls.clear()
+
+    async with world.router():
+        assert list(calls[-1]) == [V4]
 
 
 async def test_a_reset_fails_while_the_programs_stay(world: World) -> None:
@@ -338,7 +371,7 @@ async def test_no_program_comes_back_after_a_reset(
 def assert_clear(world: World) -> None:
     """Nothing of the fast path is left in the kernel."""
     assert world.kernel.flow_cache.told is None
-    assert world.kernel.found(TRACKING).sysctls == {Sysctl(path, "0") for path in TRACKING}
+    assert world.kernel.found(TRACKING).sysctls == {Sysctl(LATE_RESETS, "0")}
 
 
 def told(world: World) -> FlowCache:

@@ -38,8 +38,8 @@ _ATTRIBUTES = wire.HEADER.size + _NFGENMSG.size
 SOURCES = {4: 1, 16: 3}
 _PROTOCOL, SOURCE_PORT, DESTINATION_PORT = 1, 2, 3
 _TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
-# struct nf_ct_tcp_flags: the value and the mask of IP_CT_TCP_FLAG_BE_LIBERAL.
-_LIBERAL = b"\x08\x08"
+# IP_CT_TCP_FLAG_ with SACK_PERM, BE_LIBERAL, DATA_UNACKNOWLEDGED and MAXACK_SET.
+_SACK, _LIBERAL, _UNACKNOWLEDGED, _HAS_ACK = 0x02, 0x08, 0x10, 0x20
 # Without a handshake the kernel assumes SACK_PERM and BE_LIBERAL, and knows no WINDOW_SCALE.
 _PICKED_UP, _PICKED_UP_MASK = 0b1010, 0b1011
 # linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT.
@@ -247,6 +247,20 @@ def get(update: Request) -> Request:
     return update._replace(kind=_GET)
 
 
+def find(either: Direction) -> Request:
+    """Asks for the entry of the default zone that has this as one of its directions."""
+    octets = len(either.source)
+    addresses = enumerate((either.source, either.destination), SOURCES[octets])
+    ports = wire.nested(
+        _PORTS,
+        wire.attribute(_PROTOCOL, bytes([either.protocol])),
+        wire.u16_big_endian(SOURCE_PORT, either.source_port),
+        wire.u16_big_endian(DESTINATION_PORT, either.destination_port),
+    )
+    wanted = wire.nested(ORIGINAL, wire.nested(ENDS, *starmap(wire.attribute, addresses)), ports)
+    return Request(_GET, 0, _header(octets) + wanted, "connection")
+
+
 def get_first(group: Group) -> Request:
     """Asks for the first entry of a group."""
     return Request(_GET, 0, _header(len(group.ends.source)) + group.handles[0], "connection")
@@ -293,7 +307,7 @@ def _copied_state(state: bytes) -> bytes:
     """A copy knows no sequence numbers, so it is liberal."""
     if not (tcp := _tcp(state)):
         return state
-    tcp |= {kind: bytes((tcp[kind][0] | _LIBERAL[0], _PICKED_UP_MASK)) for kind in _TCP_FLAGS}
+    tcp |= {kind: bytes((tcp[kind][0] | _LIBERAL, _PICKED_UP_MASK)) for kind in _TCP_FLAGS}
     return wire.nested(_TCP, *starmap(wire.attribute, tcp.items()))
 
 
@@ -311,7 +325,26 @@ def remove(entry: Entry, subject: object) -> Request:
 
 def loosen(entry: Entry, subject: object) -> Request:
     """Lets a TCP connection pass whatever its sequence numbers are. Succeeds if it has ended."""
-    flags = (wire.attribute(kind, _LIBERAL) for kind in _TCP_FLAGS)
+    # With SACK, an entry without window scaling would now look as if it had missed the handshake.
+    kept = _SACK if _is_picked_up(entry.attributes.get(_STATE, b"")) else 0
+    return _set_flags(entry, subject, _LIBERAL | kept, _LIBERAL | _SACK)
+
+
+def forget_sequences(entry: Entry, subject: object) -> Request:
+    """Clears a TCP entry's unacknowledged data and its latest acknowledgement, which decide about
+    its timeout and about resets. Succeeds if it has ended."""
+    return _set_flags(entry, subject, 0, _UNACKNOWLEDGED | _HAS_ACK)
+
+
+def set_timeout(entry: Entry, seconds: int) -> Request:
+    """Holds until the next packet. Succeeds if the entry has ended, or has a fixed timeout."""
+    payload = _naming(entry) + wire.attribute(_TIMEOUT, seconds.to_bytes(4, "big"))
+    tolerated = errno.ENOENT, errno.ETIME, errno.EPERM
+    return Request(_UPDATE, 0, payload, "timeout of a connection", tolerated)
+
+
+def _set_flags(entry: Entry, subject: object, value: int, mask: int) -> Request:
+    flags = (wire.attribute(kind, bytes((value, mask))) for kind in _TCP_FLAGS)
     state = wire.nested(_STATE, wire.nested(_TCP, *flags))
     return Request(_UPDATE, 0, _naming(entry) + state, subject, (errno.ENOENT,))
 

@@ -53,12 +53,26 @@ _STATUS, _TIMEOUT = wire.ATTRIBUTE.pack(8, 3), wire.ATTRIBUTE.pack(8, 7)
 # An entry in a flowtable has no timeout.
 _OFFLOADED_S = (1 << 32) - 1
 _TCP_STATE = struct.pack("=H", 1 | _NESTED) + wire.ATTRIBUTE.pack(5, 1)
+# The TCP flags of the client with IP_CT_TCP_FLAG_BE_LIBERAL, and the header of the server's.
+_LIBERAL = re.compile(
+    b"%b[%b]\0\0\0%b"
+    % (
+        wire.ATTRIBUTE.pack(6, 4),
+        re.escape(bytes(flags for flags in range(256) if flags & 8)),
+        wire.ATTRIBUTE.pack(6, 5),
+    )
+)
 
 
 def mentioned(datagram: bytes) -> set[bytes]:
     """All addresses of connections in a datagram, 4 or 16 bytes each.
     There may be false matches."""
     return {found for pattern in _ENDS for found in pattern.findall(datagram)}
+
+
+def has_liberal(data: bytes) -> bool:
+    """Whether there is a TCP connection whose sequence numbers the kernel does not check."""
+    return _LIBERAL.search(data) is not None
 
 
 def port_pattern(ports: Iterable[int], field: int = SOURCE_PORT) -> re.Pattern[bytes]:

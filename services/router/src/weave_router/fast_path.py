@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from concurrent.futures import Executor
 from dataclasses import replace
 
@@ -30,7 +30,7 @@ _WATCH_S = 60.0
 # New pods come in groups, and the next CNI plugin may limit their traffic. Until then their packets
 # take the normal path.
 PAUSE_S = 1.0
-# The programs stay after so many failed looks in a row. A new start can break idle connections.
+# The programs stay after so many failed looks in a row.
 _MOST_FAILURES = 2
 _OPTION_OFF = "the option --fast-path is off (`fastPath` in the chart)"
 
@@ -53,6 +53,8 @@ class FastPathKeeper:
         self._is_paused = False
         self._failures = 0
         self._removing = Retried("remove the fast path")
+        self._tending = Retried("keep the conntrack entries of the fast path")
+        self._tend_at = 0.0
         self._lock = asyncio.Lock()
         # Until when other CNI plugins may configure the port of each pod.
         self._new_until: dict[str, float] = {}
@@ -102,6 +104,22 @@ class FastPathKeeper:
         async with self._lock:
             self._node.fast_path.learn_found(await self._arranged())
             self._tell()
+            await self._tend()
+
+    async def _tend(self) -> None:
+        """Keeps the entries of idle connections that lack `PATIENCE`. The kernel gives it only to
+        new entries, and a flush of the ruleset takes it from all."""
+        node, now = self._node, asyncio.get_running_loop().time()
+        if not node.fast_path.is_possible:
+            self._tending.give_up()
+        elif now >= self._tend_at and not self._failures:
+            with self._tending.attempt():
+                if switches.LIBERAL in node.fast_path.loosened:
+                    # The programs of 0.2.0 have just been replaced.
+                    await self._restore(frozenset([switches.LIBERAL]))
+                    node.on_change()
+                await asyncio.to_thread(self._kernel.tracking.prolong, node.universes)
+                self._tend_at = now + _WATCH_S
 
     async def _arranged(self) -> Found:
         node = self._node
@@ -123,7 +141,7 @@ class FastPathKeeper:
             found = await self._arrange(wanted)
             if not node.fast_path.is_possible:
                 # Only these return to 0 later. kube-proxy may have set another one, and needs it.
-                if node.fast_path.loosen(await self._strict_settings()):
+                if node.fast_path.loosen(await self._strict_among([switches.LATE_RESETS])):
                     node.on_change()
                 node.fast_path.learn_support(is_possible=True)
                 await self._reconciler.settled()
@@ -149,10 +167,10 @@ class FastPathKeeper:
         await (self._clear() if was_there else self._try_to_remove())
         return Found(reason)
 
-    async def _strict_settings(self) -> list[str]:
+    async def _strict_among(self, paths: Collection[str]) -> list[str]:
         """The settings of connection tracking that are not 1."""
-        found = await run_in(self._executor, lambda: self._kernel.found(switches.TRACKING))
-        return [path for path in switches.TRACKING if Sysctl(path, "1") not in found.sysctls]
+        found = await run_in(self._executor, lambda: self._kernel.found(paths))
+        return [path for path in paths if Sysctl(path, "1") not in found.sysctls]
 
     def _new_among(self, links: Iterable[str]) -> frozenset[str]:
         """The ports that other CNI plugins may still configure. After a restart of the router all
@@ -186,18 +204,26 @@ class FastPathKeeper:
         KernelRefused."""
         kernel, facts, universes = self._kernel, self._node.fast_path, self._node.universes
         try:
-            await run_in(self._executor, kernel.remove_flow_cache)
+            removed = await run_in(self._executor, kernel.remove_flow_cache)
             facts.learn_presence(is_there=False)
-            if facts.loosened:
-                # Tracking has not seen most of their packets, and would call the next one invalid.
-                await run_in(self._executor, lambda: kernel.tracking.loosen(universes))
-                changed = facts.loosened.difference(await self._strict_settings())
-                settings = [Add(Sysctl(path, "0")) for path in sorted(changed)]
-                if failed := await run_in(self._executor, lambda: kernel.apply(settings)):
-                    raise OSError(failed[0].reason)
+            if removed or facts.loosened:
+                await self._restore(facts.loosened & {switches.LIBERAL})
+                await run_in(self._executor, lambda: kernel.tracking.forget_sequences(universes))
+                await run_in(self._executor, lambda: kernel.tracking.prolong(universes))
+                await self._restore(facts.loosened)
         except (OSError, KernelRefused, NftablesError) as error:
             raise KernelRefused(f"cannot remove the fast path: {error}") from error
-        facts.restore()
+
+    async def _restore(self, paths: frozenset[str]) -> None:
+        kernel, universes = self._kernel, self._node.universes
+        if switches.LIBERAL in paths:
+            # Tracking has not seen most of their packets, and would call the next one invalid.
+            await run_in(self._executor, lambda: kernel.tracking.loosen(universes))
+        changed = paths.difference(await self._strict_among(paths))
+        settings = [Add(Sysctl(path, "0")) for path in sorted(changed)]
+        if failed := await run_in(self._executor, lambda: kernel.apply(settings)):
+            raise OSError(failed[0].reason)
+        self._node.fast_path.restore(paths)
 
     async def _arrange(self, wanted: FlowCache) -> Found:
         return await run_in(self._executor, lambda: self._kernel.arrange_flow_cache(wanted))

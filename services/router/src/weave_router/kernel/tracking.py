@@ -60,6 +60,16 @@ class Tracking(Protocol):
         """
         ...
 
+    def prolong(self, universes: Collection[Prefix]) -> int:
+        """Gives the full timeout to relaxed TCP connections between pods that have the short one
+        for unacknowledged data. Returns their number. Raises KernelRefused."""
+        ...
+
+    def forget_sequences(self, universes: Collection[Prefix]) -> int:
+        """Clears what relaxed TCP connections between pods have concluded from their few packets.
+        Returns their number. Raises KernelRefused, after it has tried all."""
+        ...
+
     def mentioned(self) -> set[bytes]:
         """The addresses at the ends of all connections, and maybe others. Raises KernelRefused."""
         ...

@@ -199,6 +199,6 @@ class FastPathFacts:
         before, self.loosened = self.loosened, self.loosened.union(settings)
         return self.loosened != before
 
-    def restore(self) -> None:
-        """The settings have their former values again."""
-        self.loosened = frozenset()
+    def restore(self, settings: Iterable[str]) -> None:
+        """These settings have their former values again."""
+        self.loosened = self.loosened.difference(settings)

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from weave_router.core.planner.flow_cache import PAUSED, FlowCache, Found
-from weave_router.core.planner.switches import TRACKING
+from weave_router.core.planner.switches import LATE_RESETS
 from weave_router.core.state import Sysctl
 
 
@@ -29,9 +29,8 @@ class FakeFlowCache:
         if not self.is_possible:
             raise OSError(errno.EOPNOTSUPP, "it needs Linux 5.14")
         self.told = wanted
-        missing = [path for path in TRACKING if Sysctl(path, "1") not in settings]
-        if missing:
-            return Found(f"the setting {missing[0].replace('/', '.')} is not 1")
+        if Sysctl(LATE_RESETS, "1") not in settings:
+            return Found(f"the setting {LATE_RESETS.replace('/', '.')} is not 1")
         return Found(PAUSED if wanted.is_paused else "")
 
     def remove(self) -> int:

@@ -86,6 +86,14 @@ class FakeTracking:
         """See `Tracking`."""
         return sum(is_between_pods(each, universes) for each in self.connections)
 
+    def prolong(self, universes: Collection[Prefix]) -> int:  # noqa: ARG002
+        """See `Tracking`. Simulated entries do not expire."""
+        return 0
+
+    def forget_sequences(self, universes: Collection[Prefix]) -> int:  # noqa: ARG002
+        """See `Tracking`. Simulated entries have none."""
+        return 0
+
     def load(self) -> tuple[int, int]:
         """See `Tracking`."""
         return len(self.connections), self.capacity

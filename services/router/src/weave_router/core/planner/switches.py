@@ -31,12 +31,13 @@ _REASSEMBLY_DEFAULTS = {
     **dict.fromkeys(_REASSEMBLY_MEMORY, "4194304"),
     **dict(zip(_REASSEMBLY_TIME, ("30", "60"), strict=True)),
 }
-# Connection tracking sees few packets of a connection on the fast path. With the defaults it would
-# call the others invalid (nf_conntrack-sysctl.rst), and kube-proxy drops those.
-TRACKING = (
-    "net/netfilter/nf_conntrack_tcp_be_liberal",
-    "net/netfilter/nf_conntrack_tcp_ignore_invalid_rst",
-)
+# conntrack sees few packets of a connection on the fast path. After 2 GiB it would call a reset
+# invalid, and kube-proxy drops such packets. The kernel has no such flag for a single entry.
+LATE_RESETS = "net/netfilter/nf_conntrack_tcp_ignore_invalid_rst"
+# Only the fast path of 0.2.0 and earlier sets it.
+LIBERAL = "net/netfilter/nf_conntrack_tcp_be_liberal"
+# The settings that the router may have to restore.
+TRACKING = (LIBERAL, LATE_RESETS)
 
 
 def wanted(options: Options, found: KernelState) -> list[Sysctl]:
@@ -133,7 +134,7 @@ def _of_old_tunnels(options: Options, found: KernelState) -> Iterable[Sysctl]:
 
 
 def _tracking(options: Options) -> tuple[str, ...]:
-    return TRACKING if options.fast_path else ()
+    return (LATE_RESETS,) if options.fast_path else ()
 
 
 def _of_host(options: Options) -> Iterable[Sysctl]:

@@ -19,7 +19,10 @@ from weave_router.kernel.flow_cache.library import Library, Loaded, Map
 from weave_router.kernel.flow_cache.places import Program
 
 _DIGEST, _CONFIG = "weave_digest", "weave_config"
-_MAPS = _DIGEST, _CONFIG, "weave_flows", "weave_peers", "weave_note", "weave_counters"
+_MAPS = (
+    *(_DIGEST, _CONFIG, "weave_flows", "weave_peers", "weave_note", "weave_counters"),
+    *("weave_arrivals", "weave_tallies", "weave_admitted", "weave_asking"),
+)
 
 
 @dataclass(frozen=True, slots=True)

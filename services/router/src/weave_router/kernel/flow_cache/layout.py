@@ -21,7 +21,10 @@ NOTE = struct.Struct("=94s2x8s")
 _CONFIG = struct.Struct("=QII4s4sI2s6sHH")
 CONFIG_BYTES = _CONFIG.size
 _KEY = struct.Struct("=16s16s2s2sI")
-_FLOW = struct.Struct("=QIIHH6sH12s64s20s8x")
+KEY_BYTES = _KEY.size
+# The value for a connection whose conntrack entry is relaxed (admission.h).
+ADMITTED = b"\xff" * 8
+_FLOW = struct.Struct("=QIIHH6sH12s64s20s4s4x")
 # SEAL_FACTOR in state.h.
 _SEAL_FACTOR = 0x9E3779B97F4A7C15
 _OF_IPV6 = 0x80
@@ -75,6 +78,13 @@ class Connection:
     device: int = 0
     sender: bytes = b""
 
+    @classmethod
+    def from_bytes(cls, key: bytes) -> Connection:
+        """Reads a key of the map."""
+        source, destination, near, far, origin = _KEY.unpack(key)
+        octets, ports = 16 if origin & _OF_IPV6 else 4, (int.from_bytes(near), int.from_bytes(far))
+        return cls(source[:octets], destination[:octets], ports, origin % _OF_IPV6, origin >> 8)
+
     def to_bytes(self) -> bytes:
         """The key of the map."""
         source, destination = (struct.pack(">H", port) for port in self.ports)
@@ -91,9 +101,9 @@ def flow(
     translation: bytes = b"",
 ) -> bytes:
     """struct flow of a connection whose packets leave through `device`."""
-    mtu_or_arrival = 1500 if connection.device else _arrival(connection)
-    start = expires_ns, config.epoch, device, False, HOPS, bytes(6), mtu_or_arrival
-    fields = _FLOW.pack(*start, bytes(12), header, translation)
+    start = expires_ns, config.epoch, device, False, HOPS, bytes(6), 1500
+    sender = b"" if connection.device else connection.sender
+    fields = _FLOW.pack(*start, bytes(12), header, translation, sender)
     return fields + struct.pack("=I", _seal(fields, connection.to_bytes()))
 
 
@@ -102,12 +112,6 @@ def _seal(fields: bytes, key: bytes) -> int:
     (mark,) = struct.unpack_from("=I", fields, len(fields) - 4)
     parts = mark, *struct.unpack_from("=16Q", fields), *struct.unpack("=5Q", key)
     return _polynomial(parts) >> 32
-
-
-def _arrival(connection: Connection) -> int:
-    """The same as `arrival` in state.h."""
-    first = int.from_bytes(connection.sender, "big") | HOPS << 32
-    return 0x8000 | _polynomial((first, *struct.unpack("=5Q", connection.to_bytes()))) >> 51 << 2
 
 
 def _polynomial(parts: Iterable[int]) -> int:

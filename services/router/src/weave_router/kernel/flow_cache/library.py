@@ -25,6 +25,7 @@ _INFO = struct.Struct("=4xI44xIQ16s")
 _MAP_INFO = struct.Struct("=12xI8x16s")
 # The kernel allows 64 programs at a device and direction, and 64 maps in a program.
 _MAX_PROGRAMS = _MAX_MAPS = 64
+_BPF_EXIST = 2
 
 
 class _TestRun(ctypes.Structure):
@@ -77,6 +78,7 @@ class Library:
             getattr(self._lib, name).argtypes = [c_void_p]
         self._lib.bpf_map_update_elem.argtypes = [c_int, c_char_p, c_char_p, ctypes.c_uint64]
         self._lib.bpf_map_lookup_elem.argtypes = [c_int, c_char_p, c_void_p]
+        self._lib.bpf_map_lookup_and_delete_elem.argtypes = [c_int, c_char_p, c_void_p]
         self._lib.bpf_map_delete_elem.argtypes = [c_int, c_char_p]
         self._lib.bpf_map_get_next_key.argtypes = [c_int, c_char_p, c_void_p]
         self._lib.bpf_prog_test_run_opts.argtypes = [c_int, POINTER(_TestRun)]
@@ -205,6 +207,19 @@ class Map:
 
     def __delitem__(self, key: bytes) -> None:
         self._library.call("bpf_map_delete_elem", self._descriptor, key)
+
+    def replace(self, key: bytes, value: bytes) -> None:
+        """Changes the value of a key. Raises FileNotFoundError if the map lacks it."""
+        self._library.call("bpf_map_update_elem", self._descriptor, key, value, _BPF_EXIST)
+
+    def pop(self, size: int) -> bytes:
+        """Takes the oldest value of `size` bytes out of a queue. Empty: there is none."""
+        value = ctypes.create_string_buffer(size)
+        try:
+            self._library.call("bpf_map_lookup_and_delete_elem", self._descriptor, None, value)
+        except FileNotFoundError:
+            return b""
+        return value.raw
 
     def bind(self, program: int) -> None:
         """Keeps this map as long as a program, even if the program does not use it."""

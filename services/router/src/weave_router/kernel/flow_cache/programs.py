@@ -14,12 +14,13 @@ from weave_model.prefix import Family
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
 from weave_router.core.planner.flow_cache import PAUSED, FlowCache, Found
-from weave_router.core.planner.switches import TRACKING
+from weave_router.core.planner.switches import LATE_RESETS
 from weave_router.core.rules.fast_path import PATIENCE
 from weave_router.kernel import sysctl
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables
 from weave_router.kernel.flow_cache import adoption, foreign, layout, places, presence
+from weave_router.kernel.flow_cache.admission import Admission
 from weave_router.kernel.flow_cache.layout import FIRST
 from weave_router.kernel.flow_cache.library import EGRESS, INGRESS, Library
 from weave_router.kernel.flow_cache.places import Clsact, Places, Present, Tcx
@@ -57,9 +58,11 @@ class Programs:
         self._mtus: dict[bytes, int] = {}
         self._lock = threading.Lock()
         self._is_open = True
+        self._admission = Admission(loaded)
 
     def close(self) -> None:
         """Closes the descriptors. The programs continue."""
+        self._admission.close()
         with self._lock:
             self._is_open = False
             self._held.descriptors.close()
@@ -67,6 +70,7 @@ class Programs:
     def arrange(self, wanted: FlowCache) -> Found:
         """Runs the programs at the devices of `wanted`, and nowhere else. Raises OSError and
         NftablesError."""
+        self._admission.check()
         indexes = _indexes()
         present = self._present(indexes)
         left_alone = self._left_alone(wanted, present, indexes)
@@ -80,8 +84,11 @@ class Programs:
             programs = {} if is_left_out else plan.get(name, {})
             if reason := self._settle(indexes[name], found, programs):
                 left_alone[name] = reason
+        running = plan.keys() - (left_alone.keys() - {_TUNNEL_DEVICE})
+        if lost := {indexes[n] for n, found in present.items() if found.count and n not in running}:
+            self._admission.withdraw(lost)
         self._set_peers({a.to_bytes(): mtu for a, mtu in wanted.peers.items()})
-        missing = [path for path in TRACKING if sysctl.read(path) != "1"]
+        missing = sysctl.read(LATE_RESETS) != "1"
         device = indexes.get(_TUNNEL_DEVICE, 0)
         is_on = not missing and not wanted.is_paused
         address = wanted.address.to_bytes()
@@ -94,7 +101,7 @@ class Programs:
         )
         reason = PAUSED if wanted.is_paused else ""
         if missing:
-            reason = f"the setting {missing[0].replace('/', '.')} is not 1"
+            reason = f"the setting {LATE_RESETS.replace('/', '.')} is not 1"
         counters = layout.read_counters(self._counters.read(FIRST, self._counters_size()))
         return Found(reason, counters, left_alone)
 
@@ -178,10 +185,9 @@ def _other_program(present: Present) -> str:
 
 
 def _check_tracking() -> None:
-    for path in TRACKING:
-        if sysctl.read(path) is None:
-            text = f"the kernel has no setting {path.replace('/', '.')} (Linux 5.14)"
-            raise OSError(errno.EOPNOTSUPP, text)
+    if sysctl.read(LATE_RESETS) is None:
+        text = f"the kernel has no setting {LATE_RESETS.replace('/', '.')} (Linux 5.14)"
+        raise OSError(errno.EOPNOTSUPP, text)
 
 
 def _check_timeouts(nft: Nftables) -> None:

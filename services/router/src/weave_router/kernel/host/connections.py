@@ -31,6 +31,7 @@ _MESH_PORTS = conntrack_search.port_pattern(CLOSED_PORTS)
 # linux/netfilter/nf_conntrack_common.h, and TIME_WAIT and CLOSE of nf_conntrack_tcp.h.
 _SEEN_REPLY, _ASSURED = 2, 4
 _CLOSED = (7, 8)
+_ESTABLISHED = 3
 _TIMEOUTS = "udp_timeout", "tcp_timeout_syn_sent", "tcp_timeout_syn_recv"
 _RECENT_S = 2
 # An entry stays for 120 s in TIME_WAIT, and a socket of Linux for 60 s.
@@ -106,6 +107,43 @@ class TrackedConnections:
             lambda _: True,
             lambda connection: is_between_pods(connection, universes),
             conntrack.loosen,
+        )
+
+    def prolong(self, universes: Collection[Prefix]) -> int:
+        """See `Tracking`. Each entry is read again directly before, because it may have closed."""
+        after_reset, full, *short = (
+            int(sysctl.read(f"net/netfilter/nf_conntrack_tcp_timeout_{name}") or 0)
+            for name in ("close", "established", "unacknowledged", "max_retrans")
+        )
+
+        def are_short(datagram: bytes) -> list[bytes]:
+            return [
+                datagram[place]
+                for _, _, status, state, left_s, place in conntrack_search.summaries(datagram)
+                # An entry stays established after a reset whose number it cannot check.
+                if status & _ASSURED
+                and state == _ESTABLISHED
+                and after_reset < left_s <= max(short)
+                if conntrack_search.has_liberal(datagram[place])
+            ]
+
+        count = 0
+        with self._turn():
+            for datagram in self._socket.datagrams(conntrack.dump(), conntrack_search.has_liberal):
+                for entry in filter(None, map(conntrack.decode, are_short(datagram))):
+                    request = conntrack.set_timeout(entry, full)
+                    is_ours = is_between_pods(_connection(entry), universes)
+                    if is_ours and are_short(self._read_again(request)):
+                        self._remover.execute_all([request])
+                        count += 1
+        return count
+
+    def forget_sequences(self, universes: Collection[Prefix]) -> int:
+        """See `Tracking`."""
+        return self._change(
+            conntrack_search.has_liberal,
+            lambda connection: is_between_pods(connection, universes),
+            conntrack.forget_sequences,
         )
 
     def mentioned(self) -> set[bytes]:
@@ -194,19 +232,18 @@ class TrackedConnections:
     ) -> Iterator[tuple[conntrack.Entry, Connection]]:
         for message in self._socket.skim(conntrack.dump(), matters):
             if matters(message.payload) and (entry := conntrack.decode(message.payload)):
-                there, back, _ = entry
-                ends = there.source, there.destination, back.source, back.destination
-                hosts = (Prefix.from_bytes(raw, len(raw) * 8) for raw in ends)
-                port = back.source_port
-                yield (
-                    entry,
-                    Connection(
-                        *hosts,
-                        protocol=back.protocol,
-                        reply_source_port=port,
-                        destination_port=there.destination_port,
-                    ),
-                )
+                yield entry, _connection(entry)
+
+
+def _connection(entry: conntrack.Entry) -> Connection:
+    there, back, _ = entry
+    ends = there.source, there.destination, back.source, back.destination
+    return Connection(
+        *(Prefix.from_bytes(raw, len(raw) * 8) for raw in ends),
+        protocol=back.protocol,
+        reply_source_port=back.source_port,
+        destination_port=there.destination_port,
+    )
 
 
 def _shares(pods: Pods) -> Callable[[bytes], Iterator[tuple[tuple[Holder, Stage], slice]]]:
