@@ -37,6 +37,7 @@ nav:
   - Reference:
       - security.md
       - report-a-vulnerability.md
+      - limits.md
       - host.md
       - performance.md
       - api.md
@@ -52,10 +53,13 @@ nav:
       - design/overview.md
       - design/data-path.md
       - design/paths.md
+      - design/host.md
+      - design/containers.md
       - design/migration.md
       - design/mesh.md
       - design/addresses.md
       - formats.md
+      - design/compatibility.md
       - Services: [services/*]
       - Decisions: [adr/README.md, adr/0*]
       - contributing.md
