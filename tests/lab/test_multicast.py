@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.kubernetes import Cluster, cluster_with_npc
+from tests.lab.kubernetes import PODS, Cluster, cluster_with_npc, pod_object
 from tests.lab.multicast import (
     DUAL_STACK,
     assert_delivery,
@@ -134,6 +134,28 @@ def test_ingress_policies_judge_each_copy(made: Cluster, source: Pod, pods: list
         assert f"{pod.name} ({pod.address}): ingress denied" in done.stdout
         assert "No fault" in shell(pod.node, f"weave why default/source {BROADCAST} {PORT}")
         assert "denied for a member" in shell(pod.node, "weave policy drops")
+
+
+def test_named_ports_are_those_of_the_member(made: Cluster, pods: list[Pod]) -> None:
+    ingress = [{"ports": [{"protocol": "UDP", "port": "news"}]}]
+    made.put_policy("news", {"podSelector": {"matchLabels": {"app": "news"}}, "ingress": ingress})
+    stranger, readers = made.add_pod("n1", "stranger", "other"), []
+    for port in (PORT, PORT + 1):
+        name = f"news-{port}"
+        raw = pod_object("n2", name, "news")
+        named = {"name": "news", "protocol": "UDP", "containerPort": port}
+        raw["spec"]["containers"] = [{"ports": [named]}]
+        made.request("POST", PODS, raw)
+        readers.append(made.lab.node("n2").add_pod(name, f"uid-{name}"))
+
+    for group in new_groups():
+        with (
+            GroupSocket(stranger, group) as sender,
+            joined(group, readers[1:]) as [closed],
+            joined(group, [readers[0], *pods]) as members,
+        ):
+            assert_delivery(sender, members)
+            assert not any(closed.heard())
 
 
 def test_egress_policies_see_the_group(made: Cluster, source: Pod, pods: list[Pod]) -> None:

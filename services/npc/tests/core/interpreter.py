@@ -49,7 +49,7 @@ def passes(table: Table, flow: Flow, *, from_node: bool = False, to_node: bool =
         return True
     firsts = (
         _led(table, TO_NODE if to_node else FROM, flow.source),
-        _led(table, TO, flow.destination),
+        _led(table, TO, flow.member or flow.destination),
     )
     return all(_run(table, first, flow, to_node=to_node) for first in firsts if first)
 
@@ -96,10 +96,11 @@ def _holds(table: Table, condition: rules.Condition, flow: Flow, *, to_node: boo
             if content.kind.holds is Holds.BLOCKS:
                 return any(isinstance(b, Prefix) and b.contains(address) for b in content.elements)
             return address in content.elements
-        case rules.PortIn(members):
-            if flow.protocol is None:
+        case rules.PortIn(members, is_copy):
+            pod = flow.member if is_copy else flow.destination
+            if flow.protocol is None or pod is None:
                 return False
-            element = PortElement(flow.destination, flow.protocol, flow.port)
+            element = PortElement(pod, flow.protocol, flow.port)
             return element in table.sets[rules.set_name(members)].elements
         case rules.ServiceIn(members):
             if flow.protocol is None:

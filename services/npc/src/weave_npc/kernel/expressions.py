@@ -76,6 +76,9 @@ def condition_expressions(condition: Condition) -> bytes:
         case AddressIn(end, members, is_negated):
             loaded = is_family(members.family) + address(end, members.family, 0)
             return loaded + _lookup(set_name(members), is_negated=is_negated)
+        case PortIn(members, is_copy=True):
+            key = _member(members.family) + _port_key(members.family.octets)
+            return key + _lookup(set_name(members))
         case PortIn(members):
             return is_in([End.DESTINATION], members.family, set_name(members), with_port=True)
         case ServiceIn(members):

@@ -306,12 +306,15 @@ def _named_port(
             group: PodGroup | None = subject
         else:
             group = peer if isinstance(peer, PodGroup) else None
-        named = PortIn(PortSet(group, port.name, port.protocol, family))
+        ports = PortSet(group, port.name, port.protocol, family)
+        named = [PortIn(ports)]
+        if direction is Direction.INGRESS and port.protocol in (None, Protocol.UDP):
+            named.append(PortIn(ports, is_copy=True))
         # The set of a group's ports says already that the destination is in the group.
         if peer is None or (direction is Direction.EGRESS and isinstance(peer, PodGroup)):
-            yield (named,)
+            yield from ((each,) for each in named)
         else:
-            yield (_address(peer, direction, family), named)
+            yield from ((_address(peer, direction, family), each) for each in named)
 
 
 def _address(peer: Peer, direction: Direction, family: Family) -> Condition:

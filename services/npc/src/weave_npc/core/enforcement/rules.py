@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import NamedTuple
 
-from weave_model.prefix import Family, Prefix
+from weave_model.groups import RANGES
+from weave_model.prefix import Family, Prefix, address_text
 from weave_npc.core.facts import Protocol
 from weave_npc.core.names.lookups import Allowed
 from weave_npc.core.policies.policy import Names, Networks, PodGroup
@@ -129,9 +130,13 @@ class AddressIn:
 
 @dataclass(frozen=True, slots=True)
 class PortIn:
-    """Destination address, protocol and port are in a set."""
+    """Destination address, protocol and port are in a set.
+
+    `is_copy`: the packet goes to a group, and the member that gets it counts as its destination.
+    """
 
     members: PortSet
+    is_copy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -261,9 +266,12 @@ def condition_text(condition: Condition) -> str:
         case AddressIn(end, members, is_negated):
             operator = "!= " if is_negated else ""
             return f"{_HEADER[members.family]} {end} {operator}@{set_name(members)}"
-        case PortIn(members):
+        case PortIn(members, is_copy):
             header = _HEADER[members.family]
-            return f"{header} daddr . meta l4proto . th dport @{set_name(members)}"
+            pod = f"{header} daddr"
+            if is_copy:
+                pod += f" >= {address_text(RANGES[members.family].to_bytes())} rt {header} nexthop"
+            return f"{pod} . meta l4proto . th dport @{set_name(members)}"
         case ServiceIn(members):
             return f"meta l4proto . th dport @{set_name(members)}"
         case PortIs(protocol) if condition.is_any:

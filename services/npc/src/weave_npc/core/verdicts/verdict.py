@@ -193,7 +193,7 @@ class _Matcher:
             and self.flow.protocol is not None
             and any(isinstance(each, PortName) for each in rule.ports or ())
         )
-        is_named_here = self.direction is Direction.INGRESS and not self.flow.member
+        is_named_here = self.direction is Direction.INGRESS
         if not (could_name or matches_port(rule, self.flow, self.pod if is_named_here else None)):
             return False
         return rule.peers is None or any(
@@ -203,8 +203,6 @@ class _Matcher:
 
     def _matches(self, rule: Rule, candidate: Pod | None) -> bool:
         destination = self.pod if self.direction is Direction.INGRESS else candidate
-        # The kernel finds a named port by the packet's destination, and a group has none.
-        destination = None if self.flow.member else destination
         return matches_port(rule, self.flow, destination) and (
             rule.peers is None or any(self._is_peer(peer, candidate) for peer in rule.peers)
         )
