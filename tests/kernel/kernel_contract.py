@@ -175,6 +175,14 @@ def test_new_ruleset_keeps_the_elements_of_sets(rig: Rig) -> None:
     assert found.sets == desired.sets
 
 
+def test_is_hidden_follows_the_rules(rig: Rig) -> None:
+    assert not rig.kernel.is_hidden()
+    for exposed in (False, True):
+        rig.reconcile(replace(inputs(), options=replace(inputs().options, exposed=exposed)))
+
+        assert rig.kernel.is_hidden() is not exposed
+
+
 def test_valid_elements_are_added_when_others_are_refused(rig: Rig) -> None:
     rig.reconcile(inputs())
     good = frozenset(Prefix.parse(f"10.99.0.{number}") for number in range(70, 80))

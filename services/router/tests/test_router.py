@@ -205,6 +205,22 @@ async def test_hide_survives_a_restart(world: World) -> None:
         assert router.node.own.exposed
 
 
+@pytest.mark.parametrize("exposed", [False, True])
+@pytest.mark.parametrize("has_pods", [False, True])
+async def test_hide_survives_the_loss_of_the_store_while_pods_run(
+    world: World, *, exposed: bool, has_pods: bool
+) -> None:
+    async with world.router() as router:
+        if has_pods:
+            await attach(router)
+        await router.expose(exposed=exposed)
+    world.backend = MemoryBackend()
+
+    for _ in range(2):
+        async with world.router() as router:
+            assert router.node.own.exposed is (exposed or not has_pods)
+
+
 async def test_reset_removes_everything_and_goes_idle(world: World) -> None:
     async with world.router() as router:
         await attach(router)

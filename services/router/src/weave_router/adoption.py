@@ -53,7 +53,11 @@ class Adoption:
             node.own.learn_name(facts.name, facts.underlay)
         if facts.overlay:
             node.own.learn_overlay(facts.overlay)
-        node.own.expose(exposed=not facts.hidden)
+        is_hidden = facts.hidden
+        # Without pods, the rules may be those of a former cluster.
+        if facts == NodeFacts() and node.attachments:
+            is_hidden = await loop.run_in_executor(self._executor, self._kernel.is_hidden)
+        node.own.expose(exposed=not is_hidden)
         node.fast_path.loosen(facts.loosened)
         return found, facts.encryption
 

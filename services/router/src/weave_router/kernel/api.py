@@ -97,6 +97,10 @@ class Kernel(Protocol):
         run in several threads."""
         ...
 
+    def is_hidden(self) -> bool:
+        """Whether the rules are those of `weave hide`. Raises KernelRefused."""
+        ...
+
     def dropped(self) -> Mapping[str, int]:
         """The number of packets that the rules dropped, by reason
         (`core.rules.limits`). Raises KernelRefused."""

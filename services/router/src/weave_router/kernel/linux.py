@@ -18,7 +18,7 @@ from weave_router.core.planner.flow_cache import Found as FlowCacheFound
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
-from weave_router.core.rules import limits, packet_trace, ruleset
+from weave_router.core.rules import guards, limits, packet_trace, ruleset
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
 from weave_router.errors import KernelRefused
@@ -134,6 +134,13 @@ class LinuxKernel:
         detached = self._pod_links.detach(link)
         self._flow_cache.invalidate()
         return detached
+
+    def is_hidden(self) -> bool:
+        """See `api.Kernel`."""
+        try:
+            return self._firewall.table.has_comment(guards.NOT_EXPOSED)
+        except NftablesError as error:
+            raise KernelRefused(f"cannot read the rules: {error}") from error
 
     def dropped(self) -> Mapping[str, int]:
         """See `api.Kernel`."""

@@ -17,6 +17,7 @@ from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.switches import TRACKING
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
+from weave_router.core.rules.guards import NOT_EXPOSED
 from weave_router.core.rules.limits import HELD_BACK
 from weave_router.core.state import (
     Accept,
@@ -147,6 +148,10 @@ class FakeKernel:
                 return False
             self._drop_link(link)
             return True
+
+    def is_hidden(self) -> bool:
+        """See `api.Kernel`."""
+        return NOT_EXPOSED in self.firewall.ruleset
 
     def dropped(self) -> Mapping[str, int]:
         """See `api.Kernel`."""

@@ -44,7 +44,8 @@ NEIGHBOUR_DISCOVERY = (
 _TO_MESH_PORTS = f"th dport {closed_ports.ALL_PORTS[0]}-{closed_ports.ALL_PORTS[-1]}"
 # Before all other chains that translate addresses: the kernel stops at the first that does.
 _FIRST = -199
-_NOT_EXPOSED = "the host is not exposed to the pod network"
+# A router without its store recognises `weave hide` by this comment, also in a later release.
+NOT_EXPOSED = "the host is not exposed to the pod network"
 # The clients of DHCP and DHCPv6. Servers and relays have other ports.
 _TO_DHCP_CLIENT = "udp dport { 68, 546 }"
 _NO_SERVER = "a pod must not configure a node"
@@ -102,9 +103,9 @@ def _unexposed_in(encryption: Encryption) -> list[str]:
     return [
         f"iifname {TUNNELS} {PROBES} accept",
         f"iifname {TUNNELS} ip saddr @ends4 {ECHO} accept",
-        drop(f"iifname {PODS}", _NOT_EXPOSED),
-        drop(f"iifname {TUNNELS}", _NOT_EXPOSED),
-        *when(encryption.devices, drop(f"iifname {encryption.names}", _NOT_EXPOSED)),
+        drop(f"iifname {PODS}", NOT_EXPOSED),
+        drop(f"iifname {TUNNELS}", NOT_EXPOSED),
+        *when(encryption.devices, drop(f"iifname {encryption.names}", NOT_EXPOSED)),
     ]
 
 
@@ -208,7 +209,7 @@ def _unexposed_out() -> Iterator[str]:
     for devices in (PODS, TUNNELS):
         yield f"oifname {devices} icmp type {errors} accept"
         yield f"oifname {devices} icmpv6 type {errors6} accept"
-        yield drop(f"oifname {devices}", _NOT_EXPOSED)
+        yield drop(f"oifname {devices}", NOT_EXPOSED)
 
 
 def _redirects() -> list[str]:

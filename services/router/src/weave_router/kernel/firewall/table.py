@@ -76,6 +76,11 @@ class WeaveTable:
         if commands:
             self._nft.run(ruleset.TABLE, commands)
 
+    def has_comment(self, comment: str) -> bool:
+        """Whether a rule has this comment. Raises NftablesError."""
+        objects = self._list(elements=False) or []
+        return any(item["rule"].get("comment") == comment for item in objects if "rule" in item)
+
     def dropped(self) -> dict[str, int]:
         """The values of the counters. Raises NftablesError."""
         return self._nft.counters(ruleset.TABLE)
