@@ -51,7 +51,10 @@ async def follow_ring(node: Node, ipam: IpamAsyncStub) -> None:
         async for state in states:
             rings = {family: ring for family, ring in state.items.items() if ring is not None}
             if rings:
-                node.mesh.learn_rings(rings)
+                # An ipam that has lost its state learns its rings one after the other.
+                families = {each.family for each in node.settings.ipalloc_range}
+                kept = {f: ring for f, ring in (node.mesh.rings or {}).items() if f in families}
+                node.mesh.learn_rings(kept | rings)
                 node.on_peers()
 
 
