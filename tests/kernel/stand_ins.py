@@ -144,6 +144,11 @@ class FakeIpam(IpamServicer):
         addresses = map(str, self._facts.overlay)
         return ipam_pb2.AllocateResponse(addresses=addresses, generation=1)
 
+    async def List(  # noqa: N802
+        self, request: ipam_pb2.ListRequest, context: Any
+    ) -> ipam_pb2.ListResponse:
+        return ipam_pb2.ListResponse()
+
 
 @contextlib.asynccontextmanager
 async def serving(facts: Facts, run_dir: Path) -> AsyncIterator[None]:

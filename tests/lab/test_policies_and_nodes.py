@@ -211,6 +211,21 @@ def test_only_a_chosen_pod_sends_for_another_network(cluster, n1, web, hook, fam
         assert spoofed() != before
 
 
+def test_gateway_pod_keeps_its_network_when_the_router_has_lost_its_store(cluster, n1, web):
+    behind, chosen = "172.29.0.99", cluster.add_pod("n1", "vpn-old", "vpn")
+    run(chosen, f"ip link set lo up; ip address add {behind} dev lo")
+    run(n1, f"ip route replace {behind} via {chosen.address}")
+    wait_until(lambda: pings(web, behind))
+
+    n1.kill("router")
+    for path in (n1.layout.state_dir / "router").glob("state.db*"):
+        path.unlink()
+    n1.start("router")
+    n1.wait_ready()
+
+    wait_until(lambda: pings(web, behind))
+
+
 def test_restarts_of_npc_cost_no_packet_and_no_policy(cluster, n1, web, hook):
     stranger, node = cluster.add_pod("n1", "stranger", "other"), hook.node
     allow(cluster, [{"podSelector": app("web")}, *blocks(*NODES)])

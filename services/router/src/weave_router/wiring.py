@@ -21,6 +21,7 @@ from weave_router import chart_values, codec, documents, inputs, new_peer
 from weave_router.answers.connection_tracer import ConnectionTracer
 from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
+from weave_router.attach.pod_names import restore_pod_names
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.kernel_options import KernelOptions
 from weave_router.checks.manager_check import ManagerCheck
@@ -157,6 +158,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("peers", inputs.follow_peers(router.node, gossip, may_be_new))
         supervisor.start("ring", inputs.follow_ring(router.node, ipam))
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
+        repairs = router.sandboxes.repairs
+        supervisor.start("pod names", restore_pod_names(router.node, repairs, ipam))
         supervisor.start("multicast", router.multicast.run(gossip, ipam))
         supervisor.start("groups", router.multicast.follow(gossip))
         supervisor.start("egress", router.follow_egress(gossip, changes))

@@ -4,7 +4,7 @@ isort:skip_file
 The records in the router's store. Only the router reads and writes them.
 
 A record that cannot be read is set aside (docs/formats.md). The router gets the same facts from
-the kernel and the other services, except generations, workloads, `weave hide` and the mode of
+the kernel and the other services, except generations, the names of containers and the mode of
 encryption.
 """
 

@@ -7,6 +7,7 @@ from concurrent.futures import Executor
 from dataclasses import replace
 from functools import partial
 
+from weave_model.attachment import AttachmentKey, Workload
 from weave_router.attach.pod_ports import PodPorts, pod_link
 from weave_router.core import naming
 from weave_router.core.attach import sandbox
@@ -51,6 +52,15 @@ class SandboxRepairs:
         """Adapts the host end of a link to changes that the pod made at its
         end. Returns the record."""
         return await self._work.complete(self._follow(record, found))
+
+    async def restore_name(self, key: AttachmentKey, workload: Workload) -> None:
+        """Gives an attachment its workload, if it has lost that."""
+        async with self._locks.holding(naming.pod_link(key)):
+            record = self._node.attachments.get(key)
+            if record is not None and record.attachment.has_lost_name:
+                named = replace(record.attachment, workload=workload)
+                self._records.put(self._node.attachments.renew(record, named))
+                self._node.on_change()
 
     async def close(self) -> None:
         """Waits for the work in progress."""

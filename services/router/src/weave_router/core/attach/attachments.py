@@ -91,6 +91,11 @@ class Attachment:
         addresses = [str(each) for each in self.addresses] if self.host_ports else []
         return frozenset(forwards(self.host_ports, addresses))
 
+    @property
+    def has_lost_name(self) -> bool:
+        """Whether it was rebuilt from the kernel, and its workload is still unknown."""
+        return not self.generation and self.workload == _UNKNOWN_WORKLOAD
+
     def has_family(self, family: Family) -> bool:
         """Whether it has an address of this family."""
         return any(address.family is family for address in self.addresses)

@@ -174,7 +174,7 @@ class Planner:
         return copies, by_source
 
     def _pods(self, facts: Facts) -> Selection:
-        """After a loss of its store the router has no names of pods, so they stay as found."""
+        """After a loss of its store the router may lack names of pods. These stay as found."""
         nameless = (a for a, pod in facts.pods.items() if not pod.namespace and self._entries)
         return {a: self._known[a] for a in nameless if a in self._known} | {
             address: names
