@@ -7,8 +7,8 @@ one. Some distributions have another default, and their figures could not be com
 passes the socket to the process at the other end of the Unix socket FD. `ends.py drain BURST FD...`
 reads bursts of BURST bytes. Lines on standard input name the connections, and it answers each burst
 with one byte. `ends.py echo TURNS FD...` sends back TURNS single bytes for each line. `ends.py
-accept ADDRESS PORT COUNT` answers one byte of each connection. `ends.py connect` opens these
-connections, and prints how many there were in a second.
+accept ADDRESS PORT` answers one byte of each connection. `ends.py connect ADDRESS PORT` opens as
+many of these as each line says, and prints how many there were in a second.
 """
 
 from __future__ import annotations
@@ -69,24 +69,25 @@ def echo(turns: int, descriptors: list[int]) -> None:
             end.sendall(data)
 
 
-def accept(address: str, port: int, count: int) -> None:
+def accept(address: str, port: int) -> None:
     """Prints a line when it listens."""
     with socket.create_server((address, port), backlog=128) as listening:
         print(flush=True)
-        for _ in range(count):
+        while True:
             end, _ = listening.accept()
             with end:
                 end.sendall(end.recv(1))
 
 
-def connect(address: str, port: int, count: int) -> None:
-    """Opens one connection after the other."""
-    began = time.perf_counter()
-    for _ in range(count):
-        with socket.create_connection((address, port), timeout=TIMEOUT_S) as end:
-            end.sendall(b".")
-            end.recv(1)
-    print(count / (time.perf_counter() - began))
+def connect(address: str, port: int) -> None:
+    """Opens one connection after the other. Runs until standard input ends."""
+    for count in map(int, sys.stdin):
+        began = time.perf_counter()
+        for _ in range(count):
+            with socket.create_connection((address, port), timeout=TIMEOUT_S) as end:
+                end.sendall(b".")
+                end.recv(1)
+        print(count / (time.perf_counter() - began), flush=True)
 
 
 if __name__ == "__main__":
@@ -98,6 +99,6 @@ if __name__ == "__main__":
         echo(int(sys.argv[2]), list(map(int, sys.argv[3:])))
     elif sys.argv[1] in ("accept", "connect"):
         act = accept if sys.argv[1] == "accept" else connect
-        act(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]))
+        act(sys.argv[2], int(sys.argv[3]))
     else:
         drain(int(sys.argv[2]), list(map(int, sys.argv[3:])))

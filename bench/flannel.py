@@ -64,7 +64,7 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
             found += compare(f"with {name}", ours, theirs, rounds, tell)
             mine, other = (replace(way, service=settings.SERVICE) for way in (ours, theirs))
             found += compare_requests(
-                f"nginx behind a Service with {name}", mine, other, 4 * rounds
+                f"nginx behind a Service with {name}", mine, other, 2 * rounds
             )
     return found
 

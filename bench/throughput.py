@@ -31,8 +31,8 @@ TIMEOUT_S = 30
 # At least a tenth of a second. This is longer than any slow start, and shorter than most
 # other work of the machine.
 BURST = 256 << 20
-# Requests of one byte in a row. They take about as long as a burst.
-TURNS = 2000
+# Requests of one byte in a row. Few, because the speed of a virtual core changes within a second.
+TURNS = 250
 CHUNK = memoryview(bytes(1 << 20))
 # The load of other programs often lasts as long as some of these bursts.
 BURSTS_A_ROUND = 10
@@ -136,25 +136,24 @@ def turn_times(
     """The mean time of a turn in each burst of both ways, in seconds."""
     _must_be_alike(ours, reference)
     times: dict[str, list[float]] = {ours.name: [], reference.name: []}
-    with (
-        _connected(ours) as mine,
-        _connected(reference) as theirs,
-        preferred(),
-        _answering("echo", TURNS, mine, theirs) as echo,
-    ):
-        ends = {ours.name: mine, reference.name: theirs}
-        # Connection tracking calls a UDP connection assured only after two seconds.
-        warm = time.monotonic() + (_UDP_ASSURED_S if ours.protocol == "udp" else _ADMITTED_S)
-        while True:
-            for each in ends.values():
-                _turn(each, echo)
-            if time.monotonic() > warm:
-                break
-        for number in range(rounds):
+    for number in range(rounds):
+        # As in `compare`, a single connection and process would decide the whole figure.
+        with (
+            _connected(ours) as mine,
+            _connected(reference) as theirs,
+            preferred(),
+            _answering("echo", TURNS, mine, theirs) as echo,
+        ):
+            ends = {ours.name: mine, reference.name: theirs}
+            # Connection tracking calls a UDP connection assured only after two seconds.
+            warm = time.monotonic() + (_UDP_ASSURED_S if ours.protocol == "udp" else _ADMITTED_S)
+            while time.monotonic() < warm:
+                for each in ends.values():
+                    _turn(each, echo)
             for _ in range(BURSTS_A_ROUND):
                 for name in ends if len(times[ours.name]) % 2 else reversed(ends):
                     times[name].append(_turn(ends[name], echo))
-            tell(f"  {number + 1} of {rounds}")
+        tell(f"  {number + 1} of {rounds}")
     return times[ours.name], times[reference.name]
 
 
