@@ -51,23 +51,26 @@ def _found(node: Node, arguments: argparse.Namespace) -> Iterator[Flows]:
         yield from node.watch_flows(arguments.pod, **wanted)
         return
     found = node.flows(arguments.pod, **wanted)
-    if reason := _why_no_bytes(node, found):
+    if any(flow.bytes for flow in found.flows) and not _are_complete(node):
         found = replace(found, flows=tuple(replace(flow, bytes=0) for flow in found.flows))
     yield found
-    if reason and arguments.output != "json":
-        terminal.warn(f"BYTES is empty, because {reason}")
+    if arguments.output != "json":
+        explain_bytes(found.flows)
 
 
-def _why_no_bytes(node: Node, found: Flows) -> str:
-    """Empty: conntrack has counted all packets of the open connections."""
-    if all(flow.state != "open" and not flow.bytes for flow in found.flows):
-        return ""
+def explain_bytes(listed: Iterable[Flow]) -> None:
+    """Says why open connections have no bytes."""
+    if any(flow.state == "open" and not flow.bytes for flow in listed):
+        terminal.warn(
+            "BYTES needs net.netfilter.nf_conntrack_acct=1 when a connection begins, "
+            "and is empty with the fast path, whose packets conntrack does not see"
+        )
+
+
+def _are_complete(node: Node) -> bool:
+    """Whether connection tracking sees all packets, so that the numbers of bytes are true."""
     router = ask(node, "router").router
-    if router is not None and not router.fast_path.reason:
-        return "conntrack does not see the packets on the fast path"
-    if not any(flow.bytes for flow in found.flows):
-        return "conntrack counts only connections that begin with net.netfilter.nf_conntrack_acct=1"
-    return "" if router else "the router does not say whether packets bypass conntrack"
+    return router is not None and bool(router.fast_path.reason)
 
 
 def _print(parts: Iterator[Flows], output: str) -> None:

@@ -86,7 +86,7 @@ def flows(agents: Agents, options: argparse.Namespace) -> int:
     words = ["flows", "--output=json", f"--pod={options.pod}", *["--dropped"] * options.dropped]
     if options.namespace and not options.pod:
         words.append(f"--namespace={options.namespace}")
-    columns = text.Columns()
+    columns, listed = text.Columns(), list[Flow]()
     rows: list[Sequence[str]] = [("NODE", *node_flows.COLUMNS)] if options.output == "text" else []
 
     def flush() -> None:
@@ -100,7 +100,10 @@ def flows(agents: Agents, options: argparse.Namespace) -> int:
                 if options.output == "json":
                     say(json.dumps({"node": node} | json.loads(line)))
                 else:
-                    rows.append((node, *node_flows.row(msgspec.json.decode(line, type=Flow))))
+                    flow = msgspec.json.decode(line, type=Flow)
+                    rows.append((node, *node_flows.row(flow)))
+                    if not options.follow:
+                        listed.append(flow)
         except (ValueError, TypeError, msgspec.DecodeError) as error:
             raise Unusable(f"this command cannot read its connections: {error!r}") from error
         if options.follow:
@@ -108,6 +111,7 @@ def flows(agents: Agents, options: argparse.Namespace) -> int:
 
     status = _follow(agents, words, show) if options.follow else _gather(agents, words, show)
     flush()
+    node_flows.explain_bytes(listed)
     return status
 
 
