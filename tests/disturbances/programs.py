@@ -61,6 +61,9 @@ _DAEMONS = {
         ),
     ),
 }
+# A kernel with autogroups shares the processors among sessions, whatever `nice` says. ufw closes
+# the node while it reloads, so other tests must not make that take long.
+_KEEP_PRIORITY = "[ ! -e /proc/self/autogroup ] || nice >/proc/self/autogroup"
 # A file for networkd, as many images have it.
 DHCP_EVERYWHERE = "[Match]\nType=ether\n[Network]\nDHCP=yes\n"
 
@@ -128,7 +131,8 @@ class Programs:
 
     def _try(self, script, stdin=""):
         options = {"env": _ENVIRONMENT, "capture_output": True, "text": True, "timeout": 60}
-        return subprocess.run([*self._enter, script], input=stdin, check=False, **options)
+        command = ["setsid", "--wait", *self._enter, f"{_KEEP_PRIORITY}\n{script}"]
+        return subprocess.run(command, input=stdin, check=False, **options)
 
 
 @contextlib.contextmanager

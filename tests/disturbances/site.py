@@ -7,6 +7,7 @@ import shutil
 import socket
 import subprocess
 import time
+from pathlib import Path
 
 from tests.disturbances import clients, promises
 from tests.disturbances.programs import programs_in
@@ -153,6 +154,8 @@ class Site:
         chart_values.put(lab, egress=promises.EGRESS)
         launch_npc(lab)
         lab.start()
+        for node in lab.nodes():
+            _share_priority(node)
         for node, addresses in ((self.node, egress_lab.FIRST), (other, egress_lab.SECOND)):
             egress_lab.hold(node, addresses)
             # The clients leave hundreds of entries each second.
@@ -251,6 +254,13 @@ class Site:
 
     def _without_success(self):
         return [each.name for each in self.traffic.clients if each.is_forbidden and not each.fault]
+
+
+def _share_priority(node):
+    """Each service has its own session, and with autogroups only the priority of that counts."""
+    for name in ("gossip", "router", "npc"):
+        if (group := Path(f"/proc/{node.service_process(name).pid}/autogroup")).exists():
+            group.write_text(str(os.getpriority(os.PRIO_PROCESS, 0)))
 
 
 @contextlib.contextmanager
