@@ -27,15 +27,15 @@ phase() { # <minutes at most> <name> <command>...
     [ "$result" = ok ]
 }
 
-# Prints the errors of failed phases, the slowest tests, each phase, and each test that needed a second try. Then exits.
+# Prints the slowest tests, the errors of failed phases, each phase, and each test that needed a second try. Then exits.
 finish() {
+    echo "== slowest tests"
+    grep --no-filename --text -E '^[0-9.]+s (setup|call|teardown) ' "$logs"/*.log | sort --numeric-sort --reverse | awk 'NR <= 20'
     local name
     while read -r name; do
         echo "== errors of $name"
-        grep --text -E '^(E  |FAILED |ERROR )' "$logs/$name.log" | cut -c -300 | tail -n 25
+        grep --text -E '^(E  |FAILED |ERROR )' "$logs/$name.log" | cut -c -300 | grep -vE '^E +$' | head -n 25
     done < <(awk '/FAILED/ { print $2 }' "$logs/results")
-    echo "== slowest tests"
-    grep --no-filename --text -E '^[0-9.]+s (setup|call|teardown) ' "$logs"/*.log | sort --numeric-sort --reverse | awk 'NR <= 20'
     echo "== summary after $SECONDS s"
     cat "$logs/results"
     grep --no-filename --text '^rerun: ' "$logs"/*.log || echo "no test ran twice"
