@@ -8,17 +8,20 @@ import struct
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
 from tests.kernel.cluster import Node, cluster
 from tests.kernel.test_fast_path_tunnel import PORT, connected, counters
 from tests.kernel.test_flow_cache import PROGRAMS
+from tests.lab.spaces import exchange
 from tests.waiting import wait_until
 from weave_netlink import conntrack
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.core.planner.switches import TRACKING
 from weave_router.kernel.flow_cache.layout import LEASE_NS
+from weave_router.kernel.flow_cache.programs import remove_all
 from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = [pytest.mark.kernel]
@@ -89,6 +92,10 @@ def invalid_packets(node):
     return int(listed.split("packets ")[1].split()[0])
 
 
+def prolong(node):
+    return node.netns.call(lambda: node.kernel.tracking.prolong(node.inputs.options.universes))
+
+
 def seconds_left(node):
     listed = node.netns.run("cat", "/proc/net/nf_conntrack").splitlines()
     (line,) = (each for each in listed if f"dport={PORT} " in each)
@@ -129,6 +136,13 @@ def test_a_late_reset_is_valid_only_with_the_setting(node, setting):
     near, far = connected(*node.pods, socket.AF_INET)
     with near, far:
         make_fast(node, near, far)
+        # The router ends. After a pause, conntrack sees data and its acknowledgement.
+        node.kernel._flow_cache.close()
+        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        time.sleep(1.5 * LEASE_NS / 1e9)
+        near.sendall(b"?")
+        far.recv(1)
+        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         node.netns.set_sysctl(IGNORES_RESETS, setting)
         send(near, far, 3072)
         reset(near, far)
@@ -189,7 +203,7 @@ def test_an_idle_connection_keeps_its_entry(plain, family, event):
         turn_on(plain)
         leave_unacknowledged(plain, near, far)
 
-        plain.netns.call(lambda: plain.kernel.tracking.prolong(plain.inputs.options.universes))
+        prolong(plain)
 
         assert seconds_left(plain) > DAY_S
 
@@ -210,10 +224,48 @@ def test_a_connection_keeps_its_entry_after_the_end_of_the_fast_path(plain):
         assert invalid_packets(plain) == 0
 
 
-def test_a_connection_that_was_reset_is_not_prolonged(node):
+def test_a_reset_closes_the_entry(node):
+    """conntrack would compare its number with an acknowledgement from before the fast path."""
+    near, far = connected(*node.pods, socket.AF_INET)
+    with near, far:
+        wait_until(lambda: exchange(near, far) or counters(node).local > 200)
+        node.kernel.tracking.forget_sequences(node.inputs.options.universes)
+        exchange(near, far)
+        reset(near, far)
+
+    assert prolong(node) == 0
+    assert seconds_left(node) <= 10
+
+
+def test_an_entry_ends_with_its_full_timeout(plain):
+    """Otherwise that of a lost peer would stay for ever."""
+    timeout = "net/netfilter/nf_conntrack_tcp_timeout_"
+    plain.netns.set_sysctl(f"{timeout}established", "400")
+    turn_on(plain)
+    near, far = connected(*plain.pods, socket.AF_INET)
+    with near, far:
+        make_fast(plain, near, far)
+        prolong(plain)
+
+        # As if 100 seconds had passed.
+        plain.netns.set_sysctl(f"{timeout}unacknowledged", "400")
+
+        assert prolong(plain) == 0
+
+
+def test_ports_that_were_used_again_without_the_programs_are_relaxed_again(node):
+    node.pods[0].netns.set_sysctl("net/ipv4/ip_local_port_range", "40000 40000")
+    near, far = connected(*node.pods, socket.AF_INET)
+    with near, far, closing(node.netns.call(NetlinkSocket)) as rtnetlink:
+        wait_until(lambda: exchange(near, far) or counters(node).local > 200)
+        node.netns.call(lambda: remove_all(rtnetlink))
+        reset(near, far)
+    node.netns.run("conntrack", "-F")
+    node.kernel.renew_flow_cache()
+
     near, far = connected(*node.pods, socket.AF_INET)
     with near, far:
         make_fast(node, near, far)
-        reset(near, far)
+        send(near, far, 64)
 
-    assert node.netns.call(lambda: node.kernel.tracking.prolong(node.inputs.options.universes)) == 0
+    assert invalid_packets(node) == 0

@@ -107,8 +107,6 @@ class FastPathKeeper:
             await self._tend()
 
     async def _tend(self) -> None:
-        """Keeps the entries of idle connections that lack `PATIENCE`. The kernel gives it only to
-        new entries, and a flush of the ruleset takes it from all."""
         node, now = self._node, asyncio.get_running_loop().time()
         if not node.fast_path.is_possible:
             self._tending.give_up()
@@ -118,8 +116,14 @@ class FastPathKeeper:
                     # The programs of 0.2.0 have just been replaced.
                     await self._restore(frozenset([switches.LIBERAL]))
                     node.on_change()
-                await asyncio.to_thread(self._kernel.tracking.prolong, node.universes)
+                await self._correct_entries()
                 self._tend_at = now + _WATCH_S
+
+    async def _correct_entries(self) -> None:
+        """A reset must close a relaxed entry, and an idle one must stay. `PATIENCE` is not enough:
+        the kernel gives it only to new entries, and a flush of the ruleset takes it from all."""
+        for correct in (self._kernel.tracking.forget_sequences, self._kernel.tracking.prolong):
+            await asyncio.to_thread(correct, self._node.universes)
 
     async def _arranged(self) -> Found:
         node = self._node
@@ -182,14 +186,15 @@ class FastPathKeeper:
 
     def _next_look_s(self) -> float:
         now = asyncio.get_running_loop().time()
-        return min([_WATCH_S, *(end - now for end in self._new_until.values() if end > now)])
+        ends = self._tend_at, *self._new_until.values()
+        return min([_WATCH_S, *(end - now for end in ends if end > now)])
 
     async def _clear(self) -> None:
         """Removes the programs once, also those of a former process. If the kernel refuses it, the
         next call tries again."""
         facts = self._node.fast_path
         before = facts.is_there, facts.loosened
-        if any(before):
+        if any(before) or self._removing.failure:
             await self._try_to_remove()
         if (facts.is_there, facts.loosened) != before:
             # Other nodes may wait for it before they drop unencrypted packets.
@@ -202,14 +207,13 @@ class FastPathKeeper:
     async def remove(self) -> None:
         """Removes the programs, and restores the settings of connection tracking. Raises
         KernelRefused."""
-        kernel, facts, universes = self._kernel, self._node.fast_path, self._node.universes
+        kernel, facts = self._kernel, self._node.fast_path
         try:
             removed = await run_in(self._executor, kernel.remove_flow_cache)
             facts.learn_presence(is_there=False)
-            if removed or facts.loosened:
+            if removed or facts.loosened or self._removing.failure:
                 await self._restore(facts.loosened & {switches.LIBERAL})
-                await run_in(self._executor, lambda: kernel.tracking.forget_sequences(universes))
-                await run_in(self._executor, lambda: kernel.tracking.prolong(universes))
+                await self._correct_entries()
                 await self._restore(facts.loosened)
         except (OSError, KernelRefused, NftablesError) as error:
             raise KernelRefused(f"cannot remove the fast path: {error}") from error

@@ -53,7 +53,7 @@ class Tracking(Protocol):
         ...
 
     def loosen(self, universes: Collection[Prefix]) -> int:
-        """Lets present TCP connections between pods pass whatever their sequence numbers are.
+        """Lets present TCP connections of pods pass whatever their sequence numbers are.
         Returns their number.
 
         Raises KernelRefused, after it has tried all.
@@ -61,12 +61,12 @@ class Tracking(Protocol):
         ...
 
     def prolong(self, universes: Collection[Prefix]) -> int:
-        """Gives the full timeout to relaxed TCP connections between pods that have the short one
+        """Gives the full timeout to relaxed TCP connections of pods that have the short one
         for unacknowledged data. Returns their number. Raises KernelRefused."""
         ...
 
     def forget_sequences(self, universes: Collection[Prefix]) -> int:
-        """Clears what relaxed TCP connections between pods have concluded from their few packets.
+        """Clears what relaxed TCP connections of pods have concluded from their few packets.
         Returns their number. Raises KernelRefused, after it has tried all."""
         ...
 

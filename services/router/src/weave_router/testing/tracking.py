@@ -13,9 +13,9 @@ from weave_router.core.rules.connections import (
     Connection,
     Masquerade,
     involves,
-    is_between_pods,
     is_forbidden,
     is_misled,
+    may_be_fast,
 )
 from weave_router.core.rules.shares import Census, Holder, Pods, Stage
 from weave_router.errors import KernelRefused
@@ -84,7 +84,7 @@ class FakeTracking:
 
     def loosen(self, universes: Collection[Prefix]) -> int:
         """See `Tracking`."""
-        return sum(is_between_pods(each, universes) for each in self.connections)
+        return sum(may_be_fast(each, universes) for each in self.connections)
 
     def prolong(self, universes: Collection[Prefix]) -> int:  # noqa: ARG002
         """See `Tracking`. Simulated entries do not expire."""

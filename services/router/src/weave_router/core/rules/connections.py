@@ -101,10 +101,12 @@ def is_misled(
     return reached not in right if right else reached in targets(former)
 
 
-def is_between_pods(connection: Connection, universes: Collection[Prefix]) -> bool:
-    """Whether it is a TCP connection of two pods, also through a Service."""
+def may_be_fast(connection: Connection, universes: Collection[Prefix]) -> bool:
+    """Whether it is a TCP connection that can take the fast path. One end may be in a network
+    behind a gateway pod."""
     ends = connection.source, connection.reply_source
-    return connection.protocol == _TCP and all(_contain(universes, end) for end in ends)
+    is_plain = connection.protocol == _TCP and connection.source == connection.reply_destination
+    return is_plain and any(_contain(universes, end) for end in ends)
 
 
 def is_forbidden(

@@ -70,7 +70,6 @@ class Programs:
     def arrange(self, wanted: FlowCache) -> Found:
         """Runs the programs at the devices of `wanted`, and nowhere else. Raises OSError and
         NftablesError."""
-        self._admission.check()
         indexes = _indexes()
         present = self._present(indexes)
         left_alone = self._left_alone(wanted, present, indexes)
@@ -78,15 +77,15 @@ class Programs:
         plan = {_TUNNEL_DEVICE: _TUNNEL}
         if not wanted.is_paused:
             plan |= {**dict.fromkeys(wanted.pods, _POD), **dict.fromkeys(wanted.uplinks, _UPLINK)}
+        pods = (wanted.pods & plan.keys() & present.keys()) - left_alone.keys()
+        if bare := {indexes[name] for name in pods if not present[name].ours.get(INGRESS)}:
+            self._admission.withdraw(bare)
         for name, found in present.items():
             # The program of the tunnel device bypasses nothing.
             is_left_out = name in left_alone and name != _TUNNEL_DEVICE
             programs = {} if is_left_out else plan.get(name, {})
             if reason := self._settle(indexes[name], found, programs):
                 left_alone[name] = reason
-        running = plan.keys() - (left_alone.keys() - {_TUNNEL_DEVICE})
-        if lost := {indexes[n] for n, found in present.items() if found.count and n not in running}:
-            self._admission.withdraw(lost)
         self._set_peers({a.to_bytes(): mtu for a, mtu in wanted.peers.items()})
         missing = sysctl.read(LATE_RESETS) != "1"
         device = indexes.get(_TUNNEL_DEVICE, 0)

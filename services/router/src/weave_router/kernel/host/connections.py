@@ -6,6 +6,7 @@ import contextlib
 import errno
 import functools
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
@@ -19,9 +20,9 @@ from weave_router.core.rules.connections import (
     Connection,
     Masquerade,
     involves,
-    is_between_pods,
     is_forbidden,
     is_misled,
+    may_be_fast,
 )
 from weave_router.core.rules.shares import Census, Holder, Pods, Stage
 from weave_router.errors import KernelRefused
@@ -47,6 +48,8 @@ class TrackedConnections:
         self._socket = NetlinkSocket(NETLINK_NETFILTER)
         self._remover = NetlinkSocket(NETLINK_NETFILTER)
         self._lock = threading.Lock()
+        # When relaxed entries end whose full timeout has nearly passed. They are not prolonged.
+        self._ends: dict[conntrack.Direction, float] = {}
 
     def close(self) -> None:
         """Closes the sockets."""
@@ -105,7 +108,7 @@ class TrackedConnections:
         """See `Tracking`."""
         return self._change(
             lambda _: True,
-            lambda connection: is_between_pods(connection, universes),
+            lambda connection: may_be_fast(connection, universes),
             conntrack.loosen,
         )
 
@@ -115,34 +118,28 @@ class TrackedConnections:
             int(sysctl.read(f"net/netfilter/nf_conntrack_tcp_timeout_{name}") or 0)
             for name in ("close", "established", "unacknowledged", "max_retrans")
         )
-
-        def are_short(datagram: bytes) -> list[bytes]:
-            return [
-                datagram[place]
-                for _, _, status, state, left_s, place in conntrack_search.summaries(datagram)
-                # An entry stays established after a reset whose number it cannot check.
-                if status & _ASSURED
-                and state == _ESTABLISHED
-                and after_reset < left_s <= max(short)
-                if conntrack_search.has_liberal(datagram[place])
-            ]
-
-        count = 0
+        is_short = range(after_reset + 1, max(short) + 1)
+        count, ends = 0, {}
         with self._turn():
             for datagram in self._socket.datagrams(conntrack.dump(), conntrack_search.has_liberal):
-                for entry in filter(None, map(conntrack.decode, are_short(datagram))):
-                    request = conntrack.set_timeout(entry, full)
-                    is_ours = is_between_pods(_connection(entry), universes)
-                    if is_ours and are_short(self._read_again(request)):
+                for entry, left_s in _relaxed(datagram, range(is_short.start, 2 * is_short.stop)):
+                    request, end = conntrack.set_timeout(entry, full), time.monotonic() + left_s
+                    is_unchanged = abs(end - self._ends.get(entry.original, 0)) < _RECENT_S
+                    if left_s not in is_short or is_unchanged:
+                        ends[entry.original] = end
+                    elif may_be_fast(_connection(entry), universes) and any(
+                        _relaxed(self._read_again(request), is_short)
+                    ):
                         self._remover.execute_all([request])
                         count += 1
+            self._ends = ends
         return count
 
     def forget_sequences(self, universes: Collection[Prefix]) -> int:
         """See `Tracking`."""
         return self._change(
             conntrack_search.has_liberal,
-            lambda connection: is_between_pods(connection, universes),
+            lambda connection: may_be_fast(connection, universes),
             conntrack.forget_sequences,
         )
 
@@ -233,6 +230,15 @@ class TrackedConnections:
         for message in self._socket.skim(conntrack.dump(), matters):
             if matters(message.payload) and (entry := conntrack.decode(message.payload)):
                 yield entry, _connection(entry)
+
+
+def _relaxed(datagram: bytes, seconds: range) -> Iterator[tuple[conntrack.Entry, int]]:
+    """The established and relaxed entries with so many seconds left, each with that time."""
+    for _, _, status, state, left_s, place in conntrack_search.summaries(datagram):
+        if status & _ASSURED and state == _ESTABLISHED and left_s in seconds:
+            payload = datagram[place]
+            if conntrack_search.has_liberal(payload) and (entry := conntrack.decode(payload)):
+                yield entry, left_s
 
 
 def _connection(entry: conntrack.Entry) -> Connection:
