@@ -240,11 +240,14 @@ def test_a_reset_closes_the_entry(node):
 def test_an_entry_ends_with_its_full_timeout(plain):
     """Otherwise that of a lost peer would stay for ever."""
     timeout = "net/netfilter/nf_conntrack_tcp_timeout_"
-    plain.netns.set_sysctl(f"{timeout}established", "400")
-    turn_on(plain)
+    for name in ("established", "unacknowledged"):
+        plain.netns.set_sysctl(timeout + name, "400")
     near, far = connected(*plain.pods, socket.AF_INET)
     with near, far:
+        turn_on(plain)
         make_fast(plain, near, far)
+        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        plain.netns.set_sysctl(f"{timeout}unacknowledged", "300")
         prolong(plain)
 
         # As if 100 seconds had passed.
