@@ -53,6 +53,10 @@ nav:
       - design/overview.md
       - design/data-path.md
       - design/paths.md
+      - design/policies.md
+      - design/multicast.md
+      - design/diagnosis.md
+      - design/threats.md
       - design/host.md
       - design/containers.md
       - design/migration.md
