@@ -360,6 +360,8 @@ spec:
             # No service starts faster, and each failed probe would be a warning Event.
             initialDelaySeconds: 3
             periodSeconds: 1
+            # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+            timeoutSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 6786, path: /readyz}
@@ -403,6 +405,8 @@ spec:
             # No service starts faster, and each failed probe would be a warning Event.
             initialDelaySeconds: 3
             periodSeconds: 1
+            # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+            timeoutSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 6787, path: /readyz}
@@ -455,6 +459,8 @@ spec:
             # No service starts faster, and each failed probe would be a warning Event.
             initialDelaySeconds: 3
             periodSeconds: 1
+            # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+            timeoutSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 6784, path: /readyz}
@@ -507,6 +513,8 @@ spec:
             # No service starts faster, and each failed probe would be a warning Event.
             initialDelaySeconds: 3
             periodSeconds: 1
+            # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+            timeoutSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 6781, path: /readyz}
@@ -553,6 +561,8 @@ spec:
             # No service starts faster, and each failed probe would be a warning Event.
             initialDelaySeconds: 3
             periodSeconds: 1
+            # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+            timeoutSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 6788, path: /readyz}
@@ -600,6 +610,8 @@ spec:
             # No service starts faster, and each failed probe would be a warning Event.
             initialDelaySeconds: 3
             periodSeconds: 1
+            # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+            timeoutSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 6780, path: /readyz}

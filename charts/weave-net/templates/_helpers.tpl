@@ -228,6 +228,8 @@ startupProbe:
   # No service starts faster, and each failed probe would be a warning Event.
   initialDelaySeconds: 3
   periodSeconds: 1
+  # Among thousands of nodes, a start keeps a slow machine busy for more than a minute.
+  timeoutSeconds: 5
   failureThreshold: 120
 readinessProbe:
   httpGet: {host: 127.0.0.1, port: {{ . }}, path: /readyz}
