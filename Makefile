@@ -193,7 +193,7 @@ sim-paths: setup ## Simulate the paths of small clusters with firewalls, NAT, re
 sim-pods: setup ## Simulate which pods policies know, with restarts, partitions and lagging caches: SEED=1 SEEDS=50
 	$(BIN)/python -m tests.sim_pods --seed $(or $(SEED),1) --seeds $(or $(SEEDS),50) --workers $(WORKERS)
 
-sim-scale: setup ## Measure meshes of 1,000 peers for the table of docs/performance.md: SEED=1234 SEEDS=3; COMPILED=1 is faster
+sim-scale: setup ## Measure meshes of 1,000 peers: SEED=1234 SEEDS=3; COMPILED=1 is faster
 	$(SIM_PYTHON) -m tests.sim.scale --seed $(or $(SEED),1234) --seeds $(or $(SEEDS),3) --workers $(WORKERS) $(ARGS)
 
 bench-scale: system build ## One real agent among 50, 500 and 5,000 simulated nodes; needs root, and Go or KUBE_BIN_DIR; ARGS='50 500'
