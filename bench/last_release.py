@@ -19,7 +19,7 @@ from weave_lab.services import NPC, SERVICES
 
 def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """Rates between two nodes, and the cost of an idle node. Both labs run at the same time."""
-    former = releases.built(releases.chosen())
+    former = releases.built(releases.chosen())  # type: ignore[no-untyped-call]
     with (
         _running("bench-now", releases.WORKING_TREE) as (ours, now),
         _running("bench-then", former) as (theirs, then),
@@ -50,7 +50,7 @@ def _running(name: str, release: releases.Release) -> Iterator[tuple[Way, Node]]
         cluster = Cluster(lab)
         cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
         cluster.put_policy("only-web", FROM_WEB)
-        MixedLab(lab, Scenario("vxlan", "file")).run(release, lab.nodes())
+        MixedLab(lab, Scenario("vxlan", "file")).run(release, lab.nodes())  # type: ignore[no-untyped-call]
         client, server = cluster.add_pod("n1", "web", "web"), cluster.add_pod("n2", "db", "db")
         handmade.make_bare(lab.layout.wire_netns)
         wait_until(lambda: passes(client, server))
