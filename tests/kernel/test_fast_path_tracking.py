@@ -237,6 +237,41 @@ def test_a_reset_closes_the_entry(node):
     assert seconds_left(node) <= 10
 
 
+@FAMILIES
+@pytest.mark.parametrize("sender", ["client", "server"])
+def test_a_reset_closes_the_entries_of_a_connection_that_began_slowly(family, sender):
+    """conntrack follows it beyond its admission, and so knows an acknowledgement that gets old."""
+    with cluster(2, pods=1, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as made:
+        for each in made.nodes:
+            turn_on(each)
+        near, far = connected(*(each.pods[0] for each in made.nodes), family)
+        with near, far:
+
+            def answer(times):
+                for _ in range(times):
+                    near.sendall(b"?")
+                    far.sendall(far.recv(1))
+                    near.recv(1)
+
+            for times in (40, 1, 200):
+                answer(times)
+                time.sleep(3 * LEASE_NS / 1e9)
+            assert all(counters(each).sent for each in made.nodes)
+            reset(*((near, far) if sender == "client" else (far, near)))
+
+        wait_until(lambda: all(seconds_left(each) <= 10 for each in made.nodes), 5)
+
+
+def test_a_short_full_timeout_is_never_prolonged(plain):
+    plain.netns.set_sysctl("net/netfilter/nf_conntrack_tcp_timeout_established", "200")
+    near, far = connected(*plain.pods, socket.AF_INET)
+    with near, far:
+        turn_on(plain)
+        make_fast(plain, near, far)
+
+        assert prolong(plain) == 0
+
+
 def test_an_entry_ends_with_its_full_timeout(plain):
     """Otherwise that of a lost peer would stay for ever."""
     timeout = "net/netfilter/nf_conntrack_tcp_timeout_"

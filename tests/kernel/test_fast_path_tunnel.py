@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -14,6 +15,7 @@ from tests.waiting import wait_until
 from weave_router.core.planner import flow_cache
 from weave_router.core.planner.flow_cache import Counters, FlowCache
 from weave_router.kernel.flow_cache import self_test
+from weave_router.kernel.flow_cache.layout import LEASE_NS
 from weave_router.kernel.flow_cache.library import Library
 from weave_router.kernel.flow_cache.places import Tcx
 from weave_router.kernel.linux import LinuxKernel
@@ -71,6 +73,35 @@ def test_data_between_nodes_arrives_unchanged_on_the_fast_path(
         wait_until(are_fast)
 
     assert [counters(node).received > 0 for node in nodes.nodes] == [is_received] * 2
+
+
+def test_a_ticket_counts_only_for_the_data_that_got_it(nodes):
+    """Tickets repeat, so a packet that a queue holds for long can name the record of another one.
+    Changed data stands for that."""
+    a, b = nodes.nodes
+    near, far = (
+        node.pods[0].netns.call(lambda: socket.socket(type=socket.SOCK_DGRAM)) for node in (a, b)
+    )
+
+    def arrives_fast():
+        before = counters(b).received
+        for _ in range(ENOUGH):
+            near.send(bytes(8))
+            far.send(far.recv(8))
+            near.recv(8)
+        return counters(b).received > before
+
+    with near, far:
+        for end, other in ((near, b), (far, a)):
+            end.settimeout(SILENCE_S)
+            end.bind(("", PORT))
+            end.connect((other.pods[0].ip, PORT))
+        wait_until(arrives_fast)
+        chain = "type filter hook forward priority -1; meta l4proto udp @th,64,16 set 1"
+        b.netns.run("nft", f"table inet other {{ chain c {{ {chain}; }}; }}")
+        time.sleep(2 * LEASE_NS / 1e9)
+
+        assert not arrives_fast()
 
 
 def unwraps_ipv6() -> bool:

@@ -13,7 +13,8 @@ struct arrival {
 	struct key key;
 	__u32 sender, epoch;
 	__u16 class_and_hops, ticket;
-	__u32 unused;
+	/* Tickets repeat, and a rule with a queue can hold a packet for that long. */
+	__u32 sample;
 };
 
 struct arrivals {
@@ -23,6 +24,14 @@ struct arrivals {
 };
 
 MAP(weave_arrivals, BPF_MAP_TYPE_ARRAY, 1, __u32, struct arrivals);
+
+/* Of the sequence numbers of TCP, or the first data of UDP. NAT changes neither. `start` is the place of the Ethernet header. */
+static __always_inline __u32 sample(struct __sk_buff *skb, __u32 start, const struct key *key)
+{
+	__u32 words[2] = {}, transport = start + ETH_HLEN + (key->origin & OF_IPV6 ? 40 : 20);
+	bpf_skb_load_bytes(skb, transport + (is_udp(key) ? 8 : 4), words, sizeof(words));
+	return words[0] ^ words[1];
+}
 
 /* Returns the ticket. 0 is none. */
 static __always_inline __u16 remember_arrival(struct arrival *arrival)

@@ -60,7 +60,9 @@ static __always_inline int from_device(struct __sk_buff *skb, const int is_wire)
 	key.origin |= skb->ifindex << 8;
 	if (headers == CONNECTION_ENDS)
 		forget(&key);
-	if (headers == CONNECTION_ENDS || !config->is_on)
+	if (headers == CONNECTION_RESET)
+		report_reset(&key);
+	if (!is_whole(headers) || !config->is_on)
 		return TC_ACT_UNSPEC;
 	struct flow flow;
 	__u16 class = class_and_hops(ethernet);
@@ -178,7 +180,7 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	/* The host may refuse a peer's address at all other devices (rp_filter). */
 	if (!peer || peer->device != skb->ifindex || !(headers = parse(inner, end, skb->len - OUTER_BYTES, &key)))
 		return TC_ACT_UNSPEC;
-	if (headers == CONNECTION_ENDS) {
+	if (!is_whole(headers)) {
 		bpf_map_delete_elem(&weave_flows, &key);
 		return TC_ACT_UNSPEC;
 	}
@@ -186,6 +188,7 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	__u16 class = class_and_hops(inner);
 	if (!is_known(&key, &flow, config)) {
 		struct arrival arrival = { .key = key, .sender = sender, .epoch = config->epoch, .class_and_hops = class };
+		arrival.sample = sample(skb, OUTER_BYTES, &key);
 		if (!is_decrypted(skb))
 			skb->tc_index = remember_arrival(&arrival);
 		return TC_ACT_UNSPEC;
@@ -303,8 +306,13 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	struct note *note = only(&weave_note);
 	struct config *config = only(&weave_config);
 	struct key key = {};
-	__u32 origin = skb->ingress_ifindex;
-	if (!config || !note || !config->is_on || !is_whole(parse(data, end, skb->len, &key)))
+	__u32 origin = skb->ingress_ifindex, headers = parse(data, end, skb->len, &key);
+	struct key back = { .source_port = key.destination_port, .destination_port = key.source_port, .origin = key.origin | skb->ifindex << 8 };
+	__builtin_memcpy(back.source, key.destination, 16);
+	__builtin_memcpy(back.destination, key.source, 16);
+	if (headers == CONNECTION_RESET)
+		report_reset(&back);
+	if (!config || !note || !config->is_on || !is_whole(headers))
 		return TC_ACT_UNSPEC;
 	/* npc must see each DNS answer, for policies with domain names. */
 	if (key.source_port == bpf_htons(53))
@@ -313,9 +321,8 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	struct arrival before;
 	__u16 class = class_and_hops(data) + 1;
 	__builtin_memcpy(flow.macs, data, 12);
-	struct key back = { .source_port = key.destination_port, .destination_port = key.source_port, .origin = key.origin | skb->ifindex << 8 };
 	if (origin == config->tunnel_device) {
-		if (!recall_arrival(skb->tc_index, &before))
+		if (!recall_arrival(skb->tc_index, &before) || before.sample != sample(skb, 0, &key))
 			return TC_ACT_UNSPEC;
 	} else {
 		if (note->stage != SENT_BY_POD || skb->tc_index != note->number)
@@ -325,8 +332,6 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 		before = (struct arrival){ .key = note->sent, .epoch = note->epoch, .class_and_hops = note->class_and_hops };
 		__builtin_memcpy(flow.source_mac, note->source_mac, 6);
 	}
-	__builtin_memcpy(back.source, key.destination, 16);
-	__builtin_memcpy(back.destination, key.source, 16);
 	if (class != before.class_and_hops || compare(&before.key, &key, &flow.translation) || !is_admitted(&back))
 		return TC_ACT_UNSPEC;
 	flow.expires_ns = bpf_ktime_get_ns() + config->lease_ns;

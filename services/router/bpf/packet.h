@@ -14,7 +14,8 @@
 
 /* Results of `parse` in place of a length. */
 #define NORMAL_PATH 0u
-#define CONNECTION_ENDS 0xffffffffu
+#define CONNECTION_ENDS 0xfffffffeu
+#define CONNECTION_RESET 0xffffffffu
 
 enum { NOT_TRANSLATED, NEW_DESTINATION, NEW_SOURCE };
 
@@ -93,7 +94,7 @@ static __always_inline __u32 parse(struct ethhdr *ethernet, void *end, __u32 len
 		return bpf_ntohs(udp->len) + headers == length ? headers + sizeof(*udp) : NORMAL_PATH;
 	/* Connection tracking must see these. Afterwards the ports may belong to another connection. */
 	if (tcp->syn || tcp->fin || tcp->rst)
-		return CONNECTION_ENDS;
+		return tcp->rst ? CONNECTION_RESET : CONNECTION_ENDS;
 	headers += tcp->doff * 4;
 	return tcp->ack && tcp->doff >= 5 && headers <= length ? headers : NORMAL_PATH;
 }
@@ -117,7 +118,7 @@ static __always_inline int is_udp(const struct key *key)
 
 static __always_inline int is_whole(__u32 length)
 {
-	return length != NORMAL_PATH && length != CONNECTION_ENDS;
+	return length != NORMAL_PATH && length < CONNECTION_ENDS;
 }
 
 /* Traffic class (DSCP and ECN) and remaining hops. Rules may change them in each packet, and the programs do not. */

@@ -42,8 +42,8 @@ _TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
 _SACK, _LIBERAL, _UNACKNOWLEDGED, _HAS_ACK = 0x02, 0x08, 0x10, 0x20
 # Without a handshake the kernel assumes SACK_PERM and BE_LIBERAL, and knows no WINDOW_SCALE.
 _PICKED_UP, _PICKED_UP_MASK = 0b1010, 0b1011
-# linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT.
-_OPEN = (3, 4, 5)
+# linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT; and CLOSE.
+_OPEN, _CLOSE = (3, 4, 5), 8
 # By family: the position of the client's port in the attribute of the original direction. Before it
 # are six headers, both addresses, and the protocol with its padding.
 _CLIENT_PORT = {family: 28 + 2 * octets for octets, family in _FAMILIES.items()}
@@ -341,6 +341,13 @@ def set_timeout(entry: Entry, seconds: int) -> Request:
     payload = _naming(entry) + wire.attribute(_TIMEOUT, seconds.to_bytes(4, "big"))
     tolerated = errno.ENOENT, errno.ETIME, errno.EPERM
     return Request(_UPDATE, 0, payload, "timeout of a connection", tolerated)
+
+
+def close(entry: Entry, seconds: int) -> Request:
+    """Gives a TCP entry the state after a reset, and this timeout."""
+    request = set_timeout(entry, seconds)
+    state = wire.nested(_STATE, wire.nested(_TCP, wire.attribute(_TCP_STATE, bytes([_CLOSE]))))
+    return request._replace(payload=request.payload + state)
 
 
 def _set_flags(entry: Entry, subject: object, value: int, mask: int) -> Request:

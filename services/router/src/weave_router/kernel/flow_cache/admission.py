@@ -1,4 +1,5 @@
-"""Relaxes the conntrack entries of TCP connections that ask for the fast path (bpf/admission.h)."""
+"""Relaxes the conntrack entries of TCP connections that ask for the fast path, and closes them
+after a reset (bpf/admission.h)."""
 
 from __future__ import annotations
 
@@ -10,13 +11,15 @@ from itertools import islice
 
 from weave_netlink import conntrack
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
-from weave_router.kernel.flow_cache.layout import ADMITTED, KEY_BYTES, Connection
-from weave_router.kernel.flow_cache.library import Loaded
+from weave_router.kernel.flow_cache.layout import ADMITTED, KEY_BYTES, RESET, Connection
+from weave_router.kernel.flow_cache.library import Loaded, Map
 from weave_runtime.retried import Retried
 
 # With the size of the queue, this limits the admissions to 1,280 a second.
 _PAUSE_S = 0.05
 _AT_ONCE = 64
+# The default of nf_conntrack_tcp_timeout_close.
+_CLOSED_S = 10
 _SUBJECT = "tracked connection"
 
 
@@ -26,6 +29,7 @@ class Admission:
 
     def __init__(self, loaded: Loaded) -> None:
         self._asking, self._admitted = loaded.map("weave_asking"), loaded.map("weave_admitted")
+        self._resets = loaded.map("weave_resets")
         self._socket = NetlinkSocket(NETLINK_NETFILTER)
         self._ends = threading.Event()
         self._thread = threading.Thread(target=self._run, name="fast path", daemon=True)
@@ -48,25 +52,47 @@ class Admission:
         with Retried("admit TCP connections to the fast path", lapses=True) as admitting:
             admitted: list[conntrack.Entry] = []
             while not self._ends.wait(_PAUSE_S):
-                keys = list(islice(iter(lambda: self._asking.pop(KEY_BYTES), b""), _AT_ONCE))
-                # By now conntrack has lost track of these, and no reset would close their entries.
-                requests, admitted = [conntrack.forget_sequences(e, _SUBJECT) for e in admitted], []
-                if keys or requests:
-                    with admitting.attempt():
-                        self._socket.execute_all(requests)
-                        admitted = list(filter(None, map(self._admit, keys)))
+                try:
+                    former, admitted = admitted, []
+                    keys, resets = _taken(self._asking), _taken(self._resets)
+                    if former or keys or resets:
+                        admitted = self._answer(former, keys, resets)
+                        admitting.succeeded()
+                except OSError as error:
+                    admitting.failed(error)
 
-    def _admit(self, key: bytes) -> conntrack.Entry | None:
+    def _answer(
+        self, former: list[conntrack.Entry], keys: list[bytes], resets: list[bytes]
+    ) -> list[conntrack.Entry]:
+        """Returns the entries that it has relaxed. `former` are those of the last call."""
+        # By now conntrack has lost track of most of them, and no reset would close their entries.
+        self._socket.execute_all([conntrack.forget_sequences(each, _SUBJECT) for each in former])
+        # The programs remove a key when another connection takes the ports.
+        for key in resets:
+            with contextlib.suppress(FileNotFoundError):
+                if (entry := self._find(key)) and self._admitted.read(key, len(RESET)) == RESET:
+                    self._socket.execute_all([conntrack.close(entry, _CLOSED_S)])
+                    del self._admitted[key]
+        admitted = []
+        for key in keys:
+            if entry := self._find(key):
+                self._socket.execute_all([conntrack.loosen(entry, _SUBJECT)])
+                with contextlib.suppress(FileNotFoundError):
+                    self._admitted.replace(key, ADMITTED)
+                    admitted.append(entry)
+        return admitted
+
+    def _find(self, key: bytes) -> conntrack.Entry | None:
         """None: the connection has ended, or is in a conntrack zone of another program."""
         sent = Connection.from_bytes(key)
         direction = conntrack.Direction(sent.source, sent.destination, sent.protocol, *sent.ports)
         try:
-            if entry := conntrack.decode(self._socket.get(conntrack.find(direction)).payload):
-                self._socket.execute_all([conntrack.loosen(entry, _SUBJECT)])
-                # The programs remove the key when another connection takes the ports.
-                self._admitted.replace(key, ADMITTED)
+            return conntrack.decode(self._socket.get(conntrack.find(direction)).payload)
         except OSError as error:
             if error.errno != errno.ENOENT:
                 raise
             return None
-        return entry
+
+
+def _taken(queue: Map) -> list[bytes]:
+    return list(islice(iter(lambda: queue.pop(KEY_BYTES), b""), _AT_ONCE))

@@ -21,7 +21,7 @@ from weave_router.kernel.flow_cache.places import Program
 _DIGEST, _CONFIG = "weave_digest", "weave_config"
 _MAPS = (
     *(_DIGEST, _CONFIG, "weave_flows", "weave_peers", "weave_note", "weave_counters"),
-    *("weave_arrivals", "weave_tallies", "weave_admitted", "weave_asking"),
+    *("weave_arrivals", "weave_tallies", "weave_admitted", "weave_asking", "weave_resets"),
 )
 
 

@@ -22,8 +22,8 @@ _CONFIG = struct.Struct("=QII4s4sI2s6sHH")
 CONFIG_BYTES = _CONFIG.size
 _KEY = struct.Struct("=16s16s2s2sI")
 KEY_BYTES = _KEY.size
-# The value for a connection whose conntrack entry is relaxed (admission.h).
-ADMITTED = b"\xff" * 8
+# The values for a connection whose conntrack entry is relaxed, and after its reset (admission.h).
+ADMITTED, RESET = struct.pack("=q", ~0), struct.pack("=q", ~1)
 _FLOW = struct.Struct("=QIIHH6sH12s64s20s4s4x")
 # SEAL_FACTOR in state.h.
 _SEAL_FACTOR = 0x9E3779B97F4A7C15

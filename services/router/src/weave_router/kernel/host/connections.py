@@ -119,6 +119,9 @@ class TrackedConnections:
             for name in ("close", "established", "unacknowledged", "max_retrans")
         )
         is_short = range(after_reset + 1, max(short) + 1)
+        if full <= max(short):
+            # Nothing tells an idle entry from one at the end of its full timeout.
+            return 0
         count, ends = 0, {}
         with self._turn():
             for datagram in self._socket.datagrams(conntrack.dump(), conntrack_search.has_liberal):
