@@ -203,12 +203,25 @@ async def test_entries_are_prolonged_again_and_again_and_at_the_end(world, monke
     calls = []
     monkeypatch.setattr(fast_path, "_WATCH_S", 0.01)
     monkeypatch.setattr(world.kernel.tracking, "prolong", calls.append)
-    async with world.router(fast_path=FastPath.AUTO):
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: not router.node.fast_path.found.reason)
+        calls.clear()
         await eventually(lambda: len(calls) > 1)
     calls.clear()
 
     async with world.router():
         assert list(calls[-1]) == [V4]
+
+
+async def test_entries_are_prolonged_while_the_router_waits_for_its_facts(world, monkeypatch):
+    """The programs of the former process still run."""
+    calls = []
+    monkeypatch.setattr(world.kernel.tracking, "prolong", calls.append)
+
+    async with world.router(fast_path=FastPath.AUTO, knows=False):
+        await eventually(lambda: calls)
+
+    assert list(calls[0]) == [V4]
 
 
 async def test_a_reset_fails_while_the_programs_stay(world: World) -> None:

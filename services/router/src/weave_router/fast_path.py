@@ -82,6 +82,9 @@ class FastPathKeeper:
             can_begin = self._node.data_path.stands and not self._node.lacks()
             if can_begin:
                 await self._look()
+            else:
+                # The programs of the former process go on.
+                await self._tend()
             await is_set_within(self._wake, self._next_look_s() if can_begin else 0)
             await asyncio.sleep(PAUSE_S)
 
@@ -107,13 +110,15 @@ class FastPathKeeper:
             await self._tend()
 
     async def _tend(self) -> None:
-        node, now = self._node, asyncio.get_running_loop().time()
-        if not node.fast_path.is_possible:
+        node, facts, now = self._node, self._node.fast_path, asyncio.get_running_loop().time()
+        # The programs of 0.2.0 have just been replaced.
+        ends_liberal = switches.LIBERAL in facts.loosened and facts.is_possible
+        ends_liberal &= not self._failures and not node.lacks()
+        if not facts.is_there:
             self._tending.give_up()
-        elif now >= self._tend_at and not self._failures:
+        elif now >= self._tend_at or ends_liberal:
             with self._tending.attempt():
-                if switches.LIBERAL in node.fast_path.loosened:
-                    # The programs of 0.2.0 have just been replaced.
+                if ends_liberal:
                     await self._restore(frozenset([switches.LIBERAL]))
                     node.on_change()
                 await self._correct_entries()
