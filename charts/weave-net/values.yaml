@@ -43,7 +43,7 @@ gatewayPods: []
 egress: []
 # Sends packets between nodes in the same layer 2 network without a tunnel if probes pass. Sets rp_filter to loose on the uplinks.
 direct: false
-# eBPF flow cache for established connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Experimental.
+# eBPF flow cache for established connections, whose rules are checked every 100 ms: `auto` if the kernel can (Linux 5.14 or later), or `off`. Host firewalls then see fewer packets.
 fastPath: "off"
 
 multicast:

@@ -177,7 +177,7 @@ class Settings:
         env="WEAVE_FAST_PATH",
         chart="fastPath",
         harmless=True,
-        help="experimental fast path for known connections: off, or auto (if the kernel can)",
+        help="fast path for known connections: off, or auto (if the kernel can)",
     )
     fast_path_delay: timedelta = option(
         timedelta(minutes=4),
