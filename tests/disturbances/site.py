@@ -7,6 +7,7 @@ import shutil
 import socket
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.disturbances import clients, promises
@@ -86,8 +87,11 @@ class Site:
 
     def status(self):
         """That of n1, and what n2 says about it as the gateway of its pods."""
-        of_n2 = self.lab.node("n2").exec(["weave", "status"]).stdout.splitlines(keepends=True)
-        return self.names.weave("status") + "".join(each for each in of_n2 if "gateway" in each)
+        with ThreadPoolExecutor(1) as beside:
+            asking = beside.submit(self.lab.node("n2").exec, ["weave", "status"])
+            of_n1 = self.names.weave("status")
+        of_n2 = asking.result().stdout.splitlines(keepends=True)
+        return of_n1 + "".join(each for each in of_n2 if "gateway" in each)
 
     def assert_variant(self):
         """Packets really take the path that the variant is there for."""
