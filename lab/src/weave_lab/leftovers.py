@@ -106,7 +106,8 @@ def _kernel_objects() -> Iterator[str]:
 
 
 def _sockets(lab: LabLayout) -> Iterator[str]:
-    ours = (f"{RUN_ROOT / lab.name}/", "/run/weave/")
+    # A socket in /run/weave may belong to another mount namespace. `_files` finds the host's.
+    ours = f"{RUN_ROOT / lab.name}/"
     for line in Path("/proc/net/unix").read_text().splitlines():
         path = line.split(maxsplit=7)[7:]
         if path and path[0].startswith(ours):
