@@ -246,6 +246,7 @@ def make_node(number: int, folder: Path, port: int) -> Node:
     config = Config(
         socket_path=folder / f"{number}.sock",
         state_dir=folder / f"state{number}",
+        run_dir=folder / f"run{number}",
         http_addr="",
         nickname=f"node{number}",
         host="127.0.0.1",
