@@ -19,6 +19,7 @@ from weave_lab.services import NPC, SERVICES
 
 def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """Rates between two nodes, and the cost of an idle node. Both labs run at the same time."""
+    # The helpers of the upgrade tests have no annotations, here and in `_running`.
     former = releases.built(releases.chosen())  # type: ignore[no-untyped-call]
     with (
         _running("bench-now", releases.WORKING_TREE) as (ours, now),
