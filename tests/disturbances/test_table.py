@@ -15,7 +15,12 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(300)]
 
 VARIANT = os.environ.get("TABLE_VARIANT") or "plain"
 NAMES = [name for name, each in DISTURBANCES.items() if each.variant in ("", VARIANT)]
-OVERLAPS = ["no-npc+nftables", "no-api-server+nftables", "no-api-server+npc-restart+nftables"]
+OVERLAPS = [
+    "no-npc+nftables",
+    "no-api-server+nftables",
+    "no-api-server+npc-restart+nftables",
+    "no-router+routes-flushed",
+]
 LOGS = Path(__file__).parents[2] / "build" / "disturbances"
 
 

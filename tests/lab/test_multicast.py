@@ -136,6 +136,29 @@ def test_ingress_policies_judge_each_copy(made: Cluster, source: Pod, pods: list
         assert "denied for a member" in shell(pod.node, "weave policy drops")
 
 
+def test_policy_holds_for_a_member_without_its_route(made: Cluster, pods: list[Pod]) -> None:
+    made.put_policy("closed", {"podSelector": {"matchLabels": {"app": "closed"}}})
+    closed, n2 = made.add_pod("n2", "closed", "closed"), made.lab.node("n2")
+    with contextlib.ExitStack() as stack:
+        cases = []
+        for group in new_groups():
+            sender = stack.enter_context(GroupSocket(pods[0], group))
+            refusing, hearing = stack.enter_context(joined(group, [closed, pods[1]]))
+            wait_until(lambda g=group: g == BROADCAST or listed(n2).get(g, (0, 0))[0] == 2)
+            sender.reach([hearing])
+            cases.append((sender, refusing, hearing))
+        n2.kill("router")
+        stack.callback(n2.start, "router")
+        stack.callback(n2.launch, "router")
+
+        for address in closed.addresses:
+            shell(n2, f"ip route delete {address}")
+
+        for sender, refusing, hearing in cases:
+            assert_delivery(sender, [hearing])
+            assert not any(refusing.heard())
+
+
 def test_named_ports_are_those_of_the_member(made: Cluster, pods: list[Pod]) -> None:
     ingress = [{"ports": [{"protocol": "UDP", "port": "news"}]}]
     made.put_policy("news", {"podSelector": {"matchLabels": {"app": "news"}}, "ingress": ingress})

@@ -34,10 +34,18 @@ _NO_MEMBERS = drop("", "the group has no members")
 
 # `dup` forbids fragments. But a member may have a smaller MTU, which no sender learns.
 # Some kernels skip this write, so `multicast.members` also makes senders fragment.
-_FRAGMENTABLE = (
+_FRAGMENTABLE = "ip frag-off 0x4000 ip frag-off set 0"
+# Policies know the member by the next hop. Without its route, IPv4 takes the group for that.
+_UNROUTED = drop(
+    "rt ip nexthop >= 224.0.0.0 fib saddr type != local", "the route to the member is missing"
+)
+_IPV4_COPIES = (
     "chain copied {",
     hook("filter", "output", -450),
-    f"oifgroup {naming.POD_GROUP} {TO_GROUP[Family.IPV4]} ip frag-off 0x4000 ip frag-off set 0",
+    *(
+        f"oifgroup {naming.POD_GROUP} {TO_GROUP[Family.IPV4]} {rule}"
+        for rule in (_FRAGMENTABLE, _UNROUTED)
+    ),
     "}",
 )
 _DEFAULTS = Settings()
@@ -198,7 +206,7 @@ def commands(
             "this address of the node is only for multicast",
         )
     ]
-    lines += ["}", *(_FRAGMENTABLE if family is Family.IPV4 else ())]
+    lines += ["}", *(_IPV4_COPIES if family is Family.IPV4 else ())]
     lines += [*(_guards(wanted) if family is wanted.own[0].family else ()), "}"]
     gone = {c: address_text(bytes.fromhex(c[2:])) for c in {*chains} - {*named} if c[:2] == "g_"}
     leads = {chain: _bare(group) for chain, group in named.items()} | gone
