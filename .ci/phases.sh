@@ -34,7 +34,8 @@ finish() {
     local name
     while read -r name; do
         echo "== errors of $name"
-        grep --text -E '^(E  |FAILED |ERROR )' "$logs/$name.log" | cut -c -300 | grep -vE '^E +$' | head -n 25
+        grep --text '^E  ' "$logs/$name.log" | cut -c -300 | grep -vE '^E +$' | head -n 8
+        grep --text -E '^(FAILED|ERROR) ' "$logs/$name.log" | cut -c -300 | head -n 8
     done < <(awk '/FAILED/ { print $2 }' "$logs/results")
     echo "== summary after $SECONDS s"
     cat "$logs/results"
