@@ -32,6 +32,7 @@ class Disturbance:
     excuses: str = ""
     breaks: Breaks = Breaks.NONE
     removes_routes: bool = False
+    removes_rules: bool = False
     # The services that it ends.
     ends: tuple[str, ...] = ()
     # Its harm may come late, so the clients are watched for the whole five seconds.
@@ -139,18 +140,19 @@ ip route replace default via fd99::254
 """
 
 
+def _loss_of_rules(script):
+    return Disturbance(script, breaks=Breaks.TRANSLATED, removes_rules=True)
+
+
 def _to_tables(verb, pattern):
     """Another disturbance may have removed them before."""
-    script = f"nft list tables | grep -E '{pattern}' | sed 's/^/{verb} /' | nft -f -"
-    return Disturbance(script, breaks=Breaks.TRANSLATED)
+    return _loss_of_rules(f"nft list tables | grep -E '{pattern}' | sed 's/^/{verb} /' | nft -f -")
 
 
 DISTURBANCES = {
-    "nftables": Disturbance("nft -f /etc/nftables.conf", breaks=Breaks.TRANSLATED),
-    "ten-flushes": Disturbance(
-        "for _ in $(seq 10); do sleep 0.1; nft flush ruleset; done", breaks=Breaks.TRANSLATED
-    ),
-    "older-ruleset": Disturbance("nft -f /etc/older.nft", breaks=Breaks.TRANSLATED),
+    "nftables": _loss_of_rules("nft -f /etc/nftables.conf"),
+    "ten-flushes": _loss_of_rules("for _ in $(seq 10); do sleep 0.1; nft flush ruleset; done"),
+    "older-ruleset": _loss_of_rules("nft -f /etc/older.nft"),
     "npc-table-deleted": _to_tables("delete", "weave-npc$"),
     "npc-table-flushed": _to_tables("flush", "weave-npc$"),
     "router-tables-deleted": _to_tables("delete", "weave(-groups)?$"),
@@ -177,6 +179,8 @@ DISTURBANCES = {
         "ip link del vxlan-6784 || :; ip link del weave-groups || :",
         cause="pay-2 have no egress gateway.*its tunnel does not answer",
         excuses="egress address for another node",
+        # The kernel ends the connections that it has masqueraded into a device.
+        breaks=Breaks.TRANSLATED,
     ),
     "routes-flushed": Disturbance(
         "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64", removes_routes=True

@@ -43,7 +43,7 @@ table inet services {{
   chain own {{ type nat hook output priority -100; {dns}; }}
   chain out {{
     type nat hook postrouting priority srcnat
-    meta mark & 0x4000 != 0 meta mark set meta mark ^ 0x4000 masquerade
+    meta mark & 0x4000 != 0 meta mark set meta mark ^ 0x4000 masquerade fully-random
   }}
 }}
 """

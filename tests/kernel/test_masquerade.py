@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+from dataclasses import replace
+
 import pytest
 
 from tests.kernel import packets
 from weave_model.prefix import Prefix
 from weave_router.core.planner import sets
+from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.settings import Settings
 
 pytestmark = pytest.mark.kernel
@@ -94,3 +98,61 @@ def test_listed_client_reaches_a_node_port_of_another_node(a, b, routed, hosts):
     a.foreign(f"table {family} p {{ chain c {{ type nat hook prerouting priority 0; {rule}; }}; }}")
 
     assert packets.connects(routed, b.pods[0].netns, f"{hosts}1", 7000)
+
+
+def forward_port(node, address):
+    """A NodePort, as kube-proxy has it."""
+    node.foreign(
+        f"table {'ip6' if ':' in address else 'ip'} p {{"
+        f" chain c {{ type nat hook prerouting priority 0; udp dport 7000 dnat to {address}; }};"
+        " chain d { type nat hook postrouting priority 0; ct status dnat masquerade fully-random; }"
+        "; }"
+    )
+
+
+@pytest.fixture
+def with_default_routes(a):
+    a.netns.run("ip", "route", "add", "default", "via", "fd99::254")
+    yield a
+    a.netns.run("ip", "route", "delete", "default", "via", "fd99::254")
+
+
+@pytest.mark.parametrize("number", [0, 1], ids=["local pod", "remote pod"])
+def test_node_port_keeps_a_connection_while_the_routes_are_missing(
+    whole, with_default_routes, hosts, number
+):
+    node, pod, family = with_default_routes, whole.nodes[number].pods[0], packets.family_of(hosts)
+    forward_port(node, address_of(pod, hosts))
+    with (
+        packets.udp_socket(pod.netns, 7000, family) as server,
+        packets.udp_socket(whole.outsider, family=family) as client,
+    ):
+        client.connect((f"{hosts}1", 7000))
+        client.send(b"before")
+        _, source = server.recvfrom(10)
+
+        for universe in node.inputs.options.universes:
+            node.netns.run("ip", f"-{universe.family}", "route", "flush", "root", str(universe))
+        client.send(b"lost")
+        node.reconcile()
+        client.send(b"after")
+
+        assert server.recvfrom(10) == (b"after", source)
+
+
+def test_node_port_reaches_a_network_of_the_host_inside_the_pod_cidr(whole, a, hosts):
+    inside = "fd00:32::77:1" if ":" in hosts else "10.32.77.1"
+    before = a.inputs
+    with contextlib.ExitStack() as stack:
+        for space, added in (
+            (whole.outsider, ("address", inside, "dev", "lo")),
+            (a.netns, ("route", inside, "via", f"{hosts}200")),
+        ):
+            space.run("ip", added[0], "add", *added[1:])
+            stack.callback(space.run, "ip", added[0], "delete", *added[1:])
+        a.inputs = replace(before, host_routes=frozenset([HostRoute(Prefix.parse(inside), "eth0")]))
+        stack.callback(setattr, a, "inputs", before)
+        a.reconcile()
+        forward_port(a, inside)
+
+        assert seen_source(whole.nodes[1].netns, whole.outsider, f"{hosts}1") == f"{hosts}1"

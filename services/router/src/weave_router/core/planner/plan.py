@@ -80,6 +80,9 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                 lan_devices=options.lan_devices,
                 egress=egress.addition,
                 forwards=frozenset(each for p in alive if p.open for each in p.forwards),
+                shares_universe=any(
+                    routes.host_networks(inputs, each) for each in routes.universes(inputs)
+                ),
             )
         ),
         sets={**sets.elements(inputs, found, memo), **egress.sets},

@@ -86,6 +86,12 @@ def _into_wireguard(inputs: Inputs, path: PeerPath) -> Iterable[Route]:
                 yield Route(vtep, link=inside.device, source=_source(inputs, vtep))
 
 
+def host_networks(inputs: Inputs, universe: Prefix) -> list[Prefix]:
+    """The destinations of the host's routes inside a universe. These routes stay in force."""
+    destinations = (route.destination for route in inputs.host_routes)
+    return [each for each in destinations if universe.contains(each) and each != universe]
+
+
 def _unreachable(inputs: Inputs, routes: Iterable[Route]) -> Iterable[Route]:
     """Leaves out Services: the kernel routes a packet of the node before kube-proxy translates it.
 
@@ -93,9 +99,7 @@ def _unreachable(inputs: Inputs, routes: Iterable[Route]) -> Iterable[Route]:
     """
     blocks = [route.destination for route in routes]
     for universe in universes(inputs):
-        inner = [
-            r.destination for r in inputs.host_routes if r.destination.length > universe.length
-        ]
+        inner = host_networks(inputs, universe)
         for part in subtract([universe], inputs.services):
             wide = (each for each in (*blocks, *inner) if each.length <= part.length)
             if not any(each.contains(part) for each in wide):

@@ -26,7 +26,7 @@ from weave_router.core import naming
 from weave_router.core.rules import fast_path, limits
 from weave_router.core.rules.addition import Addition
 from weave_router.core.rules.chain import Chain, drop, when
-from weave_router.core.rules.expressions import HEADER, ICMP, ICMPV6, TUNNELS, hook
+from weave_router.core.rules.expressions import HEADER, ICMP, ICMPV6, TO_OUTSIDE, TUNNELS, hook
 from weave_router.core.settings import Settings
 from weave_router.core.state import EGRESS_MASK, EGRESS_SETS
 
@@ -217,8 +217,7 @@ class _Rules:
             yield f"{coming} ct direction reply ct reply {self._to} {bare(address)} {mark}"
 
     def guard_fwd(self) -> str:
-        outside = f"oifgroup != {naming.POD_GROUP} oifgroup != {naming.TUNNEL_GROUP}"
-        return f"{outside} {self._leaving} oifname != {self._at.tunnels} goto leaving"
+        return f"{TO_OUTSIDE} {self._leaving} oifname != {self._at.tunnels} goto leaving"
 
     def few_neighbours(self) -> list[str]:
         """All guests come from one device, so their limits are by address."""

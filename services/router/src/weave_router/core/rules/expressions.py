@@ -9,6 +9,8 @@ HEADER = {Family.IPV4: "ip", Family.IPV6: "ip6"}
 PODS = f'"{naming.POD_LINK_PREFIX}*"'
 PROBE_PODS = "{ " + ", ".join(f'"{name}"' for name in naming.PROBE_LINKS) + " }"
 TUNNELS = "{ " + ", ".join(f'"{name}"' for name in naming.VXLAN.values()) + " }"
+# For packets to pods, the first comparison decides.
+TO_OUTSIDE = f"oifgroup != {naming.POD_GROUP} oifgroup != {naming.TUNNEL_GROUP}"
 
 # IANA protocol numbers: nft looks names up in /etc/protocols, and an image may not have that file.
 ICMP, ICMPV6 = 1, 58

@@ -30,6 +30,7 @@ from weave_router.core.rules.expressions import (
     ICMPV6,
     PODS,
     PROBES,
+    TO_OUTSIDE,
     TUNNELS,
     hook,
 )
@@ -58,6 +59,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
         Chain("mesh_in", _mesh_in(options)),
         Chain("mesh_fwd", _mesh_fwd()),
+        Chain("unrouted", _unrouted(options)),
         Chain("configuring", _configuring(options.encryption)),
         Chain("loopback", _loopback()),
         Chain("redirects", _redirects()),
@@ -144,6 +146,7 @@ def _guard_fwd(options: RulesetOptions) -> list[str]:
         # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
         *when(is_kernel, drop(f"oifname {encryption.names} udp dport {TUNNEL_PORT}", _FORGED)),
         f"{_TO_MESH_PORTS} jump mesh_fwd",
+        f"{TO_OUTSIDE} ct status snat jump unrouted",
         # Before the next rule, which ends the chain for packets to the uplink.
         *when(options.fast_path and options.settings.direct, *fast_path.direct()),
         *limits.where_pods_leave(),
@@ -172,6 +175,20 @@ def _mesh_fwd() -> list[str]:
             # A network of the hosts may be inside the universe.
             for where in ("!= @universe", "@peers")
         ),
+    ]
+
+
+def _unrouted(options: RulesetOptions) -> list[str]:
+    """If a pod has lost its route, its packets take the default route. The kernel would then end
+    each masqueraded connection to it, such as one through a NodePort, for the change of device."""
+    if options.shares_universe:
+        return []
+    return [
+        drop(
+            f"{ip} daddr @universe{f} rt {ip} nexthop != @universe{f} rt {ip} nexthop != @peers{f}",
+            "the route to the pod is missing",
+        )
+        for f, ip in HEADER.items()
     ]
 
 

@@ -19,7 +19,7 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import naming
 from weave_router.core.rules import fragments, multicast, old_network
 from weave_router.core.rules.chain import Chain, drop, when
-from weave_router.core.rules.expressions import HEADER, ICMPV6, over
+from weave_router.core.rules.expressions import HEADER, ICMPV6, TO_OUTSIDE, over
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.settings import Settings
 
@@ -104,9 +104,7 @@ def at_the_beginning() -> list[str]:
 
 def where_pods_leave() -> list[str]:
     """Rules for each forwarded packet. They find packets that leave the overlay from a pod."""
-    # For packets to pods, the first comparison decides.
-    outside = f"oifgroup != {naming.POD_GROUP} oifgroup != {naming.TUNNEL_GROUP}"
-    return [f"{outside} iifgroup {naming.POD_GROUP} goto leaving"]
+    return [f"{TO_OUTSIDE} iifgroup {naming.POD_GROUP} goto leaving"]
 
 
 def _leaving(options: RulesetOptions) -> list[str]:

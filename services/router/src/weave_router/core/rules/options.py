@@ -32,3 +32,5 @@ class RulesetOptions:
     egress: Addition = field(default_factory=Addition)
     # The host ports of pods.
     forwards: frozenset[Forward] = frozenset()
+    # The host has routes to networks of its own inside the universe.
+    shares_universe: bool = False
