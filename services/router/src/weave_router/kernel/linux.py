@@ -6,6 +6,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
 from weave_netlink.listener import Listener
@@ -41,12 +42,14 @@ from weave_router.kernel.host.ports import own_ports
 from weave_router.kernel.host.state_reader import StateReader, is_pod_link
 from weave_router.kernel.host.state_writer import StateWriter
 from weave_router.kernel.host.watch import Watch
-from weave_router.kernel.host.wireguard_kinds import WireguardKinds
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.kernel.pods import found_pods, namespace
 from weave_router.kernel.pods.pod_links import PodLinks
 from weave_router.kernel.probes.probe_pods import ProbePods
 from weave_router.kernel.probes.traced_connections import TracedConnections
+
+if TYPE_CHECKING:
+    from weave_router.kernel.host.wireguard_kinds import WireguardKinds
 
 
 class LinuxKernel:
@@ -70,7 +73,8 @@ class LinuxKernel:
         self.tracking = TrackedConnections(self._own_addresses)
         # Opened when it is needed first: many kernels have none.
         self._flow_cache = HeldPrograms(programs, self._socket, firewall.nft)
-        self._wireguard = WireguardKinds(self._socket, sleeve_socket)
+        self._sleeve_socket = sleeve_socket
+        self._wireguard_kinds: WireguardKinds | None = None
         self._lock = threading.Lock()
 
     def close(self) -> None:
@@ -80,7 +84,16 @@ class LinuxKernel:
         self._firewall.close()
         self.tracking.close()
         self._flow_cache.close()
-        self._wireguard.close()
+        if self._wireguard_kinds is not None:
+            self._wireguard_kinds.close()
+
+    def _wireguard(self) -> WireguardKinds:
+        """A node that does not encrypt needs no memory for this code."""
+        if self._wireguard_kinds is None:
+            from weave_router.kernel.host.wireguard_kinds import WireguardKinds
+
+            self._wireguard_kinds = WireguardKinds(self._socket, self._sleeve_socket)
+        return self._wireguard_kinds
 
     def found(self, sysctls: Iterable[str]) -> KernelState:
         """See `api.Kernel`."""
@@ -266,14 +279,16 @@ class LinuxKernel:
 
     def has_wireguard(self) -> bool:
         """See `api.Kernel`."""
-        return self._wireguard.is_possible()
+        with self._lock:
+            kinds = self._wireguard()
+        return kinds.is_possible()
 
     def arrange_wireguard(
         self, name: str, tunnels: Collection[Tunnel] | None, now: float
     ) -> WireguardFound:
         """See `api.Kernel`."""
         with self._lock:
-            return self._wireguard.arrange(name, tunnels, now)
+            return self._wireguard().arrange(name, tunnels, now)
 
     def arrange_flow_cache(self, wanted: FlowCache) -> FlowCacheFound:
         """See `api.Kernel`."""

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core.planner.flow_cache import FlowCache, Found
 from weave_router.kernel.firewall.nftables import Nftables
-from weave_router.kernel.flow_cache.programs import Programs, remove_all
+from weave_router.kernel.flow_cache.removal import remove_all
+
+if TYPE_CHECKING:
+    from weave_router.kernel.flow_cache.programs import Programs
 
 
 class HeldPrograms:
@@ -26,6 +30,8 @@ class HeldPrograms:
         if self._refusal:
             raise OSError(self._refusal)
         if self._programs is None:
+            from weave_router.kernel.flow_cache.programs import Programs
+
             try:
                 self._programs = Programs(self._path, self._rtnetlink, self._nft)
             except OSError as error:

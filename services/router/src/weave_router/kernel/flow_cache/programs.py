@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import socket
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,12 +18,15 @@ from weave_router.core.rules.fast_path import PATIENCE
 from weave_router.kernel import sysctl
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables
-from weave_router.kernel.flow_cache import adoption, foreign, layout, places, presence
+from weave_router.kernel.flow_cache import adoption, foreign, layout, places
 from weave_router.kernel.flow_cache.admission import Admission
 from weave_router.kernel.flow_cache.layout import FIRST
 from weave_router.kernel.flow_cache.library import EGRESS, INGRESS, Library
-from weave_router.kernel.flow_cache.places import Clsact, Places, Present, Tcx
+from weave_router.kernel.flow_cache.places import Present
+from weave_router.kernel.flow_cache.removal import may_be_gone, remove_all
 from weave_router.kernel.netlink import queues
+
+__all__ = ["Programs", "remove_all"]
 
 # Exists only within one transaction.
 _TUNNEL_DEVICE = naming.VXLAN[Family.IPV4]
@@ -146,7 +148,7 @@ class Programs:
     def _present(self, indexes: Mapping[str, int]) -> dict[str, Present]:
         found = {}
         for name, index in indexes.items():
-            with _may_be_gone():
+            with may_be_gone():
                 found[name] = self._places.at(index)
         return found
 
@@ -156,7 +158,7 @@ class Programs:
         wanted = (
             {} if reason else {way: self._held.programs[name] for way, name in programs.items()}
         )
-        with _may_be_gone():
+        with may_be_gone():
             try:
                 self._places.change(index, present, wanted)
             except OSError as error:
@@ -194,30 +196,3 @@ def _check_timeouts(nft: Nftables) -> None:
     if error := features.refusal(nft, PATIENCE[0]):
         text = f"it needs timeouts of connection tracking (NF_CONNTRACK_TIMEOUT): {error}"
         raise OSError(errno.EOPNOTSUPP, text)
-
-
-def remove_all(rtnetlink: NetlinkSocket) -> int:
-    """Removes the programs of the router from all devices, also those of a former process. Returns
-    their number. Raises OSError."""
-    ways: list[Places] = [Clsact(rtnetlink)]
-    if presence.has_programs():
-        ways.append(Tcx(Library()))
-    removed = 0
-    for index, _ in socket.if_nameindex():
-        for way in ways:
-            with _may_be_gone():
-                present = way.at(index)
-                if present.count:
-                    way.change(index, present, {})
-                    removed += present.count
-    return removed
-
-
-@contextlib.contextmanager
-def _may_be_gone() -> Iterator[None]:
-    """Ignores that a device was removed in the meantime."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno not in (errno.ENODEV, errno.ENOENT):
-            raise
