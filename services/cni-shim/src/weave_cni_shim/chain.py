@@ -45,10 +45,8 @@ class _Plugin(NamedTuple):
 
 
 def _has_iptables() -> bool:
-    # Only AUTO needs this module, which takes 0.3 MB.
-    import shutil
-
-    return bool(shutil.which("iptables", path=_PATH))
+    # `shutil` would take 0.3 MB.
+    return any(os.access(Path(folder, "iptables"), os.X_OK) for folder in _PATH.split(":"))
 
 
 class Chain:
