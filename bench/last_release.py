@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from bench import flannel, handmade, processes, settings
 from bench.figures import Row
@@ -21,8 +22,10 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """Rates between two nodes, and the cost of an idle node. Both labs run at the same time."""
     # The helpers of the upgrade tests have no annotations, here and in `_running`.
     former = releases.built(releases.chosen())  # type: ignore[no-untyped-call]
+    tree = releases.WORKING_TREE.tree
+    python = releases.make_interpreter(tree, tree / "build/bench-python")  # type: ignore[no-untyped-call]
     with (
-        _running("bench-now", releases.WORKING_TREE) as (ours, now),
+        _running("bench-now", replace(releases.WORKING_TREE, python=python)) as (ours, now),
         _running("bench-then", former) as (theirs, then),
     ):
         found = flannel.compare("with default values", ours, theirs, rounds, tell)

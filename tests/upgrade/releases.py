@@ -71,15 +71,21 @@ def _build(commit, tree):
     unpack(commit, tree)
     for makefile in tree.glob("services/*/*/Makefile"):
         _run("make", "-C", makefile.parent)
+    make_interpreter(tree, tree / ".venv")
+
+
+def make_interpreter(tree, folder):
+    """A Python for the packages of a tree, without the hooks of the development tools."""
     sources = [*tree.glob("*/src"), *tree.glob("*/*/src")]
     _run(sys.executable, "-I", "-m", "compileall", "-q", *sources)
-    _run(sys.executable, "-m", "venv", "--without-pip", tree / ".venv")
+    _run(sys.executable, "-m", "venv", "--without-pip", folder)
     # The libraries are today's. Python does not read the .pth files of a directory that is named
     # here, so this interpreter cannot import the working tree.
-    (packages,) = tree.glob(".venv/lib/*/site-packages")
+    (packages,) = folder.glob("lib/*/site-packages")
     paths = [*sources, sysconfig.get_path("purelib")]
     (packages / "release.pth").write_text("".join(f"{path}\n" for path in paths))
     (packages / "release.pth").chmod(0o644)
+    return str(folder / "bin/python")
 
 
 def _run(*command):
