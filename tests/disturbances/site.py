@@ -100,11 +100,12 @@ class Site:
         if self.variant == "encryption":
             assert "pod packets encrypted" in self.status()
 
-    def save_logs(self, folder):
+    def save_logs(self, folder, error):
         for node in self.lab.nodes():
             shutil.copytree(node.layout.log_dir, folder / node.name, dirs_exist_ok=True)
             script = "nft list ruleset; ip a; ip rule; ip route show table all; ip n; conntrack -L"
             (folder / node.name / "kernel").write_text(node.exec(["sh", "-c", script]).stdout)
+        (folder / "error").write_text(f"{error}\n")
         print(f"The logs are in {folder}.")
 
     def start_sleeve(self):

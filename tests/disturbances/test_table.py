@@ -64,11 +64,11 @@ class Sites:
                 self._site.assert_variant()
                 self._failed_starts = 0
             yield self._site
-        except BaseException:
+        except BaseException as error:
             spoiled, self._site = self._site, None
             with self._stack:
                 if spoiled:
-                    spoiled.save_logs(LOGS / f"{VARIANT}-{case}")
+                    spoiled.save_logs(LOGS / f"{VARIANT}-{case}", error)
             raise
 
 
