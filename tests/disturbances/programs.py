@@ -42,6 +42,8 @@ for user in dhcpcd messagebus systemd-network; do
 done
 mkdir -p /run/dbus /run/lock /run/dhcpcd /var/lib/dhcpcd /var/lib/NetworkManager /var/lib/misc
 install -d -o systemd-network -g systemd-network /run/systemd/netif
+# No server gives the uplink a lease. After ten seconds dhcpcd would replace its default route.
+printf 'interface eth0\\nnoipv4ll\\n' >>/etc/dhcpcd.conf
 # The bus starts no service of this machine, such as polkit.
 rm -f /usr/share/dbus-1/system-services/*
 dbus-daemon --system --fork --nopidfile >/dev/null 2>&1
