@@ -140,6 +140,8 @@ def test_policy_holds_for_a_member_without_its_route(made: Cluster, pods: list[P
     made.put_policy("closed", {"podSelector": {"matchLabels": {"app": "closed"}}})
     closed, n2 = made.add_pod("n2", "closed", "closed"), made.lab.node("n2")
     with contextlib.ExitStack() as stack:
+        # After the sockets are closed, because the new router would inherit them.
+        stack.callback(made.lab.start)
         cases = []
         for group in new_groups():
             sender = stack.enter_context(GroupSocket(pods[0], group))
@@ -148,8 +150,6 @@ def test_policy_holds_for_a_member_without_its_route(made: Cluster, pods: list[P
             sender.reach([hearing])
             cases.append((sender, refusing, hearing))
         n2.kill("router")
-        stack.callback(n2.start, "router")
-        stack.callback(n2.launch, "router")
 
         for address in closed.addresses:
             shell(n2, f"ip route delete {address}")
