@@ -97,7 +97,7 @@ def test_first_agent_of_a_rollback_restores_the_traffic_after_sleeve_has_gone() 
         assert not is_readable(lab, n2, pods[2].address)
 
         n1.kill("router")
-        n1.start("router", environment=OFF | {"WEAVE_SLEEVE_SOCKET": ""})
+        n1.launch("router", environment=OFF | {"WEAVE_SLEEVE_SOCKET": ""})
 
         for pair in combinations(pods, 2):
             until(partial(is_lost, *pair))
