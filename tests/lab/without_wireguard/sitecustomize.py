@@ -5,6 +5,7 @@ import sys
 from dataclasses import replace
 
 if "weave_router" in sys.orig_argv:
+    from weave_netlink import wireguard
     from weave_router.core.state import LinkKind
     from weave_router.kernel.netlink import links
 
@@ -15,3 +16,5 @@ if "weave_router" in sys.orig_argv:
         return _create(replace(link, kind="no-wireguard") if is_wireguard else link, *rest)
 
     links.create = _create_without_wireguard
+    # The router also asks generic netlink for this family.
+    wireguard._PROTOCOL = "no-wireguard"
