@@ -254,7 +254,8 @@ test-cgroup-v2: root setup ## Start a pod as a job of the workflows does, in a v
 
 test-debian-cluster: system build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
 	scripts/install-debian-packages machine
-	scripts/run-on-debian-kernel -t 6000 $(if $(BACKPORTS),-b) .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/test_encrypted_cluster.py tests/lab/test_mixed_encryption.py tests/lab/test_nat.py tests/lab/test_egress_paths.py::test_pod_leaves_through_an_encrypted_tunnel 'tests/lab/test_multicast_paths.py::test_copies_are_encrypted[False]' $(ARGS)
+	@# In real time, a slow or busy machine would miss the time limits of the services.
+	scripts/run-on-debian-kernel -i -t 6000 $(if $(BACKPORTS),-b) env LAB_SLOWNESS=10 .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/test_encrypted_cluster.py tests/lab/test_mixed_encryption.py tests/lab/test_nat.py tests/lab/test_egress_paths.py::test_pod_leaves_through_an_encrypted_tunnel 'tests/lab/test_multicast_paths.py::test_copies_are_encrypted[False]' $(ARGS)
 
 compare-fast-path: system build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)
