@@ -78,6 +78,9 @@ def links(site, source):
 
 
 def expect(site, source, wanted):
+    # A busy npc answers from its last reading, and one node alone can give the wanted links.
+    now = dt.datetime.now(dt.UTC)
+    wait_until(lambda: all(each.until > now for each in records(site)))
     with contextlib.suppress(AssertionError, TimeoutError):
         wait_until(lambda: links(site, source) == wanted)
     assert links(site, source) == wanted
