@@ -88,14 +88,15 @@ class Case:
         if test["protocol"]:
             first, _, last = test["ports"].partition("-")
             is_protocol = self.protocol == {"tcp": 6, "udp": 17}[test["protocol"]]
-            return is_protocol and int(first) <= self.port <= int(last or first)
+            is_named = int(first) <= self.port <= int(last or first)
+            return is_protocol and is_named is not bool(test["others"])
         return self.source != self.ends.node if test["fib"] else self.is_translated
 
 
 TEST = re.compile(
     r'(?P<device>iifname "vethwepl\*") '
     r"|(?P<header>ip6?) (?P<end>[sd]addr) (?P<negated>!= )?@(?P<set>\w+) "
-    r"|(?P<protocol>tcp|udp) dport (?P<ports>[\d-]+) |ct status dnat "
+    r"|(?P<protocol>tcp|udp) dport (?P<others>!= )?(?P<ports>[\d-]+) |ct status dnat "
     r"|udp dport \{ (?P<listed>[\d, ]+) \} "
     r"|(?P<fib>fib saddr type != local) "
 )
@@ -109,6 +110,8 @@ def is_dropped(case: Case, chain: str = "new_out") -> bool:
             rest, fits = rest[test.end() :], fits and case.fits(test)
         if fits and rest.startswith("drop comment "):
             return True
+        if fits and rest == "accept":
+            return False
         if fits:
             assert rest.startswith("goto "), f"unknown rule: {rule}"
             return is_dropped(case, rest.removeprefix("goto "))

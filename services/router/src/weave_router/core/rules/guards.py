@@ -256,6 +256,8 @@ def _new_out(options: RulesetOptions) -> list[str]:
     outside the universe. Masqueraded, such packets would come from a peer."""
     return [
         *old_network.new_out(options.old),
+        # Most connections end the chain here: the rules below close no other port of TCP.
+        f"tcp dport != {_span(closed_ports.MESH_PORTS[closed_ports.TCP])} accept",
         *(f"{_TO_DHCP_CLIENT} {HEADER[f]} daddr @peers{f} jump configuring" for f in Family),
         # Masqueraded, packets of any container would come from this node. The tunnel's own packets
         # come here, too, if another table sets a tracking zone.

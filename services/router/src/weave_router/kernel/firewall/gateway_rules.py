@@ -47,6 +47,8 @@ def of_link() -> list[bytes]:
     """The rules that each packet of a pod meets."""
     offer = _has(_TO_PORT, _CLIENT_PORT) + _has(_CLIENT_MAC, GATEWAY_MAC)
     return [
+        # Most packets are TCP, which no other rule concerns.
+        _meta(_META_L4PROTO) + _equals(b"\x06") + decide(Code.ACCEPT),
         _meta(_META_PROTOCOL) + _equals(b"\x08\x06") + decide(Code.GOTO, "answer4"),
         _meta(_META_L4PROTO) + _equals(b"\x3a") + decide(Code.GOTO, "answer6"),
         _meta(_META_L4PROTO) + _equals(_UDP) + offer + decide(Code.DROP),
