@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import statistics
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -36,11 +37,15 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
 def _idle(*nodes: Node) -> list[Row]:
     pids = [[processes.pid_of(node, service) for service in (*SERVICES, NPC)] for node in nodes]
     before = [sum(map(processes.processor_s, each)) for each in pids]
-    # Some work comes once a minute.
-    time.sleep(seconds := 60)
+    began, samples = time.monotonic(), []
+    # Some work comes once a minute, and a service returns free pages only twice in that time.
+    for _ in range(12):
+        time.sleep(5)
+        samples.append([sum(map(processes.pss_mb, each)) for each in pids])
+    seconds = time.monotonic() - began
     after = [sum(map(processes.processor_s, each)) for each in pids]
     used = [(end - start) / seconds * 100 for start, end in zip(before, after, strict=True)]
-    sizes = [sum(map(processes.pss_mb, each)) for each in pids]
+    sizes = [statistics.median(each) for each in zip(*samples, strict=True)]
     return [
         Row(measure, f"{ours:.2f} {unit}", f"{theirs:.2f} {unit}", ours / theirs)
         for measure, (ours, theirs), unit in (("idle CPU", used, "%"), ("PSS", sizes, "MiB"))
