@@ -4,6 +4,7 @@ import contextlib
 import datetime as dt
 import socket
 import threading
+import time
 from collections import Counter
 from functools import partial
 
@@ -79,8 +80,8 @@ def links(site, source):
 
 def expect(site, source, wanted):
     # A busy npc answers from its last reading, and one node alone can give the wanted links.
-    now = dt.datetime.now(dt.UTC)
-    wait_until(lambda: all(each.until > now for each in records(site)))
+    now_s = time.time()
+    wait_until(lambda: all(each.until.timestamp() > now_s for each in records(site)))
     with contextlib.suppress(AssertionError, TimeoutError):
         wait_until(lambda: links(site, source) == wanted)
     assert links(site, source) == wanted
