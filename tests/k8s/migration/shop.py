@@ -8,6 +8,7 @@ import ctypes
 import errno
 import json
 import socket
+import subprocess
 import threading
 import time
 from collections import Counter
@@ -204,9 +205,21 @@ class Traffic:
             calls = self._calls(self._pods)
             allowed = [call for call in calls if call.is_allowed]
             self._close_all_but(allowed)
-            self.faults += _faults(Call.fault, calls) + _faults(self._use_long, allowed)
+            self.faults += _faults(self._use_short, calls) + _faults(self._use_long, allowed)
             self.counts.update(allowed=len(allowed), forbidden=len(calls) - len(allowed))
             self._rounds += 1
+
+    def _use_short(self, call):
+        fault = call.fault()
+        return fault and "\n".join([fault, *self._tracked(call)])
+
+    def _tracked(self, call):
+        """Half-open conntrack entries show how far a lost connection came, and with which NAT."""
+        listing = ["conntrack", "-L", "--reply-src", call.server.address]
+        for host in self._hosts:
+            command = ["nsenter", f"--net={host.netns}", *listing]
+            table = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+            yield from (f"  {host.node}: {line}" for line in table.splitlines() if "SYN_" in line)
 
     def _use_long(self, call):
         try:
