@@ -14,7 +14,8 @@ import subprocess
 from pathlib import Path
 
 LEFTOVER = "87-podman-bridge.conflist"
-FORBIDDEN_PORT = 15432
+# The rule also drops answers to this port. SNAT gives ordinary clients no port below 1024.
+FORBIDDEN_PORT = 543
 OWNER = 999
 FIREWALL = f"""
 for tool in iptables ip6tables; do
