@@ -59,6 +59,33 @@ def test_connection_carries_all_data(made: tuple[Cluster, Carriers], version: in
     assert transferred(a.pods[0], target, target.ip if version == 4 else target.ip6, content)
 
 
+@pytest.fixture
+def filtering(made):
+    """The second node has the strict reverse path filter that firewalld has by default."""
+    a, b = made[0].nodes
+    rule = f"ip6 daddr {b.pods[0].ip6} fib saddr . mark . iif oif missing drop"
+    chain = f"chain c {{ type filter hook prerouting priority 10; {rule}; }}"
+    b.netns.run("nft", f"table ip6 strict {{ {chain}; }}")
+    yield a, b
+    b.netns.run("nft", "delete table ip6 strict")
+
+
+def test_ipv6_of_a_pod_passes_a_reverse_path_filter(filtering):
+    (pod,), (target,) = (node.pods for node in filtering)
+
+    assert reaches(pod, target.ip6)
+    assert transferred(pod, target, target.ip6, bytes(1 << 20))
+
+
+def test_ipv6_of_a_node_passes_a_reverse_path_filter(filtering, request):
+    a, b = filtering
+    if request.node.callspec.params["made"]:
+        reason = "the route to the end of an IPv6 tunnel uses WireGuard, but packets come by VXLAN"
+        request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
+
+    assert a.netns.succeeds("ping", "-c", "1", "-W", str(PATIENCE_S), b.pods[0].ip6)
+
+
 def test_host_reaches_pods_of_other_nodes_from_any_address(made: tuple[Cluster, Carriers]) -> None:
     a, b = made[0].nodes
     a.netns.run("ip", "address", "add", OUTSIDE, "dev", "lo")

@@ -1,6 +1,9 @@
 /* VXLAN without the kernel's VXLAN device. A TUN device takes packets in VXLAN one by one, but up to 64 KiB of a TCP
  * connection without it. So the router sends packets of pods to the TUN device as they are, and the loops add and remove
- * the headers of VXLAN. Other nodes see no difference. */
+ * the headers of VXLAN. Other nodes see no difference.
+ *
+ * This is only for IPv4, whose reverse path filter the router can make loose. firewalld has a strict one for IPv6, so
+ * these packets must come and go through one device, that of VXLAN. */
 #pragma once
 
 #include "ip.h"

@@ -51,6 +51,14 @@ static void deliver(const struct device *device, struct merge *merge)
 	merge_clear(merge);
 }
 
+/* Whether `inner` goes to the kernel without the VXLAN packet `ip` around it, so that it can be merged. The VXLAN device
+ * gets the others, such as probes, those for other nodes, and all of IPv6 (envelope.h). */
+static bool skips_vxlan(const struct table *table, const struct ip *ip, const struct ip *inner)
+{
+	return inner->tcp && !inner->is_v6 && table_is_host(table, ip->destination, ip->is_v6) &&
+	       table_owner(table, inner->destination, false) == NONE;
+}
+
 /* Gives the kernel the packets of a unit (former.h). `ip`: the packet in VXLAN that contains all of them. */
 static void deliver_unit(const struct device *device, struct merge *merge, uint8_t *packet, const struct ip *ip, int size)
 {
@@ -63,16 +71,16 @@ static void deliver_unit(const struct device *device, struct merge *merge, uint8
 		return;
 	if (!envelope_is_here(packet, ip->length) || !ip_parse(packet + ENVELOPE, ip->length - ENVELOPE, &inner) || !inner.tcp)
 		return;
-	bool is_here = table_is_host(table, ip->destination, ip->is_v6) && table_owner(table, inner.destination, inner.is_v6) == NONE;
+	bool is_bare = skips_vxlan(table, ip, &inner);
 	envelope_copy(envelope, packet);
 	merge_describe(frame, &inner, size);
 	if (!split_begin(&split, frame, MERGE_BEFORE + inner.length))
 		return;
-	if (is_here) {
+	if (is_bare) {
 		put_frame(device, frame, MERGE_BEFORE + inner.length);
 		return;
 	}
-	/* The VXLAN device gets packets for other nodes, one by one. */
+	/* The VXLAN device takes packets one by one. */
 	int length;
 	uint8_t *start = merge->frame + MERGE_BEFORE;
 	memset(merge->frame, 0, MERGE_BEFORE);
@@ -127,9 +135,7 @@ static void take(struct device *device, struct incoming *incoming, struct sessio
 	}
 	struct ip inner;
 	bool is_marked = incoming->ecn == ECN_CONGESTED;
-	/* Only packets of TCP are merged. The VXLAN device gets the others, such as probes, and those for other nodes. */
-	if (envelope_is_here(packet, ip.length) && table_is_host(table, ip.destination, ip.is_v6) && ip_parse(packet + ENVELOPE, ip.length - ENVELOPE, &inner) && inner.tcp &&
-	    table_owner(table, inner.destination, inner.is_v6) == NONE) {
+	if (envelope_is_here(packet, ip.length) && ip_parse(packet + ENVELOPE, ip.length - ENVELOPE, &inner) && skips_vxlan(table, &ip, &inner)) {
 		is_marked |= ip_ecn(packet) == ECN_CONGESTED;
 		packet += ENVELOPE;
 		ip = inner;

@@ -102,3 +102,13 @@ def test_pod_cannot_begin_a_tunnel(new_ends: tuple[Sleeve, Sleeve]) -> None:
     a.send(udp(POD_A, POD_B, b"bare"))
 
     assert b.receive()[1] == udp(POD_A, POD_B, b"bare")
+
+
+def test_ipv6_stays_in_vxlan(ends: tuple[Sleeve, Sleeve]) -> None:
+    """The route back uses the VXLAN device, and firewalld drops what arrives on another one."""
+    a, b = ends
+    packet = in_vxlan(Tcp("fd00:1::7", "fd00:2::7", 1000, b"content").packet())
+
+    a.send(packet)
+
+    assert b.receive()[1] == packet

@@ -199,8 +199,11 @@ class PeerPath:
             hop = paths[route.via].hop if route.via and route.via in paths else None
         if hop is None or route.kind is PathKind.NONE:
             return ""
-        # IPv6 stays in the tunnel: without a route only IPv4 can be probed.
-        if route.kind is PathKind.DIRECT and family is Family.IPV4:
+        # IPv6 always uses the VXLAN device. Without a route only IPv4 can be probed, and the
+        # reverse path filter of firewalld wants the route on the device where packets arrive.
+        if family is Family.IPV6:
+            return hop.device
+        if route.kind is PathKind.DIRECT:
             return route.link
         # A TUN device takes VXLAN packets one by one, which is slow. So sleeve adds the headers.
         is_own_ipv4 = route.kind is PathKind.VXLAN and hop.address.family is Family.IPV4
