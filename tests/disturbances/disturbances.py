@@ -160,8 +160,8 @@ DISTURBANCES = {
     "firewalld": Disturbance(
         _reload_firewalld,
         lambda site: site.programs.stop("firewalld"),
-        # It flushes the rules of ufw.
-        "refuse.*firewalld|firewalld.* refuse|INPUT drops all packets",
+        # It flushes the rules of ufw. Its own rules are no excuse, because they follow the manual.
+        "INPUT drops all packets",
     ),
     "ufw": Disturbance(_RELOAD_UFW, "ufw disable"),
     "iptables-restore": Disturbance(
