@@ -116,7 +116,8 @@ def _ways(path: Path, first: Path) -> dict[Family, Hop]:
     if path.transport == router_pb2.TRANSPORT_DIRECT:
         direct = Hop(path.device, Prefix.parse(path.underlay_address))
         return {Family.IPV4: direct, Family.IPV6: tunnel}
-    return dict.fromkeys(Family, tunnel if path.device == tunnel.device else Hop(path.device))
+    ipv4 = tunnel if path.device == tunnel.device else Hop(path.device)
+    return {Family.IPV4: ipv4, Family.IPV6: tunnel}
 
 
 def read(node: Node) -> Beliefs:
