@@ -159,6 +159,8 @@ async def test_pod_is_known_all_the_time_while_a_cluster_grows_and_shrinks(scene
         await scene.grow()
         await scene.until("mesh", "api")
         await eventually(lambda: publisher_of_n1(scene) == str(ONE))
+        # n2 is watched until gossip says whom it reaches. Only a later document replaces that list.
+        await eventually(lambda: "n2" not in scene.pods.directory.wanted)
         await scene.publish(PUBLISHED)
         await scene.until("mesh", "mesh")
         await scene.shrink()
