@@ -83,6 +83,29 @@ def test_pod_leaves_through_a_gateway_behind_a_relay():
         ] * 2
 
 
+@pytest.mark.timeout(300)
+def test_only_gateway_is_used_before_its_flapping_tunnel_is_trusted():
+    """Each outage doubles the answers that the path needs. The mesh stays connected."""
+    no_tunnel = """table bridge outage { chain c { type filter hook forward priority -1;
+        udp dport { 6783, 6784 } drop; }; }"""
+    with plain("t-egress-flaps", 2) as lab, egress_lab.outside(lab):
+        n1 = lab.node("n1")
+        hold(lab.node("n2"), FIRST)
+        pod = n1.add_pod("pay-0")
+        for _ in range(4):
+            encrypted_lab.wait(lab, egress_lab.has_only(router_pb2.PATH_KIND_VXLAN))
+            wait_for_gateways(n1, ["n2", "n2"])
+            wire(lab).run("nft", no_tunnel)
+            wait_until(lambda: "n2" not in egress_lab.gateways(n1))
+            wire(lab).run("nft", "delete table bridge outage")
+
+        wait_for(pod, FIRST)
+
+        with encrypted_lab.router_of(n1) as router:
+            [path] = router.GetStatus(router_pb2.GetStatusRequest(), timeout=30).paths
+        assert path.state == router_pb2.PATH_STATE_FAILED
+
+
 @pytest.mark.timeout(2 * encrypted_lab.PATIENCE_S)
 def test_pod_leaves_through_an_encrypted_tunnel():
     """With the kernel's WireGuard if it has one, otherwise with sleeve."""

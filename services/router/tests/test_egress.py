@@ -49,7 +49,7 @@ UNDERLAY = Prefix.parse("10.99.0.1")
 PAY, SHOP = frozenset({"pay/*"}), frozenset({"shop/*"})
 ENTRIES = tuple(map(parse_entry, ("pay=192.0.2.10+192.0.2.11", "shop=192.0.2.12")))
 UP, DOWN, UNKNOWN = Way(Contact.UP), Way(Contact.DOWN), Way(Contact.UNKNOWN)
-RELAYED = Way(Contact.UP, D)
+RELAYED, RETURNING = Way(Contact.UP, D), Way(Contact.RETURNING)
 
 
 def inputs(settings=None, universes=(V4,)):
@@ -77,6 +77,9 @@ def on_uplink(*addresses):
         ((RELAYED, UP), Gateway(B, FIRST), C),
         ((RELAYED, DOWN), Gateway(B, FIRST), B),
         ((RELAYED, UP), Gateway(B, FIRST, D), B),
+        ((DOWN, RETURNING), None, C),
+        ((RETURNING, RELAYED), Gateway(B, FIRST), C),
+        ((RETURNING, RETURNING), Gateway(C, SECOND), C),
     ],
 )
 def test_node_takes_the_first_holder_that_it_reaches_and_keeps_it(ways, before, chosen):

@@ -17,11 +17,12 @@ from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Record
 from weave_router.core.changes.diff import LoadRuleset, Operation, UpdateSets
 from weave_router.core.paths.liveness import State
+from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner import sets
 from weave_router.core.planner.egress import Decision, Facts, Judge, Planner
 from weave_router.core.planner.egress_gateways import Contact, Way
 from weave_router.core.planner.inputs import EgressShare, Inputs
-from weave_router.core.planner.peer_path import PathKind, PathState, PeerPath, Transport
+from weave_router.core.planner.peer_path import Cause, PathKind, PathState, PeerPath, Transport
 from weave_router.core.state import EGRESS_SETS, KernelState
 from weave_router.core.underlay import DeviceAddress, SourceRule
 from weave_router.egress.exchange import Exchange
@@ -43,6 +44,7 @@ _LOOK_S = 0.25
 RECEIPT_S = 3.0
 # Each sweep reads the whole conntrack table.
 _SWEEP_PAUSE_S = 1.0
+_UNPROBED = Verdict()
 
 log = logging.getLogger(__name__)
 
@@ -207,15 +209,16 @@ class Egress:
         return Facts(pods, self._devices, self._exchange.documents, ways, self._source_rules)
 
     def _way(self, peer: PeerName, path: PeerPath) -> Way:
-        state = path.health.state
+        state, verdict = path.health.state, self._node.paths.verdicts.get(peer, _UNPROBED)
         if path.kind is PathKind.DIRECT and state is not PathState.UNKNOWN:
             # The health is that of the path without a tunnel.
-            verdict = self._node.paths.verdicts.get(peer)
-            state = PathState.FAILED if verdict and verdict.state is State.DOWN else state
-        if state is PathState.FAILED or (
-            path.transport is Transport.BLOCKED and state is not PathState.PENDING
-        ):
+            state = PathState.FAILED if verdict.state is State.DOWN else state
+        if path.transport is Transport.BLOCKED and state is not PathState.PENDING:
             return Way(Contact.DOWN)
+        if state is PathState.FAILED:
+            is_back = verdict.state is State.DOWN and not verdict.is_silent
+            has_other_fault = path.health.cause not in (None, Cause.NO_ANSWER)
+            return Way(Contact.RETURNING if is_back and not has_other_fault else Contact.DOWN)
         return Way(Contact.UNKNOWN if state is PathState.PENDING else Contact.UP, path.route.via)
 
     async def _follow(self) -> None:

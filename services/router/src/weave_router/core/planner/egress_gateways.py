@@ -36,6 +36,8 @@ class Contact(enum.Enum):
     # No probe has an answer yet, as after a start of the router.
     UNKNOWN = enum.auto()
     DOWN = enum.auto()
+    # It answers again, but not yet for long enough to count as up.
+    RETURNING = enum.auto()
 
 
 class Way(NamedTuple):
@@ -79,17 +81,22 @@ def choose(
 ) -> Gateway | None:
     """The gateway for these addresses of one family. None: there is none.
 
-    `ways` has each holder, and this node is always up.
+    `ways` has each holder, and this node is always up. A returning holder is the last resort.
     """
     current = before.peer if before else None
-    candidates: dict[PeerName, Gateway] = {}
-    for address in addresses:
-        for peer in held_by.get(address, ()):
-            contact, via = ways[peer]
-            if contact is Contact.UP or (contact is Contact.UNKNOWN and peer == current):
-                used = next(each for each in addresses if peer in held_by.get(each, ()))
-                candidates.setdefault(peer, Gateway(peer, used, via))
-                break
+
+    def reached(wanted: Contact) -> dict[PeerName, Gateway]:
+        found: dict[PeerName, Gateway] = {}
+        for address in addresses:
+            for peer in held_by.get(address, ()):
+                contact, via = ways[peer]
+                if contact is wanted or (contact is Contact.UNKNOWN and peer == current):
+                    used = next(each for each in addresses if peer in held_by.get(each, ()))
+                    found.setdefault(peer, Gateway(peer, used, via))
+                    break
+        return found
+
+    candidates = reached(Contact.UP) or reached(Contact.RETURNING)
     # A dead gateway first looks like one behind a relay, until the relay has noticed it too.
     if before and (kept := candidates.get(before.peer)) and (not kept.via or before.via):
         return kept
