@@ -9,9 +9,10 @@ from collections.abc import Callable, Iterable, Sequence
 
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.checks.probe_place import Bench
+from weave_router.core import naming
 from weave_router.core.encryption import Stage
 from weave_router.core.paths.liveness import State
-from weave_router.core.paths.tunnel_health import Standing, TunnelHealth
+from weave_router.core.paths.tunnel_health import PATIENCE_S, Standing, TunnelHealth
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import MESH_PORT, TUNNEL_PORT, wireguard_port
 from weave_router.core.rules.expressions import ECHO, PROBES
@@ -37,6 +38,9 @@ MAX_PAUSE_ALONE_S = 600.0
 # The same rules apply to the probes of all peers.
 _MAX_ENDS = 32
 _MAX_NAMED = 4
+# These packets have an underlay address as source, so a strict reverse path filter drops them.
+_DECRYPTED = f'iifname "{naming.wireguard(0)}*" meta nfproto ipv6 udp dport {TUNNEL_PORT}'
+_RPFILTER = "inet firewalld filter_PREROUTING"
 
 log = logging.getLogger(__name__)
 
@@ -56,6 +60,7 @@ class TunnelCheck:
         self._problem: Problem | None = None
         self._pause_alone = Backoff(PAUSE_ALONE_S, MAX_PAUSE_ALONE_S)
         self._alone_since = clock()
+        self._reached_at = clock()
 
     async def look(self, *, at_once: bool = False) -> bool:
         """Reports what is wrong with the tunnels. False: the first answers are still missing.
@@ -72,15 +77,42 @@ class TunnelCheck:
         # The mesh has these peers, but their first probe is still to come.
         unprobed = [State.DOWN for _ in probed - seen.keys() - {node.own.name}]
         standing = self._health.judge([*seen.values(), *unprobed], working, self._clock())
-        if standing is not Standing.SILENT:
+        is_silent, is_unreached = standing is Standing.SILENT, self._is_unreached()
+        if not is_silent and node.data_path.stop_probes(""):
+            node.on_change()
+        if not is_silent and not is_unreached:
             self._problem, self._listened_at = None, -PAUSE_S
-            if node.data_path.stop_probes(""):
-                node.on_change()
         elif at_once or self._clock() - self._listened_at >= PAUSE_S:
-            self._problem = await self._cause()
+            filtered = await self._filtered() if is_unreached else None
+            self._problem = filtered or (await self._cause() if is_silent else None)
             self._listened_at = self._clock()
         node.problems.tell("tunnels", [self._problem] if self._problem is not None else [])
         return standing is not Standing.AWAITED
+
+    def _is_unreached(self) -> bool:
+        """Whether all peers with an encrypted IPv6 tunnel have long said that they get no answer.
+
+        The node's own probes cannot show that, because their answers come without VXLAN.
+        """
+        node, now = self._node, self._clock()
+        said = [
+            node.mesh.reaches[peer].mtu_to(node.own.name, 1)
+            for peer, path in node.paths.snapshot().applied.paths.items()
+            if path.wireguard and path.hop and path.hop.address.family is Family.IPV6
+            if node.own.name and peer in node.mesh.present and peer in node.mesh.reaches
+        ]
+        if not said or any(said):
+            self._reached_at = now
+        return now - self._reached_at >= PATIENCE_S
+
+    async def _filtered(self) -> Problem | None:
+        journeys = await self._watch([_DECRYPTED], LISTEN_ENCRYPTED_S, asyncio.Event())
+        if not (chains := refusing_probes(journeys)):
+            return None
+        text = f"chain {chains} refuses the decrypted packets of other nodes"
+        if _RPFILTER in chains:
+            text += "; set `IPv6_rpfilter=no` in firewalld.conf and restart firewalld"
+        return Problem("tunnel-blocked", text, stops_pods=True)
 
     async def _cause(self) -> Problem:
         ports = outer_ports(self._node)
