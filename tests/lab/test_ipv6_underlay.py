@@ -1,5 +1,7 @@
 """Encrypted tunnels on an IPv6 underlay, beside the reverse path filter of the real firewalld."""
 
+from contextlib import contextmanager
+
 import pytest
 
 from tests.disturbances.programs import programs_in
@@ -15,14 +17,20 @@ REMEDY = "IPv6_rpfilter=no"
 
 @pytest.fixture
 def site():
+    with beside_firewalld(2, encrypted_lab.is_encrypted) as made:
+        yield made
+
+
+@contextmanager
+def beside_firewalld(nodes, is_settled, **variables):
     """n2 has firewalld with open ports and trusted pod CIDRs."""
-    variables = {"IPALLOC_RANGE": ",".join(RANGES)}
-    with encrypted_lab.unstarted_lab("t-underlay6", "a secret over IPv6", 2, variables) as lab:
+    variables["IPALLOC_RANGE"] = ",".join(RANGES)
+    with encrypted_lab.unstarted_lab("t-underlay6", "a secret over IPv6", nodes, variables) as lab:
         for node in lab.nodes():
             node.launch(environment={"WEAVE_UNDERLAY_ADDRESS": node.layout.address6})
         encrypted_lab.start(*lab.nodes())
         pods = [node.add_pod("a") for node in lab.nodes()]
-        encrypted_lab.wait(lab, encrypted_lab.is_encrypted)
+        encrypted_lab.wait(lab, is_settled)
         with programs_in(host(lab.node("n2"))) as programs:
             sources = "".join(f'<source address="{each}"/>' for each in RANGES)
             ports = '<port port="6783" protocol="tcp"/><port port="6783-6786" protocol="udp"/>'
@@ -64,3 +72,21 @@ def test_status_names_the_setting_that_lets_packets_pass(site, is_everywhere):
 
     wait_until(lambda: reaches(*pods) and reaches(n1, pods[1]), 45)
     wait_until(lambda: REMEDY not in status() and not n2.not_ready_reason(), 45, state=status)
+
+
+def test_node_stays_ready_while_a_trusted_peer_reaches_it():
+    pair = "10.99.0.0/31,10.99.0.2/32,fd99::/127,fd99::2/128"
+
+    def is_settled(status):
+        return sum(path.trusted or path.encrypted for path in status.paths) == 2
+
+    with beside_firewalld(3, is_settled, WEAVE_TRUSTED_SUBNETS=pair) as (lab, _, pods):
+        n2 = lab.node("n2")
+
+        def status():
+            return n2.exec(["weave", "status"]).stdout
+
+        wait_until(lambda: REMEDY in status(), 90, state=status)
+
+        assert reaches(*pods[:2])
+        assert not n2.not_ready_reason()

@@ -7,6 +7,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
 
+from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.checks.probe_place import Bench
 from weave_router.core import naming
@@ -94,16 +95,24 @@ class TunnelCheck:
 
         The node's own probes cannot show that, because their answers come without VXLAN.
         """
-        node, now = self._node, self._clock()
-        said = [
-            node.mesh.reaches[peer].mtu_to(node.own.name, 1)
-            for peer, path in node.paths.snapshot().applied.paths.items()
+        now = self._clock()
+        said = self._reports(
+            peer
+            for peer, path in self._node.paths.snapshot().applied.paths.items()
             if path.wireguard and path.hop and path.hop.address.family is Family.IPV6
-            if node.own.name and peer in node.mesh.present and peer in node.mesh.reaches
-        ]
+        )
         if not said or any(said):
             self._reached_at = now
         return now - self._reached_at >= PATIENCE_S
+
+    def _reports(self, peers: Iterable[PeerName]) -> list[bool]:
+        """For each of these peers that publishes it, whether its probes reach this node."""
+        mesh, own = self._node.mesh, self._node.own.name
+        return [
+            mesh.reaches[peer].mtu_to(own, 1) > 0
+            for peer in peers
+            if own and peer != own and peer in mesh.present and peer in mesh.reaches
+        ]
 
     async def _filtered(self) -> Problem | None:
         journeys = await self._watch([_DECRYPTED], LISTEN_ENCRYPTED_S, asyncio.Event())
@@ -112,7 +121,8 @@ class TunnelCheck:
         text = f"chain {chains} refuses the decrypted packets of other nodes"
         if _RPFILTER in chains:
             text += "; set `IPv6_rpfilter=no` in firewalld.conf and restart firewalld"
-        return Problem("tunnel-blocked", text, stops_pods=True)
+        is_reached = any(self._reports(self._node.mesh.present))
+        return Problem("tunnel-blocked", text, stops_pods=not is_reached)
 
     async def _cause(self) -> Problem:
         ports = outer_ports(self._node)
