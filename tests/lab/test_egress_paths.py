@@ -27,7 +27,7 @@ from tests.lab.egress_lab import (
 )
 from tests.lab.encrypted_lab import wire
 from tests.lab.kubernetes import cluster_with_npc
-from tests.lab.spaces import connected, exchange
+from tests.lab.spaces import connected, exchange, host
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
@@ -88,8 +88,12 @@ def test_only_gateway_is_used_before_its_flapping_tunnel_is_trusted():
     """Each outage doubles the answers that the path needs. The mesh stays connected."""
     no_tunnel = """table bridge outage { chain c { type filter hook forward priority -1;
         udp dport { 6783, 6784 } drop; }; }"""
+    # These errors answer the probes of a pod, which would bring the path up without the wait.
+    no_errors = """table inet quiet { chain c { type filter hook output priority -1;
+        icmp type time-exceeded drop; icmpv6 type time-exceeded drop; }; }"""
     with plain("t-egress-flaps", 2) as lab, egress_lab.outside(lab):
         n1 = lab.node("n1")
+        host(lab.node("n2")).run("nft", no_errors)
         hold(lab.node("n2"), FIRST)
         pod = n1.add_pod("pay-0")
         for _ in range(4):
