@@ -7,6 +7,7 @@ takes half a megabyte or more, and packets wait while a new process imports it.
 from __future__ import annotations
 
 import ctypes
+import gc
 import os
 import resource
 import signal
@@ -61,10 +62,19 @@ def start(running: dict[str, Running], name: str, carrier: Carrier) -> None:
 
     def work() -> None:
         carry(carrier)
+        _free_memory()
         del running[name]
 
     running[name] = Running(carrier, thread := Thread(target=work))
     thread.start()
+
+
+def _free_memory() -> None:
+    """This process makes so few objects that Python would not do a full collection for hours."""
+    gc.collect()
+    # Only the GNU C library has it.
+    if trim := getattr(ctypes.pythonapi, "malloc_trim", None):
+        trim(0)
 
 
 def works(running: dict[str, Running]) -> bool:
