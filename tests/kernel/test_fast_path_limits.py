@@ -13,7 +13,7 @@ import pytest
 
 from tests.kernel import packets
 from tests.kernel.cluster import Cluster, Node, cluster
-from tests.kernel.test_fast_path_tunnel import connected, counters
+from tests.kernel.test_fast_path_tunnel import connected, counters, unwraps_ipv6
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.lab.spaces import mac
 from tests.waiting import wait_until
@@ -86,7 +86,7 @@ def pair() -> Iterator[Pair]:
 
 
 def arranged(node: Node) -> Found:
-    wanted = flow_cache.wanted(node.inputs, {p.record.link: p.record.mtu for p in node.pods})
+    wanted = flow_cache.wanted(node.inputs, [pod.record.link for pod in node.pods])
     assert isinstance(wanted, FlowCache)
     return node.netns.call(lambda: node.kernel.arrange_flow_cache(wanted))
 
@@ -182,6 +182,49 @@ def test_a_segment_above_the_mtu_of_the_path_gets_an_icmp_error(pair: Pair) -> N
         assert far.recv(1)
 
     assert "mtu 1300" in a.pods[0].netns.run("ip", "route", "get", b.pods[0].ip)
+
+
+@pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6], ids=["IPv4", "IPv6"])
+@pytest.mark.parametrize("sender", [0, 1], ids=["same node", "other node"])
+def test_a_datagram_above_the_mtu_of_its_pod_gets_an_icmp_error(sender, family):
+    with cluster(2, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as nodes:
+        for node in nodes.nodes:
+            node.options(fast_path=True, uplinks=("eth0",))
+        node, client = nodes.nodes[0], nodes.nodes[sender].pods[1]
+        server = node.pods[0]
+        node.netns.run("ip", "link", "set", server.record.link, "mtu", "1300")
+        server.netns.run("ip", "link", "set", "eth0", "mtu", "1300")
+        address, headers = (server.ip, 28) if family == socket.AF_INET else (server.ip6, 48)
+        near, far = (
+            pod.netns.call(lambda: socket.socket(family, socket.SOCK_DGRAM))
+            for pod in (client, server)
+        )
+
+        def exchange():
+            for _ in range(ROUNDS):
+                near.send(bytes(1300 - headers))
+                far.sendto(b"!", far.recvfrom(1)[1])
+                near.recv(1)
+
+        def is_fast():
+            before = counters(node)
+            exchange()
+            after = counters(node)
+            return after.received > before.received or after.local > before.local + ROUNDS
+
+        with near, far:
+            near.settimeout(10)
+            far.settimeout(10)
+            far.bind(("", PORT))
+            near.connect((address, PORT))
+            counters(nodes.nodes[sender])
+            if family == socket.AF_INET or client in node.pods or unwraps_ipv6():
+                wait_until(is_fast)
+            exchange()
+            near.send(bytes(1301 - headers))
+
+            with pytest.raises(OSError, match="Message too long"):
+                near.recv(1)
 
 
 @pytest.mark.parametrize("change", ["input rule", "next hop"])

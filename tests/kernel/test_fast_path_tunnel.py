@@ -45,8 +45,7 @@ def nodes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> It
 
 def counters(node: Node) -> Counters:
     """What the programs of a node have done. Attaches them if they are missing."""
-    links = {pod.record.link: pod.record.mtu for pod in node.pods}
-    wanted = flow_cache.wanted(node.inputs, links)
+    wanted = flow_cache.wanted(node.inputs, [pod.record.link for pod in node.pods])
     assert isinstance(wanted, FlowCache)
     found = node.netns.call(lambda: node.kernel.arrange_flow_cache(wanted))
     assert (found.reason, found.left_alone) == ("", {})

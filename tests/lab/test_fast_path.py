@@ -225,6 +225,38 @@ def test_reset_removes_the_programs(lab: Lab) -> None:
     assert not programs(n1, "eth0")
 
 
+def test_running_pods_follow_when_the_chart_turns_it_on_and_off():
+    """The chart gives up the MTU's reserve for the fast path, and a running pod keeps its MTU."""
+    off = {"WEAVE_FAST_PATH": "off", "WEAVE_RESERVE_MTU": "true"}
+    on = ON | {"WEAVE_RESERVE_MTU": "false"}
+
+    def roll_out(variables):
+        for node in lab.nodes():
+            node.stop("router")
+            node.start("router", environment=variables)
+            node.wait_ready()
+            exchange(*held)
+
+    def mtu(pod):
+        return json.loads(pod.exec(["ip", "-json", "link", "show", "eth0"]).stdout)[0]["mtu"]
+
+    with Lab.up(LabSpec(name="t-fast-later", nodes=2, environment=off)) as lab:
+        n1 = lab.node("n1")
+        old = [node.add_pod("old") for node in lab.nodes()]
+        with connected(*old, old[1].address, 7000, 7000) as held:
+            roll_out(on)
+            new = [node.add_pod("new") for node in lab.nodes()]
+            assert [mtu(old[0]), mtu(new[0])] == [1390, 1450]
+
+            uses(n1, "Sent", lambda: transfer(old[0], old[1], SIZE))
+            uses(n1, "Received", lambda: transfer(new[1], old[0], SIZE))
+            uses(n1, "Local", lambda: transfer(new[0], old[0], SIZE))
+
+        with connected(*new, new[1].address, 7000, 7000) as held:
+            exchange(*held)
+            roll_out(off)
+
+
 def programs(node: Node, device: str) -> int:
     """The number of programs of the router at a device."""
     listed = node.exec([sys.executable, "-c", PROGRAMS_OF_DEVICE, device])

@@ -193,6 +193,9 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 			skb->tc_index = remember_arrival(&arrival);
 		return TC_ACT_UNSPEC;
 	}
+	/* The normal path fragments a packet that is too large for its pod, or sends an ICMP error. */
+	if ((skb->gso_size ? skb->gso_size + headers : length - OUTER_BYTES) > flow.mtu)
+		return TC_ACT_UNSPEC;
 	/* Several datagrams in one packet would keep the marks of the tunnel, and the pod could not divide them. */
 	if (flow.sender != sender || flow.class_and_hops != (class & ~ECN_BITS) || (is_udp(&key) && skb->gso_size))
 		return TC_ACT_UNSPEC;
@@ -317,7 +320,7 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	/* npc must see each DNS answer, for policies with domain names. */
 	if (key.source_port == bpf_htons(53))
 		return TC_ACT_UNSPEC;
-	struct flow flow = { .way = TO_POD, .device = skb->ifindex, .mtu = MAX_BYTES };
+	struct flow flow = { .way = TO_POD, .device = skb->ifindex };
 	struct arrival before;
 	__u16 class = class_and_hops(data) + 1;
 	__builtin_memcpy(flow.macs, data, 12);
@@ -334,6 +337,10 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	}
 	if (class != before.class_and_hops || compare(&before.key, &key, &flow.translation) || !is_admitted(&back))
 		return TC_ACT_UNSPEC;
+	/* A pod keeps its MTU when that of the node changes. */
+	__u32 mtu = 0;
+	bpf_check_mtu(skb, 0, &mtu, 0, 0);
+	flow.mtu = mtu < MAX_BYTES ? mtu : MAX_BYTES;
 	flow.expires_ns = bpf_ktime_get_ns() + config->lease_ns;
 	flow.epoch = before.epoch;
 	flow.sender = before.sender;

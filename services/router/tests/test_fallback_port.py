@@ -80,7 +80,7 @@ def test_restart_keeps_the_port_unless_the_peer_has_an_earlier_release():
 
     assert ports(rig) == [6783, 6784]
     assert {(entry.remote, entry.port) for entry in planned(rig).fdb} == {(AT_B, 6783), (AT_C, 0)}
-    assert set(flow_cache.wanted(rig.node.inputs(), {}).peers) == {AT_C}
+    assert set(flow_cache.wanted(rig.node.inputs(), ()).peers) == {AT_C}
 
 
 def test_wireguard_avoids_the_blocked_port_and_returns_to_it():

@@ -43,7 +43,7 @@ def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def peers(inputs: Inputs) -> dict[Prefix, int]:
     """The peers with a fast path, and the MTU of each."""
-    found = wanted(inputs, {})
+    found = wanted(inputs, ())
     assert isinstance(found, FlowCache)
     return dict(found.peers)
 
@@ -76,14 +76,7 @@ def test_peer_that_refuses_unencrypted_packets_gets_none_from_the_fast_path() ->
 def test_there_is_none_if_packets_may_be_encrypted() -> None:
     inputs = replace(INPUTS, options=replace(OPTIONS, encryption=Mode.PERMISSIVE))
 
-    assert "encrypted" in str(wanted(inputs, {}))
-
-
-def test_a_pod_with_a_smaller_mtu_takes_the_normal_path() -> None:
-    found = wanted(INPUTS, {"a": 1450, "b": 1300})
-
-    assert isinstance(found, FlowCache)
-    assert found.pods == {"a"}
+    assert "encrypted" in str(wanted(inputs, ()))
 
 
 async def test_pods_use_it_after_the_settings_are_made(world: World) -> None:
@@ -115,13 +108,13 @@ async def test_the_port_of_a_new_pod_is_known_as_new(
         await eventually(lambda: told(world).pods == {record.link} and told(world).new_pods == new)
 
 
-async def test_status_names_a_pod_with_another_mtu(world: World) -> None:
+async def test_a_pod_with_another_mtu_uses_it(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
         await attach(router, replace(WANTED, mtu=1300))
 
         (record,) = router.node.attachments
-        reasons = {record.link: "its MTU is 1300, and that of the node is 1450"}
-        await eventually(lambda: router.node.fast_path.found.left_alone == reasons)
+        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: told(world).pods == {record.link})
 
 
 async def test_it_can_be_paused(world: World) -> None:

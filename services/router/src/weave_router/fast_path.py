@@ -134,15 +134,13 @@ class FastPathKeeper:
         node = self._node
         if reason := node.lacks():
             return Found(reason)
-        inputs = node.inputs()
-        active = (record for record in node.attachments if record.phase is Phase.ACTIVE)
-        mtus = {record.link: record.mtu for record in active}
-        wanted = flow_cache.wanted(inputs, mtus)
+        pods = [record.link for record in node.attachments if record.phase is Phase.ACTIVE]
+        wanted = flow_cache.wanted(node.inputs(), pods)
         if isinstance(wanted, str):
             node.fast_path.learn_support(is_possible=False)
             await self._clear()
             return Found(wanted)
-        new = self._new_among(mtus)
+        new = self._new_among(pods)
         wanted = replace(wanted, new_pods=new, is_paused=self._is_paused)
         was_there = node.fast_path.is_there
         try:
@@ -162,7 +160,7 @@ class FastPathKeeper:
             return await self._failed(str(error) or repr(error), was_there=was_there)
         self._failures = 0
         self._removing.give_up()
-        return flow_cache.with_other_mtus(found, mtus, inputs.options.mtu)
+        return found
 
     async def _failed(self, reason: str, *, was_there: bool) -> Found:
         facts = self._node.fast_path

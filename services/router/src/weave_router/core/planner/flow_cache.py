@@ -6,8 +6,8 @@ the tunnels, the peers behind them, and the devices where they run.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
@@ -67,10 +67,10 @@ class Found:
     left_alone: Mapping[str, str] = field(default_factory=dict)
 
 
-def wanted(inputs: Inputs, mtus: Mapping[str, int]) -> FlowCache | str:
+def wanted(inputs: Inputs, pods: Iterable[str]) -> FlowCache | str:
     """What the programs should know, or the reason why the node has no fast path.
 
-    `mtus`: the MTU of each pod's port.
+    `pods`: the host ends of pods.
     """
     options = inputs.options
     address = next((a for a in options.underlay if a.family is Family.IPV4), None)
@@ -83,20 +83,9 @@ def wanted(inputs: Inputs, mtus: Mapping[str, int]) -> FlowCache | str:
         naming.tunnel_mac(options.name),
         frozenset(options.uplinks),
         _peers(inputs),
-        # The normal path sends an ICMP error for a packet that is too large for its pod.
-        frozenset(link for link, mtu in mtus.items() if mtu == options.mtu),
+        frozenset(pods),
         direct_mtu=_direct_mtu(inputs),
     )
-
-
-def with_other_mtus(found: Found, mtus: Mapping[str, int], node_mtu: int) -> Found:
-    """Adds the ports that `wanted` leaves out, with the reason."""
-    reasons = {
-        link: f"its MTU is {mtu}, and that of the node is {node_mtu}"
-        for link, mtu in mtus.items()
-        if mtu != node_mtu
-    }
-    return replace(found, left_alone={**reasons, **found.left_alone})
 
 
 def _direct_mtu(inputs: Inputs) -> int:
