@@ -15,7 +15,8 @@ from weave_router.codec import read_peer
 from weave_router.core import naming
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
-from weave_router.core.paths.effects import Replan
+from weave_router.core.paths import prober
+from weave_router.core.paths.effects import Replan, SendProbe
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
@@ -232,6 +233,25 @@ def test_path_stays_when_only_packets_of_pods_are_answered(caplog):
 
     rig.cut(C)
     rig.until(lambda: rig[C].route == RELAYED)
+
+
+def test_loss_of_a_gateway_is_seen_soon_when_only_packets_of_pods_are_answered(monkeypatch):
+    """At this rate, two peers have the intervals of 500."""
+    monkeypatch.setattr(prober, "RATE", prober.RATE / 250)
+    rig = Rig()
+    rig.silent |= {(ProbeKind.TUNNEL, B), (ProbeKind.TUNNEL, C)}
+    rig.tell(endpoints=NEAR, watched=frozenset({C}))
+    rig.run(120)
+    passed = len(rig.sent(SendProbe))
+    rig.until(lambda: (ProbeKind.POD, C) in probed(rig.sent(SendProbe)[passed:]))
+
+    rig.cut(C)
+
+    rig.until(lambda: rig[C].health.state is PathState.FAILED, 15)
+
+
+def probed(sent):
+    return {(each.kind, each.probe.peer) for each in sent}
 
 
 @pytest.mark.parametrize("told", [{}, {B: encrypting(B, sends_clear=True)}])

@@ -520,7 +520,8 @@ class PeerPaths:
             if kind not in self._probers:
                 return {}
             self._probers[kind].follow(targets[kind], now, visit.names)
-            self._probers[kind].watch(facts.watched if kind in probes.OF_TUNNELS else (), now)
+            is_tunnel = kind in probes.OF_TUNNELS or kind is ProbeKind.POD
+            self._probers[kind].watch(facts.watched if is_tunnel else (), now)
             return self._probers[kind].verdicts(visit.peers)
 
         first, doubted = {}, {}

@@ -184,7 +184,7 @@ class Prober:
         for peer in self._watched & self._paths.keys():
             liveness = self._paths[peer].liveness
             if liveness.state is not State.DOWN and liveness.next_at > now + MAX_TIMEOUT_S:
-                liveness.next_at = now + INTERVAL_S
+                liveness.next_at = now + max(INTERVAL_S, self.shortest_s)
                 self._schedule(peer)
 
     def due(self, now: float) -> list[Probe]:
