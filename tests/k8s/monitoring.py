@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from tests.k8s.cluster import Cluster
+from tests.waiting import wait_until
 
 Object = dict[str, Any]
 
@@ -67,14 +68,15 @@ _KINDS = [_definition("PodMonitor", _MONITOR), _definition("PrometheusRule", _RU
 @contextmanager
 def operator_kinds(cluster: Cluster) -> Iterator[None]:
     """Defines PodMonitor and PrometheusRule in the cluster, as the operator does."""
-    kinds = [f"crd/{kind['metadata']['name']}" for kind in _KINDS]
+    kinds = {kind["metadata"]["name"] for kind in _KINDS}
     listed = {"apiVersion": "v1", "kind": "List", "items": _KINDS}
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(listed))
-    cluster.kubectl("wait", "--for=condition=Established", *kinds, "--timeout=60s")
+    # `kubectl wait` fails at once for a definition that has no status yet.
+    wait_until(lambda: kinds <= set(cluster.kubectl("api-resources", "-o=name").split()))
     try:
         yield
     finally:
-        cluster.kubectl("delete", *kinds)
+        cluster.kubectl("delete", "crd", *kinds)
 
 
 def scraped(cluster: Cluster) -> dict[str, str]:
