@@ -3,6 +3,8 @@
 import logging
 import os
 import random
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
 import pytest
 from hypothesis import settings
@@ -13,6 +15,7 @@ from weave_runtime import retried
 pytest.register_assert_rewrite("tests")
 pytest_plugins = ["pytester", "tests.tiers"]
 
+from tests.ports import reserved_port  # noqa: E402
 from tests.tiers import privileged_marker  # noqa: E402 - after the rewrite is registered
 
 # The machine is shared with other tests: how long an example took says nothing.
@@ -34,6 +37,19 @@ def _no_former_failures() -> None:
 def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Work counts as failing from its second failed try."""
     monkeypatch.setattr(retried, "PATIENCE_S", 0)
+
+
+@pytest.fixture
+def free_port() -> Iterator[Callable[[], int]]:
+    """`free_port()`: a free TCP port. No other program gets it until the test ends."""
+    with ExitStack() as stack:
+        yield lambda: stack.enter_context(reserved_port())
+
+
+@pytest.fixture
+def unused_tcp_port(free_port: Callable[[], int]) -> int:
+    """Replaces the fixture of pytest-asyncio, whose port another worker can take."""
+    return free_port()
 
 
 def _is_of_this_test(record: logging.LogRecord) -> bool:

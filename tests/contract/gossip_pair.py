@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import socket
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.ports import reserved_port
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_gossip.config import Config
 from weave_gossip.wiring import run
@@ -69,7 +69,7 @@ async def real_pair() -> AsyncIterator[Pair]:
     """Two services in this process, linked through TCP on the loopback interface."""
     async with contextlib.AsyncExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="wgossip-")))
-        ports = free_ports(2)
+        ports = [stack.enter_context(reserved_port()) for _ in range(2)]
         sides, stops = [], []
         for number, port in enumerate(ports):
             config = Config(
@@ -98,15 +98,6 @@ async def stop(supervisor: Supervisor, task: asyncio.Task[None]) -> None:
     supervisor.stop()
     await task
     await supervisor.close()
-
-
-def free_ports(count: int) -> list[int]:
-    """Unused ports of the loopback interface."""
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return [each.getsockname()[1] for each in sockets]
 
 
 async def side(stack: contextlib.AsyncExitStack, path: Path) -> Side:

@@ -2,12 +2,12 @@
 
 import json
 import secrets
-import socket
 import subprocess
 from contextlib import ExitStack, contextmanager
 
 from tests.k8s import certificates
 from tests.k8s.binaries import find
+from tests.ports import reserved_port
 from tests.waiting import wait_until
 
 
@@ -36,8 +36,13 @@ class LoneApiServer:
 @contextmanager
 def running(folder, host="127.0.0.1", options=()):
     with ExitStack() as stack:
-        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(3)]
-        port, *others = (each.getsockname()[1] for each in held)
+        ports = [stack.enter_context(reserved_port()) for _ in range(3)]
+        yield stack.enter_context(_running_on(ports, folder, host, options))
+
+
+@contextmanager
+def _running_on(ports, folder, host, options):
+    port, *others = ports
     store, peer = (f"http://127.0.0.1:{each}" for each in others)
     server = LoneApiServer(folder, host, port, store)
     etcd = [

@@ -63,11 +63,8 @@ def test_error_is_described_in_words(error: Exception, words: str) -> None:
     assert words_of(error) == words
 
 
-async def test_description_omits_address_and_error_number() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as closed:
-        port = closed.getsockname()[1]
-
+async def test_description_omits_address_and_error_number(unused_tcp_port: int) -> None:
     with pytest.raises(OSError) as caught:
-        await asyncio.open_connection("127.0.0.1", port)
+        await asyncio.open_connection("127.0.0.1", unused_tcp_port)
 
     assert words_of(caught.value) == "connection refused"

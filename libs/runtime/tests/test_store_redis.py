@@ -192,7 +192,7 @@ async def test_operator_vouches_for_a_redis_without_config(redis_server):
 
 
 @pytest.fixture
-def with_tls(redis_server, tmp_path):
+def with_tls(redis_server, tmp_path, unused_tcp_port):
     """The URL of the Redis with TLS, and the certificate of its CA, which has no key usage."""
     key, certificate, authority = tmp_path / "key", tmp_path / "certificate", tmp_path / "ca"
     signed = f"-CA {authority} -CAkey {authority}.key -addext subjectAltName=IP:127.0.0.1"
@@ -202,8 +202,7 @@ def with_tls(redis_server, tmp_path):
     ):
         command = f"openssl req -x509 -newkey ed25519 -nodes {options}"
         subprocess.run(command.split(), check=True, capture_output=True)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = unused_tcp_port
     tls = {"port": port, "cert-file": certificate, "key-file": key, "auth-clients": "no"}
     redis_server.kill()
     redis_server.start(bind="127.0.0.1", **{f"tls-{name}": str(v) for name, v in tls.items()})

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -14,14 +13,11 @@ from weave_client.testing.answers import CONTAINER
 from weave_client.testing.node import FakeNode
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return int(probe.getsockname()[1])
-
-
-def test_process_serves_clients_until_it_is_asked_to_stop(node: FakeNode, tmp_path: Path) -> None:
+def test_process_serves_clients_until_it_is_asked_to_stop(
+    node: FakeNode, tmp_path: Path, unused_tcp_port: int
+) -> None:
     place = Place(node, tmp_path)
-    port = free_port()
+    port = unused_tcp_port
     options = {
         "run-dir": node.run_dir,
         "socket-path": node.run_dir / "remote" / "api.sock",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
@@ -70,23 +70,6 @@ async def no_task_is_left() -> AsyncIterator[None]:
     for task in left:
         task.cancel()
     assert not left, [task.get_name() for task in left]
-
-
-@pytest.fixture
-def free_port() -> Iterator[Callable[[], int]]:
-    """`free_port()`: a free TCP port. No other program gets it until the test ends."""
-    held: list[socket.socket] = []
-
-    def reserve() -> int:
-        probe = socket.socket()
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        probe.bind(("127.0.0.1", 0))
-        held.append(probe)
-        return int(probe.getsockname()[1])
-
-    yield reserve
-    for probe in held:
-        probe.close()
 
 
 @pytest.fixture
