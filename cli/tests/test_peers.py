@@ -64,6 +64,25 @@ async def test_node_answers_one_question_at_a_time_and_takes_no_option(pods):
     assert b"br-x overlaps" in payloads(pods, "Publish")[0]
 
 
+async def test_agent_publishes_problems_of_gossip_without_a_list_of_all_peers(pods):
+    pods.answers["gossip", "GetStatus"] = pb.GetStatusResponse(collision="a twin has our name")
+    published = []
+
+    async def note(request, timeout):
+        published.append(request.payload)
+
+    task = asyncio.create_task(
+        peers._publish(SimpleNamespace(Publish=note, Withdraw=note), pods.run_dir)
+    )
+    await eventually(lambda: published)
+    task.cancel()
+    await asyncio.wait([task])
+
+    asked = [each for *call, each in pods.requests if call == ["gossip", "GetStatus"]]
+    assert [each.without_peers for each in asked] == [True]
+    assert b"a twin has our name" in published[0]
+
+
 async def test_agent_says_in_the_mesh_that_its_npc_is_away_until_it_is_back(pods, monkeypatch):
     away, back = Answers(problems={"npc": "no answer"}), Answers(npc=npc_pb2.GetStatusResponse())
     script, said = [away, away, back, away, away, away, away], []

@@ -43,10 +43,13 @@ def failures_of(answers: Answers) -> list[tuple[str, str]]:
     return own + [line.partition(": ")[::2] for line in others]
 
 
-def ask(node: Node, *services: str, brief: Collection[str] = ()) -> Answers:
+def ask(
+    node: Node, *services: str, brief: Collection[str] = (), without_peers: bool = False
+) -> Answers:
     """Asks these services one after the other. A missing answer goes to `problems`.
 
-    The services in `brief` leave out their longest lists.
+    The services in `brief` leave out their longest lists. `without_peers`: gossip leaves out all
+    that grows with the cluster.
     """
     answers: dict[str, Any] = {}
     problems: dict[str, str] = {}
@@ -55,6 +58,8 @@ def ask(node: Node, *services: str, brief: Collection[str] = ()) -> Answers:
         try:
             with errors_of(service):
                 request = _REQUESTS[service](**({"brief": True} if service in brief else {}))
+                if service == "gossip":
+                    request.without_peers = without_peers
                 stub = getattr(node, service)
                 answers[service] = stub.GetStatus(request, timeout=ANSWER_TIMEOUT_S)
         except ServiceError as failure:

@@ -69,7 +69,9 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
     with Node(run_dir) as node:
         while True:
             brief = "gossip", "ipam", "router"
-            answers = await asyncio.to_thread(ask, node, *brief, "cni", brief=brief)
+            answers = await asyncio.to_thread(
+                ask, node, *brief, "cni", brief=brief, without_peers=True
+            )
             found = problems.to_publish(answers)
             if now() >= reword_at or {p.part for p in found} != {p.part for p in told.problems}:
                 told, reword_at = problems.Published(VERSION, found), now() + _REWORD_S

@@ -176,9 +176,41 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         self, request: gossip_pb2.GetStatusRequest, context: Context
     ) -> gossip_pb2.GetStatusResponse:
         of_others = () if request.brief else await gather_failures(self._others)
-        settings, failures = self._settings, self._network.failures
+        settings = self._settings
         status = self._driver.ask(lambda mesh: mesh.queries.status())
         offset_s = time.time() - self._driver.now()
+        answer = gossip_pb2.GetStatusResponse(
+            version=settings.version,
+            name=str(settings.name),
+            nickname=settings.nickname,
+            min_protocol=MIN_PROTOCOL,
+            max_protocol=MAX_PROTOCOL,
+            encrypted=settings.is_encrypted,
+            discovery=settings.discovery,
+            port=settings.port,
+            quarantined=[
+                rpc.quarantined_to_proto(item, unix_offset_s=offset_s)
+                for item in self._driver.ask(lambda mesh: mesh.queries.quarantined())
+            ],
+            incarnation=self._driver.own_hello(0).incarnation,
+            documents=status.documents,
+            terminated_connections=status.terminated_connections,
+            connection_limit=status.connection_limit,
+            collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
+            shared_address=self._shared_address(),
+            failing_work=retried.failures(),
+            failing_work_of_others=of_others,
+            unreadable_records=unreadable.files(self._state_dir),
+        )
+        if not request.without_peers:
+            peers = self._driver.ask(lambda mesh: mesh.queries.peer_links(is_brief=request.brief))
+            answer.peers.extend(map(rpc.peer_links_to_proto, peers))
+            answer.targets.extend(self._driver.ask(lambda mesh: mesh.queries.targets()))
+            answer.connections.extend(self._connections(offset_s))
+        return answer
+
+    def _connections(self, offset_s: float) -> list[gossip_pb2.Connection]:
+        failures = self._network.failures
         connections = [
             rpc.connection_to_proto(
                 self._network.as_connected(connection),
@@ -197,35 +229,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             )
             for refused in failures.refused_inbound()
         ]
-        return gossip_pb2.GetStatusResponse(
-            version=settings.version,
-            name=str(settings.name),
-            nickname=settings.nickname,
-            min_protocol=MIN_PROTOCOL,
-            max_protocol=MAX_PROTOCOL,
-            encrypted=settings.is_encrypted,
-            discovery=settings.discovery,
-            port=settings.port,
-            targets=self._driver.ask(lambda mesh: mesh.queries.targets()),
-            connections=connections,
-            peers=map(
-                rpc.peer_links_to_proto,
-                self._driver.ask(lambda mesh: mesh.queries.peer_links(is_brief=request.brief)),
-            ),
-            quarantined=[
-                rpc.quarantined_to_proto(item, unix_offset_s=offset_s)
-                for item in self._driver.ask(lambda mesh: mesh.queries.quarantined())
-            ],
-            incarnation=self._driver.own_hello(0).incarnation,
-            documents=status.documents,
-            terminated_connections=status.terminated_connections,
-            connection_limit=status.connection_limit,
-            collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
-            shared_address=self._shared_address(),
-            failing_work=retried.failures(),
-            failing_work_of_others=of_others,
-            unreadable_records=unreadable.files(self._state_dir),
-        )
+        return connections
 
 
 class CoordinationService(gossip_pb2_grpc.CoordinationServicer):

@@ -32,6 +32,8 @@ async def test_three_peers_form_a_mesh(nodes: Nodes) -> None:
         assert status.encrypted is False
         brief = await node.gossip.GetStatus(gossip_pb2.GetStatusRequest(brief=True))
         assert [len(peer.links) for peer in brief.peers] == [0, 0, 0]
+        own = await node.gossip.GetStatus(gossip_pb2.GetStatusRequest(without_peers=True))
+        assert (own.name, own.peers, own.connections, own.targets) == (status.name, [], [], [])
 
 
 async def test_watch_shows_all_peers(nodes: Nodes) -> None:

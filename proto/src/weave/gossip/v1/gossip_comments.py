@@ -33,6 +33,7 @@ COMMENTS = {
     (4, 25, 2, 0): ' WireGuard on this node sends to this UDP port of 127.0.0.1.\n',
     (4, 25, 2, 1): ' A handshake of WireGuard has passed over UDP, or the request says that UDP is open. So the\n connection was not needed any more, and has ended. Then there is no port.\n',
     (4, 26, 2, 0): ' Leaves out the links of `peers`, which grow with the cluster.\n',
+    (4, 26, 2, 1): ' Leaves out `peers`, `connections` and `targets`, for callers that ask often.\n',
     (5, 0, 2, 4): ' The last try failed, and the next one is running.\n',
     (5, 0, 2, 5): ' The last try failed. next_try_unix_s says when the next one is due. For an inbound connection:\n it was refused, and the other side decides about the next try.\n',
     (4, 27, 2, 0): ' "10.0.0.2:6783".\n',

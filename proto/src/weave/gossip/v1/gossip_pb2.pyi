@@ -740,16 +740,20 @@ class GetStatusRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     BRIEF_FIELD_NUMBER: _builtins.int
+    WITHOUT_PEERS_FIELD_NUMBER: _builtins.int
     brief: _builtins.bool
     """Leaves out the links of `peers`, which grow with the cluster."""
+    without_peers: _builtins.bool
+    """Leaves out `peers`, `connections` and `targets`, for callers that ask often."""
     def __init__(
         self,
         *,
         brief: _builtins.bool = ...,
+        without_peers: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["brief", b"brief"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["brief", b"brief", "without_peers", b"without_peers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
