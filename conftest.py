@@ -15,7 +15,7 @@ from weave_runtime import retried
 pytest.register_assert_rewrite("tests")
 pytest_plugins = ["pytester", "tests.tiers"]
 
-from tests.ports import reserved_port  # noqa: E402
+from tests.ports import reserved_port  # noqa: E402 - after the rewrite is registered
 from tests.tiers import privileged_marker  # noqa: E402 - after the rewrite is registered
 
 # The machine is shared with other tests: how long an example took says nothing.
