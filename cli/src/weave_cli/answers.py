@@ -48,8 +48,8 @@ def ask(
 ) -> Answers:
     """Asks these services one after the other. A missing answer goes to `problems`.
 
-    The services in `brief` leave out their longest lists. `without_peers`: gossip leaves out all
-    that grows with the cluster.
+    The services in `brief` leave out their longest lists. `without_peers`: gossip leaves out its
+    peers, connections and targets.
     """
     answers: dict[str, Any] = {}
     problems: dict[str, str] = {}
