@@ -15,7 +15,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 automountServiceAccountToken: false
 ---
@@ -27,7 +27,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -75,7 +75,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-uninstall}
 subjects:
@@ -89,7 +89,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
   # The Job stays for an hour. Its log names the nodes that did not clean up.
 spec:
@@ -130,7 +130,7 @@ spec:
             fsGroup: 56780
           containers:
             - name: uninstall
-              image: "weave-net:0.3.0"
+              image: "weave-net:0.4.0-dev"
               imagePullPolicy: IfNotPresent
               command: [python3, -m, weave_gossip.kubernetes.uninstall]
               args: [kube-system, weave-net, "name=weave-net"]

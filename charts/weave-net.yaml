@@ -15,7 +15,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 automountServiceAccountToken: false
 ---
@@ -27,7 +27,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 # Only gossip and npc get a token, through the volume api-access.
 automountServiceAccountToken: false
@@ -41,7 +41,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 data:
   egress: ""
@@ -57,7 +57,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # The addresses of the Nodes are the peers of the mesh.
@@ -119,7 +119,7 @@ metadata:
   name: weave-net-taints
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -137,7 +137,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net}
 subjects:
@@ -150,7 +150,7 @@ metadata:
   name: weave-net-taints
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net-taints}
 subjects:
@@ -165,7 +165,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
@@ -201,7 +201,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -216,7 +216,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
@@ -230,7 +230,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net}
 subjects:
@@ -244,7 +244,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-events}
 subjects:
@@ -258,7 +258,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-secret}
 subjects:
@@ -272,7 +272,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   # A faulty update stops at the first nodes.
@@ -314,7 +314,7 @@ spec:
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [/usr/libexec/weave/make-folders]
           resources: {requests: {cpu: 10m, memory: 16Mi}}
@@ -334,7 +334,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
       containers:
         - name: gossip
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip]
           args:
@@ -391,7 +391,7 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: mesh-secret, mountPath: /etc/weave/mesh, readOnly: true}
         - name: ipam
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_ipam]
           env:
@@ -434,7 +434,7 @@ spec:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
         - name: router
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts the router with ambient capabilities, which a pod specification cannot request. It cannot gain more.
           command: [/usr/libexec/weave/start-router]
@@ -495,7 +495,7 @@ spec:
             # Network namespaces of pods, including those created later.
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
         - name: npc
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts npc with one ambient capability. It cannot gain more.
           command: [/usr/libexec/weave/start-npc]
@@ -545,7 +545,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         - name: cni-shim
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cni_shim]
           env:
@@ -596,7 +596,7 @@ spec:
             - {name: cni-bin, mountPath: /opt/cni/bin}
         # Logs the story of the node, and keeps new pods away while none can be added.
         - name: weave
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cli.sidecar]
           env:
@@ -666,7 +666,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
   # Otherwise Argo CD would miss the finished Job, and create it again and again. The agents wait for it, so not PostSync.
   annotations: {argocd.argoproj.io/hook: Sync}
@@ -699,7 +699,7 @@ spec:
       securityContext: {fsGroup: 56780, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: secret
-          image: "weave-net:0.3.0"
+          image: "weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip.kubernetes.first_secret]
           args: ["kube-system", weave-net-mesh]
@@ -731,7 +731,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   failurePolicy: Fail
@@ -838,7 +838,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   policyName: weave-net

@@ -30,6 +30,7 @@ def values_of(release):
         ("7e9261b2", API),
         ("f2279f30", API),
         ("0694ada8", {"networkPolicy": {"nameServers": ["kube-system/kube-dns", "169.254.20.10"]}}),
+        ("8e00c089", {}),
     ],
 )
 def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning, tmp_path):

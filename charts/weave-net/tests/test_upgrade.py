@@ -160,7 +160,10 @@ async def test_upgrade_does_not_widen_the_range_of_an_earlier_release(server, pr
 
 @pytest.mark.parametrize(
     ("release", "at_once"),
-    [("8b88488", "100%"), ("ad7b1ef1", 1), ("7e9261b2", 1), ("f2279f30", 1), ("0694ada8", 1)],
+    [
+        ("8b88488", "100%"),
+        *((each, 1) for each in ("ad7b1ef1", "7e9261b2", "f2279f30", "0694ada8", "8e00c089")),
+    ],
 )
 async def test_only_agents_with_unsigned_links_restart_together(
     server: FakeApiServer, present: Object, tmp_path: Path, release: str, at_once: object
