@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-RARE = {"shutil", "argparse", "cryptography.x509", "prometheus_client", "opentelemetry", "redis"}
+RARE = {"argparse", "cryptography.x509", "prometheus_client", "opentelemetry", "redis"}
 FAST_PATH = "weave_router.kernel.flow_cache.programs"
 GOSSIP = """
 import weave_gossip.kubernetes.cluster
@@ -20,7 +20,7 @@ make_credentials("secret", "", "name")
     [
         ("weave_gossip", GOSSIP, {"msgspec", "uuid"}),
         ("weave_ipam", "", {"msgspec"}),
-        ("weave_router", "", {"msgspec", "pyroute2", "weave_netlink.wireguard", FAST_PATH}),
+        ("weave_router", "", {"msgspec", "pyroute2", FAST_PATH}),
         ("weave_npc", "", {"pyroute2", "yaml"}),
         ("weave_cni_shim", "", {"msgspec"}),
         ("weave_cli.sidecar", "", {"msgspec"}),

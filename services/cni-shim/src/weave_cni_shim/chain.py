@@ -12,6 +12,7 @@ import contextlib
 import json
 import logging
 import os
+import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -45,8 +46,7 @@ class _Plugin(NamedTuple):
 
 
 def _has_iptables() -> bool:
-    # `shutil` would take 0.3 MB.
-    return any(os.access(Path(folder, "iptables"), os.X_OK) for folder in _PATH.split(":"))
+    return bool(shutil.which("iptables", path=_PATH))
 
 
 class Chain:

@@ -16,6 +16,7 @@ from weave_model.errors import Invalid
 from weave_model.host_ports import HostPort
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
+from weave_netlink.wireguard import KEY_BYTES
 from weave_router.core.attach.attachments import Attachment, Phase, Record
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.chosen_mode import Choice, StoredMode
@@ -44,8 +45,6 @@ MAX_ADDRESSES = 8
 # gossip accepts two secrets. A later release may accept more.
 MAX_SECRETS = 8
 _BROADCAST = 0xFFFFFFFF
-# Of WireGuard.
-_KEY_BYTES = 32
 _MODES = {
     Mode.OFF: documents_pb2.ENCRYPTION_OFF,
     Mode.PERMISSIVE: documents_pb2.ENCRYPTION_PERMISSIVE,
@@ -213,8 +212,8 @@ def read_stored_mode(message: state_pb2.EncryptionRecord) -> StoredMode | None:
 def _read_offer(message: documents_pb2.Endpoint) -> Offer:
     """A mode of a later release counts as `permissive`: the node accepts encrypted packets."""
     for key in (message.wireguard_key, message.next_wireguard_key):
-        if len(key) not in (0, _KEY_BYTES):
-            raise Invalid(f"WireGuard key of {len(key)} bytes, expected {_KEY_BYTES}")
+        if len(key) not in (0, KEY_BYTES):
+            raise Invalid(f"WireGuard key of {len(key)} bytes, expected {KEY_BYTES}")
     if message.key_round > MAX_KEY_ROUND:
         raise Invalid(f"{message.key_round} changes of keys, at most {MAX_KEY_ROUND}")
     if len(message.secret_ids) > MAX_SECRETS:

@@ -73,16 +73,9 @@ class Context:
             status = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
         output: bytes = self._library.nft_ctx_get_output_buffer(self._context) or b""
         error: bytes = self._library.nft_ctx_get_error_buffer(self._context) or b""
-        self._drop_cache()
         if status != 0:
             raise NftablesError(_first_line(error.decode(errors="replace")))
         return output.decode(errors="replace")
-
-    def _drop_cache(self) -> None:
-        """The library keeps all that it has read, and frees it only after a failed command."""
-        with _LOCK:
-            self._library.nft_run_cmd_from_buffer(self._context, b"list table inet weave-absent")
-        self._library.nft_ctx_get_error_buffer(self._context)
 
 
 def _first_line(text: str) -> str:
