@@ -5,7 +5,10 @@ from __future__ import annotations
 import argparse
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+# By this share a figure may be worse than that of a former release.
+RELEASE_TOLERANCE = 0.03
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,3 +83,9 @@ def markdown(rows: Sequence[Row], *, check: bool) -> str:
         figure += " ({:.2f} to {:.2f})".format(*row.spread) if row.spread else ""
         lines.append([row.measure, row.ours, row.reference or "-", figure, floor, row.verdict])
     return "\n".join(f"| {' | '.join(cells if check else cells[:-2])} |" for cells in lines)
+
+
+def within_tolerance(row: Row, *, is_rate: bool) -> Row:
+    """Gives a ratio against a former release its floor. A rate may fall, and a cost may rise."""
+    floor = 1 - RELEASE_TOLERANCE if is_rate else 1 + RELEASE_TOLERANCE
+    return replace(row, floor=floor, is_at_least=is_rate)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from bench import flannel, handmade, processes, settings
-from bench.figures import Row
+from bench.figures import Row, within_tolerance
 from bench.throughput import BURST, Way
 from tests.lab.kubernetes import FROM_WEB, Cluster, passes
 from tests.upgrade import releases
@@ -29,9 +29,13 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
         _running("bench-now", replace(releases.WORKING_TREE, python=python)) as (ours, now),
         _running("bench-then", former) as (theirs, then),
     ):
-        found = flannel.compare("with default values", ours, theirs, rounds, tell)
+        rates = flannel.compare("with default values", ours, theirs, rounds, tell)
         tell("idle")
-        return found + _idle(now, then)
+        costs = _idle(now, then)
+    return [
+        *(within_tolerance(row, is_rate=True) for row in rates),
+        *(within_tolerance(row, is_rate=False) for row in costs),
+    ]
 
 
 def _idle(*nodes: Node) -> list[Row]:
