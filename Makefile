@@ -80,7 +80,7 @@ $(FRONT_END): cli/front-end/npm-shrinkwrap.json
 
 recording: system build front-end ## Record the page of `weave web` for docs/observe.md, while a node is cut off and comes back; needs root
 	scripts/install-debian-packages browser
-	$(PYTEST) -n0 tests/lab/test_web.py
+	$(PYTEST) -n0 tests/lab/diagnosis/test_web.py
 	cp build/screenshots/page-*.png docs/pictures
 
 lock: setup ## Pin the newest versions that requirements/*.in allow, with hashes
@@ -255,7 +255,7 @@ test-cgroup-v2: root setup ## Start a pod as a job of the workflows does, in a v
 test-debian-cluster: system build ## Tests of an encrypted cluster on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
 	scripts/install-debian-packages machine
 	@# In real time, a slow or busy machine would miss the time limits of the services.
-	scripts/run-on-debian-kernel -i -t 6000 $(if $(BACKPORTS),-b) env LAB_SLOWNESS=10 .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/test_encrypted_cluster.py tests/lab/test_mixed_encryption.py tests/lab/test_nat.py tests/lab/test_egress_paths.py::test_pod_leaves_through_an_encrypted_tunnel 'tests/lab/test_multicast_paths.py::test_copies_are_encrypted[False]' $(ARGS)
+	scripts/run-on-debian-kernel -i -t 6000 $(if $(BACKPORTS),-b) env LAB_SLOWNESS=10 .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/encryption/test_encrypted_cluster.py tests/lab/encryption/test_mixed_encryption.py tests/lab/encryption/test_nat.py tests/lab/egress/test_egress_paths.py::test_pod_leaves_through_an_encrypted_tunnel 'tests/lab/multicast/test_multicast_paths.py::test_copies_are_encrypted[False]' $(ARGS)
 
 compare-fast-path: system build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)

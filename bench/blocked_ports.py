@@ -12,8 +12,8 @@ import time
 from bench import throughput
 from bench.figures import Row, command_line, exit_status, markdown
 from bench.throughput import Way
-from tests.lab.blocked_ports import blocked, wait_for_port
-from tests.lab.encrypted_lab import encrypted_lab
+from tests.lab.encryption.encrypted_lab import encrypted_lab
+from tests.lab.paths.blocked_ports import blocked, wait_for_port
 from weave_lab import Lab, LabSpec
 from weave_lab.pods import Pod
 from weave_lab.traffic import flowing

@@ -16,7 +16,7 @@ from bench.figures import Row, command_line, exit_status, markdown
 from bench.stream import counters, retransmissions
 from bench.throughput import Way
 from tests.debian_kernel.underlay import count
-from tests.lab.encrypted_lab import (
+from tests.lab.encryption.encrypted_lab import (
     encrypted_lab,
     is_encrypted,
     start,
@@ -24,7 +24,13 @@ from tests.lab.encrypted_lab import (
     wait,
     wire,
 )
-from tests.lab.test_encrypted_cluster import NEW_SECRET, SECRET, change, is_lost, rotate_keys
+from tests.lab.encryption.test_encrypted_cluster import (
+    NEW_SECRET,
+    SECRET,
+    change,
+    is_lost,
+    rotate_keys,
+)
 from weave_lab import Lab
 from weave_lab.flows import FlowCount
 from weave_lab.pods import Pod

@@ -11,9 +11,9 @@ from dataclasses import replace
 from bench import handmade, throughput
 from bench.figures import Row
 from bench.throughput import Way
+from tests.lab.fast_path.test_fast_path import ON, fast_path
 from tests.lab.kubernetes import cluster_with_npc, passes
-from tests.lab.test_fast_path import ON, fast_path
-from tests.lab.test_paths import paths
+from tests.lab.paths.test_paths import paths
 from tests.waiting import wait_until
 
 CHART = {

@@ -1,4 +1,4 @@
-"""`weave why` with a group. tests/lab/test_multicast.py has policies and `weave status`."""
+"""`weave why` with a group. tests/lab/multicast has policies and `weave status`."""
 
 from __future__ import annotations
 

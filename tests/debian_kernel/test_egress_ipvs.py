@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.lab import egress_lab, encrypted_lab
-from tests.lab.egress_lab import EGRESS, FIRST, PORT, RANGES, SERVER, hold, seen_as
+from tests.lab.egress import egress_lab
+from tests.lab.egress.egress_lab import EGRESS, FIRST, PORT, RANGES, SERVER, hold, seen_as
+from tests.lab.encryption import encrypted_lab
 from tests.lab.spaces import host
 from weave_lab import Lab, LabSpec
 

@@ -13,7 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from tests.lab.domains import PORT, family_of
+from tests.lab.domain_names.domains import PORT, family_of
 from weave_router.kernel.pods import namespace
 
 # Each client acts once in a round. They take turns, so some of them hit even a short gap.

@@ -6,8 +6,8 @@ from enum import IntEnum
 from tests.disturbances.programs import DHCP_EVERYWHERE
 from tests.disturbances.promises import EGRESS, N1
 from tests.lab import chart_values
-from tests.lab.domains import SERVICE
-from tests.lab.egress_lab import FIRST, RANGES
+from tests.lab.domain_names.domains import SERVICE
+from tests.lab.egress.egress_lab import FIRST, RANGES
 
 
 class Breaks(IntEnum):

@@ -5,9 +5,9 @@ A pod `APP-N` has the label `app=APP` and runs on node N. It exists if a promise
 
 from dataclasses import dataclass
 
-from tests.lab import domains
-from tests.lab.domains import PORT
-from tests.lab.egress_lab import FIRST, SECOND, SERVER
+from tests.lab.domain_names import domains
+from tests.lab.domain_names.domains import PORT
+from tests.lab.egress.egress_lab import FIRST, SECOND, SERVER
 
 OUTSIDE = "outside"
 # Each pair has IPv4 first.

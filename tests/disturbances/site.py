@@ -13,11 +13,14 @@ from pathlib import Path
 from tests.disturbances import clients, promises
 from tests.disturbances.programs import programs_in
 from tests.disturbances.promises import HOST_PORT, N1, NAMED, NODE_PORTS, OFFERED, OUTSIDE, PROMISES
-from tests.lab import chart_values, domains, egress_lab, encrypted_lab
-from tests.lab.domains import PORT, SERVICE
+from tests.lab import chart_values
+from tests.lab.domain_names import domains
+from tests.lab.domain_names.domains import PORT, SERVICE
+from tests.lab.egress import egress_lab
+from tests.lab.encryption import encrypted_lab
+from tests.lab.fast_path.test_fast_path import ON as FAST_PATH
 from tests.lab.faults.scene import launch_npc, request
 from tests.lab.spaces import host, inside, underlay
-from tests.lab.test_fast_path import ON as FAST_PATH
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec
 from weave_lab.groups import GroupSocket

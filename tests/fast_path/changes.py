@@ -9,8 +9,8 @@ from functools import partial
 from itertools import count
 
 from tests.fast_path.stream import Stream, fast_stream
+from tests.lab.fast_path.test_fast_path import ON, rule
 from tests.lab.kubernetes import Cluster, cluster_with_npc, passes
-from tests.lab.test_fast_path import ON, rule
 from tests.waiting import wait_until
 from weave_lab import Node, Pod
 

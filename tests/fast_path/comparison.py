@@ -19,9 +19,9 @@ from tests.fast_path.frames import (
     whole_frames,
 )
 from tests.fast_path.site import FAR, PORT, Site
-from tests.lab.encrypted_lab import router_of
+from tests.lab.encryption.encrypted_lab import router_of
+from tests.lab.fast_path.test_fast_path import SOON_S
 from tests.lab.spaces import host
-from tests.lab.test_fast_path import SOON_S
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Node

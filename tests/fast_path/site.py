@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 
 from tests.fast_path.frames import TCP, UDP, Connection, Way
 from tests.kernel.packets import frame, packet_socket, udp_packet
+from tests.lab.fast_path.test_fast_path import ON, SOON_S, fast_path, rule
+from tests.lab.paths.test_direct import kinds
 from tests.lab.spaces import host, inside, mac
-from tests.lab.test_direct import kinds
-from tests.lab.test_fast_path import ON, SOON_S, fast_path, rule
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod
 from weave_router.core.planner.switches import LIBERAL

@@ -14,8 +14,8 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+from tests.lab.fast_path.test_fast_path import SOON_S, rule
 from tests.lab.spaces import datagrams
-from tests.lab.test_fast_path import SOON_S, rule
 from tests.waiting import wait_until
 from weave_lab import Node, Pod
 

@@ -20,11 +20,11 @@ import pytest
 
 import weave_npc
 from scripts.site.metrics import declared_metrics
+from tests.lab.fast_path.test_fast_path import ON
 from tests.lab.faults.scene import lab_with_npc
 from tests.lab.kubernetes import Cluster
+from tests.lab.policies.test_deny_rules import CLUSTER_POLICIES, pods_of
 from tests.lab.spaces import host, inside, underlay
-from tests.lab.test_deny_rules import CLUSTER_POLICIES, pods_of
-from tests.lab.test_fast_path import ON
 from tests.outside import coredns, resolvers, sites
 from tests.waiting import wait_until
 from weave_lab import LabSpec

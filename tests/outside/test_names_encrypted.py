@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab import encrypted_lab
+from tests.lab.encryption import encrypted_lab
 from tests.lab.faults.scene import launch_npc
 from tests.lab.kubernetes import Cluster
 from tests.lab.spaces import underlay

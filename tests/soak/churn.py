@@ -7,11 +7,11 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 
-from tests.lab import encrypted_lab
+from tests.lab.addresses.test_reinstalled import power_off
+from tests.lab.encryption import encrypted_lab
+from tests.lab.fast_path.test_fast_path import ON
 from tests.lab.faults.scene import launch_npc
 from tests.lab.kubernetes import FROM_WEB, PODS, POLICIES, Cluster, pod_object
-from tests.lab.test_fast_path import ON
-from tests.lab.test_reinstalled import power_off
 from tests.soak import encryption, gauges, outbound
 from tests.soak.judge import Labels, Permissions
 from tests.soak.traffic import Traffic

@@ -4,7 +4,7 @@ from contextlib import ExitStack, contextmanager
 
 import grpc
 
-from tests.lab import encrypted_lab
+from tests.lab.encryption import encrypted_lab
 from tests.lab.spaces import host
 from tests.soak.capture import capturing
 from weave.router.v1 import router_pb2

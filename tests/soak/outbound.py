@@ -11,8 +11,8 @@ from collections import Counter
 import dns.message
 
 from tests.lab.faults.scene import OUTSIDE
+from tests.lab.policies.test_deny_rules import CLUSTER_POLICIES
 from tests.lab.spaces import host, inside, underlay
-from tests.lab.test_deny_rules import CLUSTER_POLICIES
 from tests.outside import coredns, sites
 from tests.soak.traffic import bound, waiting
 from weave_lab.command import SLOWNESS

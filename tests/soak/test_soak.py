@@ -3,7 +3,7 @@
 import pytest
 
 from tests.lab.kubernetes import POLICIES
-from tests.lab.test_deny_rules import CLUSTER_POLICIES
+from tests.lab.policies.test_deny_rules import CLUSTER_POLICIES
 from tests.soak.churn import churning
 from tests.soak.judge import Labels, Permissions, levels_off
 from tests.soak.traffic import MARK

@@ -10,7 +10,7 @@ import grpc
 
 import weave_client
 from tests.debian_kernel.underlay import ALL_UDP, counted, firewall
-from tests.lab.encrypted_lab import router_of, wire
+from tests.lab.encryption.encrypted_lab import router_of, wire
 from tests.lab.kubernetes import FROM_WEB, Cluster
 from tests.waiting import wait_until
 from weave.ipam.v1 import ipam_pb2

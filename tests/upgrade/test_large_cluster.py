@@ -9,7 +9,7 @@ import pytest
 
 from bench.pod_sources import add_joining_nodes
 from tests.lab.kubernetes import Cluster, passes
-from tests.lab.pod_sources import add_pod, relabel, source_of, traffic
+from tests.lab.policies.pod_sources import add_pod, relabel, source_of, traffic
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import Scenario, mixed_lab
 from tests.waiting import wait_until

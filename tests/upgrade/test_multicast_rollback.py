@@ -6,7 +6,7 @@ import pytest
 
 from scripts.former_releases import resolve
 from tests.lab.kubernetes import passes
-from tests.lab.multicast import assert_delivery, assert_groups_work, joined
+from tests.lab.multicast.members import assert_delivery, assert_groups_work, joined
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import Scenario, mixed_lab
 from tests.waiting import wait_until

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from tests.lab.multicast import assert_delivery, joined
-from tests.lab.plain_hosts import lookup
+from tests.lab.containers.plain_hosts import lookup
+from tests.lab.multicast.members import assert_delivery, joined
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import PATIENCE_S, Scenario, mixed_lab
 from tests.waiting import wait_until

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from scripts.former_releases import resolve
-from tests.lab.plain_hosts import resolved
+from tests.lab.containers.plain_hosts import resolved
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import Scenario, mixed_lab
 from weave_lab.engines import isolate, shell

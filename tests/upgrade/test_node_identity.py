@@ -8,7 +8,7 @@ import pytest
 
 from scripts.former_releases import resolve
 from tests.lab.kubernetes import Cluster
-from tests.lab.test_policies_and_nodes import N1, app, blocks, pings
+from tests.lab.policies.test_policies_and_nodes import N1, app, blocks, pings
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import Scenario, mixed_lab
 from tests.waiting import wait_until

@@ -11,7 +11,7 @@ import pytest
 
 from scripts.former_releases import ReleaseError
 from tests.debian_kernel.underlay import count, kinds
-from tests.lab.encrypted_lab import wire
+from tests.lab.encryption.encrypted_lab import wire
 from tests.upgrade import releases
 from tests.upgrade.datagrams import Flow, Kind, Traffic
 from tests.upgrade.mixed_lab import PATIENCE_S, Scenario, mixed_lab

@@ -12,7 +12,7 @@ import pytest
 
 import weave_client
 from services.remote.tests.place import Log, Place
-from tests.lab.test_api import GRPCURL
+from tests.lab.api.test_api import GRPCURL
 from weave_client.testing.node import FakeNode
 
 PAGE = (Path(__file__).parents[3] / "docs" / "api.md").read_text()

@@ -1,4 +1,4 @@
-"""What Router.ReadFirewall refuses. tests/lab/test_verify.py reads real tables."""
+"""What Router.ReadFirewall refuses. tests/lab/diagnosis/test_verify.py reads real tables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who gets copies, and which documents count. tests/lab/test_multicast.py sends packets."""
+"""Who gets copies, and which documents count. tests/lab/multicast sends packets."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.debian_kernel.underlay import ALL_UDP, firewall
-from tests.lab.encrypted_lab import PATIENCE_S, start, wire
+from tests.lab.encryption.encrypted_lab import PATIENCE_S, start, wire
 from tests.lab.faults.fault import Fault
 from tests.lab.faults.node_faults import wall
 from tests.lab.faults.route_faults import WITH_FDB

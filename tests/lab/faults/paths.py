@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from tests.debian_kernel.underlay import ALL_UDP, TUNNEL_PORTS, firewall
-from tests.lab import encrypted_lab
+from tests.lab.encryption import encrypted_lab
+from tests.lab.fast_path.test_fast_path import ON as FLOW_CACHE
 from tests.lab.faults.scene import launch_npc
-from tests.lab.test_fast_path import ON as FLOW_CACHE
 from weave.router.v1 import router_pb2 as pb
 from weave_client import read_path
 from weave_lab import Lab, LabSpec
