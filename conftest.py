@@ -22,8 +22,8 @@ from tests.tiers import privileged_marker  # noqa: E402 - after the rewrite is r
 settings.register_profile("weave", deadline=None)
 settings.load_profile("weave")
 
-# Fixtures with a cluster for several modules.
-SHARED_CLUSTERS = frozenset({"cluster", "plugin"})
+# Fixtures with a lab for several modules. One worker runs all tests of each.
+SHARED_LABS = ("cluster", "plugin", "weave_lab", "dual_stack_lab", "egress_nodes")
 FIXED_SIM_SEEDS = range(5)
 
 
@@ -114,14 +114,16 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def _group(item: pytest.Item) -> str | None:
-    """Tests of the kernel share the namespaces of their module, or of their package. Most modules
-    with tests of the lab have clusters of their own, and the others share one."""
+    """Tests of the kernel share the namespaces of their module, or of their package. Tests of a
+    lab share that of their module, or one of SHARED_LABS."""
     marker = privileged_marker(item)
     if marker == "kernel" and "plugin" not in getattr(item, "fixturenames", ()):
         is_package = item.path.with_name("__init__.py").exists()
         return f"kernel {item.path.parent.name if is_package else item.path.stem}"
-    if marker != "lab" or SHARED_CLUSTERS.intersection(getattr(item, "fixturenames", ())):
+    if marker != "lab":
         return marker
+    if shared := [name for name in SHARED_LABS if name in getattr(item, "fixturenames", ())]:
+        return f"lab with {shared[0]}"
     if chosen := item.get_closest_marker("xdist_group"):
         return str(chosen.args[0])
     if item.get_closest_marker("own_lab"):

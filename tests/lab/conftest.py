@@ -1,4 +1,4 @@
-"""One cluster for all tests that leave it unchanged."""
+"""The labs that several features share. A test that breaks something also repairs it."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.lab.sharing import DUAL_STACK_RANGES, borrowed
 from weave_lab import Lab, LabSpec, Node
 from weave_lab.host import Trait
 
@@ -25,8 +26,21 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.fixture(scope="session")
 def cluster(request: pytest.FixtureRequest) -> Iterator[Lab]:
-    """Three ready nodes with all services. A test that breaks something also repairs it."""
+    """Three ready nodes with all services."""
     with Lab.up(LabSpec(name="t-cluster", nodes=3, host=request.param)) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="session")
+def dual_stack_lab():
+    with Lab.up(LabSpec(name="t-dual-stack", nodes=2, address_range=DUAL_STACK_RANGES)) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def dual_stack(dual_stack_lab):
+    """Two ready nodes with both families, and without pods."""
+    with borrowed(dual_stack_lab) as lab:
         yield lab
 
 

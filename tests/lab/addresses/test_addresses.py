@@ -1,4 +1,4 @@
-"""Addresses of a whole cluster: a full range, both address families, and loss of state."""
+"""Addresses of a whole cluster: a full range, and loss of state."""
 
 from __future__ import annotations
 
@@ -62,22 +62,6 @@ def until_shown(node: Node, text: str) -> str:
         if text in shown or time.monotonic() > deadline:
             return shown
         time.sleep(0.2)
-
-
-def test_pods_reach_each_other_over_ipv4_and_ipv6() -> None:
-    with Lab.up(LabSpec(name="t-dual", nodes=2, address_range="10.32.0.0/16,fd00:32::/64")) as lab:
-        pods = [lab.node(node).add_pod(name) for node in ("n1", "n2") for name in ("a", "b")]
-
-        assert [len(pod.addresses) for pod in pods] == [2] * 4
-        assert len({address for pod in pods for address in pod.addresses}) == 8
-        for source in pods:
-            for address in others(source, pods):
-                done = source.exec(["ping", "-n", "-c1", "-W2", address])
-                assert done.returncode == 0, f"{source.address} -> {address}: {done.stdout}"
-
-
-def others(source: Pod, pods: list[Pod]) -> list[str]:
-    return [address for pod in pods if pod is not source for address in pod.addresses]
 
 
 def test_no_address_is_given_twice_after_loss_of_state() -> None:

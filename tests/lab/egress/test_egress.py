@@ -12,18 +12,16 @@ import pytest
 from tests.kernel.namespaces import join, netns
 from tests.lab.egress import egress_lab
 from tests.lab.egress.egress_lab import (
-    EGRESS,
     FIRST,
-    RANGES,
     SERVER,
     both,
     hold,
     seen_as,
     wait_for_gateways,
 )
+from tests.lab.sharing import borrowed
 from tests.lab.spaces import host, inside, underlay
 from tests.waiting import wait_until
-from weave_lab import Lab, LabSpec
 
 pytestmark = pytest.mark.lab
 
@@ -34,13 +32,12 @@ NODE_PORT = """table inet services {{ chain ports {{ type nat hook prerouting pr
 
 
 @pytest.fixture(scope="module")
-def lab():
-    with Lab.create(LabSpec("t-egress", 2, RANGES, {"WEAVE_EGRESS": EGRESS})) as made:
-        egress_lab.make_strict(made)
-        made.start()
+def lab(egress_nodes):
+    with borrowed(egress_nodes) as made:
         hold(made.node("n2"), FIRST)
         wait_for_gateways(made.node("n1"), ["n2", "n2"])
         yield made
+        hold(made.node("n2"), FIRST, "del")
 
 
 @pytest.fixture(scope="module")

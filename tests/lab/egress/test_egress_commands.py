@@ -5,13 +5,13 @@ import json
 import pytest
 
 from tests.lab.egress import egress_lab
-from tests.lab.egress.egress_lab import EGRESS, FIRST, PORT, RANGES, hold, wait_for_gateways
+from tests.lab.egress.egress_lab import FIRST, PORT, hold, wait_for_gateways
 from tests.lab.encryption.encrypted_lab import wire
 from tests.lab.lab_agents import LabAgents
+from tests.lab.sharing import borrowed
 from tests.waiting import wait_until
 from weave_cli.cluster.status import summaries
 from weave_cli.cluster.verdicts import Result, egress_addresses
-from weave_lab import Lab, LabSpec
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 
@@ -20,10 +20,8 @@ SERVER = "198.51.100.7", "2001:db8:1::7"
 
 
 @pytest.fixture(scope="module")
-def running():
-    with Lab.create(LabSpec("t-egress-commands", 2, RANGES, {"WEAVE_EGRESS": EGRESS})) as made:
-        egress_lab.make_strict(made)
-        made.start()
+def running(egress_nodes):
+    with borrowed(egress_nodes) as made:
         for node in made.nodes():
             node.add_pod(f"pay-{node.name}")
         made.node("n1").add_pod("other")

@@ -9,20 +9,20 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.host_network.test_firewalls import data_path, is_ready
+from tests.lab.sharing import DUAL_STACK_RANGES
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
-from weave_lab import Lab, LabSpec, Node, Pod
+from weave_lab import Lab, Node, Pod
 
 pytestmark = pytest.mark.lab
 
-RANGES = {4: "10.32.0.0/12", 6: "fd00:32::/48"}
+RANGES = dict(zip((4, 6), DUAL_STACK_RANGES.split(","), strict=True))
 FAMILIES = pytest.mark.parametrize("family", [4, 6])
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with Lab.up(LabSpec(name="t-routes", nodes=2, address_range=",".join(RANGES.values()))) as made:
-        yield made
+def lab(dual_stack: Lab) -> Lab:
+    return dual_stack
 
 
 @pytest.fixture(scope="module")

@@ -14,11 +14,9 @@ from typing import Any
 import pytest
 
 from tests.waiting import wait_until
-from weave_lab import Lab, LabSpec, Node, Pod
+from weave_lab import Lab, Node, Pod
 
 pytestmark = pytest.mark.lab
-
-RANGES = "10.32.0.0/12,fd00:32::/48"
 
 
 @dataclass
@@ -85,9 +83,8 @@ def _pings(run: Any, address: str) -> bool:
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with Lab.up(LabSpec(name="t-attachments", nodes=2, address_range=RANGES)) as made:
-        yield made
+def lab(dual_stack: Lab) -> Lab:
+    return dual_stack
 
 
 @pytest.fixture(scope="module")

@@ -10,12 +10,11 @@ from typing import Any
 import pytest
 
 from tests.waiting import wait_until
-from weave_lab import Lab, LabSpec, Node, Pod
+from weave_lab import Lab, Node, Pod
 from weave_lab.cni import CniError, Network, Sandbox
 
 pytestmark = pytest.mark.lab
 
-RANGES = "10.32.0.0/12,fd00:32::/48"
 REFERENCE_DIR = Path("/usr/lib/cni")
 PLUGINS: dict[str, dict[str, Any]] = {
     "tuning": {
@@ -42,11 +41,10 @@ VRF = {"type": "vrf", "vrfname": "blue"}
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with Lab.up(LabSpec(name="t-chained", nodes=2, address_range=RANGES)) as made:
-        for name in (*PLUGINS, "vrf"):
-            shutil.copy(REFERENCE_DIR / name, made.node("n1").layout.bin_dir)
-        yield made
+def lab(dual_stack: Lab) -> Lab:
+    for name in (*PLUGINS, "vrf"):
+        shutil.copy(REFERENCE_DIR / name, dual_stack.node("n1").layout.bin_dir)
+    return dual_stack
 
 
 @pytest.fixture

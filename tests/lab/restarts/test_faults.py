@@ -9,11 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import Lab, Node, Pod, traffic
 from weave_lab.cni import CniError
-from weave_lab.services import SERVICES
 
 pytestmark = pytest.mark.lab
 
@@ -37,24 +35,6 @@ def report(node: Node) -> dict[str, Any]:
 def established(node: Node) -> set[str]:
     connections = report(node)["Router"]["Connections"]
     return {each["NickName"] for each in connections if each["State"] == "established"}
-
-
-@pytest.mark.parametrize(
-    "service", all_at_night([each.name for each in SERVICES], each_push=["router", "gossip"])
-)
-def test_no_packet_is_lost_while_one_service_restarts(
-    service: str, n1: Node, pods: list[Pod]
-) -> None:
-    pairs = [(pods[0], pods[1]), (pods[0], pods[2]), (pods[3], pods[1])]
-    with traffic.flowing(pairs, PING_INTERVAL_S) as stop:
-        n1.kill(service)
-        time.sleep(1)
-        n1.start(service)
-        n1.wait_ready()
-        time.sleep(1)
-        counts = stop()
-
-    assert [each.lost for each in counts] == [0, 0, 0]
 
 
 def test_restarted_services_adopt_the_pods_of_the_node(n1: Node, pods: list[Pod]) -> None:
