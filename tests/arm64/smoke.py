@@ -5,8 +5,8 @@ import platform
 import subprocess
 from pathlib import Path
 
-from kubernetes import cluster_with_npc
-from waiting import wait_until
+from tests.lab.kubernetes import cluster_with_npc
+from tests.waiting import wait_until
 
 OWN = Path("/usr/libexec/weave")
 VARIABLES = {

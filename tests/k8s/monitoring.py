@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from tests.k8s.cluster import Cluster
-from tests.waiting import wait_until
+from tests.k8s.definitions import wait_until_served
 
 Object = dict[str, Any]
 
@@ -71,8 +71,7 @@ def operator_kinds(cluster: Cluster) -> Iterator[None]:
     kinds = {kind["metadata"]["name"] for kind in _KINDS}
     listed = {"apiVersion": "v1", "kind": "List", "items": _KINDS}
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(listed))
-    # `kubectl wait` fails at once for a definition that has no status yet.
-    wait_until(lambda: kinds <= set(cluster.kubectl("api-resources", "-o=name").split()))
+    wait_until_served(cluster, kinds)
     try:
         yield
     finally:

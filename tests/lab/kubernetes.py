@@ -11,6 +11,11 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+import grpc
+
+from tests.waiting import wait_until
+from weave.npc.v1 import npc_pb2
+from weave_client import Node as Client
 from weave_lab import Lab, LabSpec, Pod
 
 API = "https://10.99.0.254:6443"
@@ -39,11 +44,30 @@ class Cluster:
         return self.lab.node(node).add_pod(name, f"uid-{name}", ports)
 
     def put_policy(self, name: str, spec: dict[str, Any]) -> None:
+        """Adds a policy. Returns when each npc that follows the API server has it."""
+        before = self._counted_policies()
+        self.submit_policy(name, spec)
+        wait_until(
+            lambda: not before.items() & self._counted_policies().items(),
+            state=self._counted_policies,
+        )
+
+    def submit_policy(self, name: str, spec: dict[str, Any]) -> None:
+        """Adds a policy, and does not wait for npc."""
         metadata = {"namespace": "default", "name": name}
         self.request("POST", POLICIES, {"metadata": metadata, "spec": spec})
 
     def relabel(self, pod: Pod, app: str) -> None:
         self.request("PUT", f"{PODS}/{pod.name}", pod_object(pod.node.name, pod.name, app))
+
+    def _counted_policies(self) -> dict[str, int]:
+        counts = {}
+        for node in self.lab.nodes():
+            with contextlib.suppress(grpc.RpcError), Client(node.layout.run_dir) as client:
+                status = client.npc.GetStatus(npc_pb2.GetStatusRequest(), timeout=5)
+                if status.ready and not status.HasField("stale"):
+                    counts[node.name] = status.policies
+        return counts
 
 
 def pod_object(node: str, name: str, app: str) -> dict[str, Any]:

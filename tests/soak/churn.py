@@ -264,7 +264,7 @@ class Churn:
             "podSelector": {"matchLabels": {"app": "db", "team": str(team)}},
             "ingress": [{"from": [{"podSelector": peers}]}],
         }
-        self.cluster.put_policy(self._policy, spec)
+        self.cluster.submit_policy(self._policy, spec)
 
     def _retried(self, call):
         """As the kubelet does."""

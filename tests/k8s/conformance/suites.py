@@ -11,6 +11,7 @@ from pathlib import Path
 from tests.k8s.cluster import Cluster
 from tests.k8s.conformance import programs
 from tests.k8s.conformance.results import Result, Verdict, read_ginkgo_report, read_go_test
+from tests.k8s.definitions import wait_until_served
 
 # Changed policies, namespaces and pods, and exceptions of address blocks.
 _QUICK_NETPOL = "updated|except clause|stacked policies"
@@ -98,8 +99,9 @@ def cyclonus(cluster: Cluster, folder: Path, mode: Mode) -> Result:
 
 
 def define_cluster_policies(cluster: Cluster) -> None:
-    """The cluster knows ClusterNetworkPolicy."""
+    """Returns when the API server serves ClusterNetworkPolicy."""
     cluster.kubectl("apply", "--server-side", "-f", str(cluster_policy_definition()))
+    wait_until_served(cluster, {"clusternetworkpolicies.policy.networking.k8s.io"})
 
 
 def cluster_policy_definition() -> Path:

@@ -7,7 +7,6 @@ import yaml
 
 from tests.k8s import lone_api_server
 from tests.k8s.conformance.suites import define_cluster_policies
-from tests.waiting import wait_until
 from weave_cli import policy_files
 from weave_cli.failure import Unusable
 from weave_model.errors import Absent, Invalid
@@ -162,9 +161,6 @@ def server(tmp_path_factory):
     with lone_api_server.running(tmp_path_factory.mktemp("api")) as running:
         running.kubectl("create", "namespace", "shop")
         define_cluster_policies(running)
-        wait_until(
-            lambda: not running.kubectl("get", "clusternetworkpolicies", check=False).returncode
-        )
         yield running
 
 
