@@ -40,6 +40,11 @@ FOLDERS = {
     "/var/log/pods": "pods",
     "/var/log/containers": "containers",
 }
+# These sysctls belong to the whole machine, so a node gets plain files in their place.
+_SET_BY_KUBELET = (
+    *("kernel/panic", "kernel/panic_on_oops", "vm/overcommit_memory", "vm/panic_on_oom"),
+    *("kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes"),
+)
 
 
 def kubeconfig(host: str, folder: Path, token: str) -> str:
@@ -94,6 +99,10 @@ mount -t proc proc /proc
 mount -t tmpfs tmpfs /run
 mkdir -p /run/netns /run/containerd /run/lock
 {shown}
+for name in {" ".join(_SET_BY_KUBELET)}; do
+  cat /proc/sys/$name >/run/${{name##*/}}
+  mount --bind /run/${{name##*/}} /proc/sys/$name
+done
 sysctl -qw net.ipv4.ip_forward=1
 PATH={runtime}:$PATH containerd -c {folder}/containerd.toml >{folder}/containerd.log 2>&1 &
 for try in $(seq 100); do [ -S /run/containerd/containerd.sock ] && break; sleep 0.1; done
