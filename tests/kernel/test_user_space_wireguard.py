@@ -228,3 +228,15 @@ def transferred(near: Pod, far: Pod, address: str, content: bytes) -> bool:
                     arrived += connection.recv(1 << 20) or pytest.fail("the connection has ended")
             sent.result()
     return arrived == content
+
+
+@pytest.mark.xfail(strict=True, reason="nothing keeps the pod CIDR off the default route then")
+def test_no_plaintext_leaves_without_both_routes_and_rules():
+    with encrypting_nodes() as (nodes, _), counted(nodes.switch):
+        a, b = nodes.nodes
+        a.netns.run("nft", "flush ruleset")
+        a.netns.run("ip", "route", "flush", "root", "10.32.0.0/12")
+
+        a.pods[0].ping(b.pods[0].ip, count=1)
+
+        assert count(nodes.switch, "clear") == 0
