@@ -63,9 +63,6 @@ _DAEMONS = {
         ),
     ),
 }
-# A kernel with autogroups shares the processors among sessions, whatever `nice` says. ufw closes
-# the node while it reloads, so other tests must not make that take long.
-_KEEP_PRIORITY = "[ ! -e /proc/self/autogroup ] || nice >/proc/self/autogroup"
 # A file for networkd, as many images have it.
 DHCP_EVERYWHERE = "[Match]\nType=ether\n[Network]\nDHCP=yes\n"
 
@@ -133,14 +130,13 @@ class Programs:
 
     def _try(self, script, stdin=""):
         options = {"env": _ENVIRONMENT, "capture_output": True, "text": True, "timeout": 60}
-        command = ["setsid", "--wait", *self._enter, f"{_KEEP_PRIORITY}\n{script}"]
-        return subprocess.run(command, input=stdin, check=False, **options)
+        return subprocess.run([*self._enter, script], input=stdin, check=False, **options)
 
 
 @contextlib.contextmanager
 def programs_in(space):
     """`space` is a network namespace of a test. All programs end with the block."""
-    command = space.command("unshare", "--mount", "--uts", "sh", "-ec", _BOOT, _unpacked())
+    command = space.command("unshare", "--mount", "--uts", "sh", "-ec", _BOOT, unpacked())
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen(command, env=_ENVIRONMENT, text=True, **pipes) as holder:
         assert holder.stdout.readline() == "ready\n"
@@ -155,5 +151,6 @@ def programs_in(space):
 
 
 @functools.cache
-def _unpacked():
+def unpacked():
+    """The folder with the files of the packages. The first call downloads them."""
     return subprocess.check_output([_UNPACK, "bookworm", *_PACKAGES], text=True).strip()

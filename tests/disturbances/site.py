@@ -8,7 +8,6 @@ import socket
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from tests.disturbances import clients, promises
 from tests.disturbances.programs import programs_in
@@ -74,7 +73,6 @@ class Site:
         self._stack = stack
         self._sleeve = stack.enter_context(contextlib.ExitStack())
         self._looked_up_at = 0.0
-        stack.enter_context(_with_priority())
         self._start_lab()
         self.programs = stack.enter_context(programs_in(host(self.node)))
         self.programs.give_to_networkd("eth0")
@@ -162,8 +160,6 @@ class Site:
         chart_values.put(lab, egress=promises.EGRESS)
         launch_npc(lab)
         lab.start()
-        for node in lab.nodes():
-            _share_priority(node)
         for node, addresses in ((self.node, egress_lab.FIRST), (other, egress_lab.SECOND)):
             egress_lab.hold(node, addresses)
             # The clients leave hundreds of entries each second.
@@ -262,21 +258,3 @@ class Site:
 
     def _without_success(self):
         return [each.name for each in self.traffic.clients if each.is_forbidden and not each.fault]
-
-
-def _share_priority(node):
-    """Each service has its own session, and with autogroups only the priority of that counts."""
-    for name in ("gossip", "router", "npc"):
-        if (group := Path(f"/proc/{node.service_process(name).pid}/autogroup")).exists():
-            group.write_text(str(os.getpriority(os.PRIO_PROCESS, 0)))
-
-
-@contextlib.contextmanager
-def _with_priority():
-    """The five seconds are for a node whose agent gets its processor time, beside other tests."""
-    before = os.getpriority(os.PRIO_PROCESS, 0)
-    os.setpriority(os.PRIO_PROCESS, 0, -10)
-    try:
-        yield
-    finally:
-        os.setpriority(os.PRIO_PROCESS, 0, before)
