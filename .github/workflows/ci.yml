@@ -13,29 +13,25 @@ jobs:
   run:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    container:
-      image: debian:bookworm
-      # Tests make network namespaces. Images need a file system that is not an overlay.
-      options: --privileged --volume /var/lib/containers --volume /var/lib/containerd
     steps:
-      # Without git, the next step gets files but no repository.
-      - run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           # Lint and the upgrade tests need the commits of former releases.
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # Builds Kubernetes for the end-to-end tests.
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: stable
           cache: false
-      - run: .ci/run
+      - run: .ci/prepare-runner
+      - run: .ci/in-container .ci/run
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
-        if: always()
+        if: failure()
         with:
-          name: pictures-of-the-page
-          path: build/screenshots
+          name: logs
+          path: |
+            build/ci
+            build/conformance
+            build/disturbances
   # As a user of Docker, with the official base images and kind's official node image.
   kind:
     runs-on: ubuntu-24.04

@@ -44,7 +44,9 @@ def test_container_pings_another_by_name_encrypted():
             # The file may be a mount of the machine's.
             host.sh(f"printf '{one.address} host1\\n{two.address} host2\\n' >/run/hosts")
             host.sh("mount --bind /run/hosts /etc/hosts")
-        one.spawn("exec tcpdump -Z root --immediate-mode -Uni eth0 -w /run/wire", "/run/dump.log")
+        one.spawn(
+            "exec tcpdump -Z root --immediate-mode -Uni eth0 -w /run/wire.pcap", "/run/dump.log"
+        )
         one.until("grep listening /run/dump.log")
 
         *others, (ping, _) = steps()
@@ -58,7 +60,7 @@ def test_container_pings_another_by_name_encrypted():
         # Data messages of WireGuard have the type 4.
         for source in (one, two):
             wanted = f"src {source.address} and udp[8] = 4 and greater 1050 and less 1250"
-            one.until(f"tcpdump -Z root -nr /run/wire '{wanted}' | grep UDP")
-        assert one.run("grep -ac ZZZZZZZZZZZZZZZZ /run/wire").stdout == "0\n"
+            one.until(f"tcpdump -Z root -nr /run/wire.pcap '{wanted}' | grep UDP")
+        assert one.run("grep -ac ZZZZZZZZZZZZZZZZ /run/wire.pcap").stdout == "0\n"
         one.sh("weave reset")
         assert "weave" not in one.sh("docker network ls")

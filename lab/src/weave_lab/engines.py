@@ -16,6 +16,7 @@ from pathlib import Path
 
 from weave_lab import cgroups, processes
 from weave_lab.errors import LabError
+from weave_lab.layout import RUN_ROOT
 from weave_lab.machine import Machine
 from weave_lab.processes import ProcessRecord
 
@@ -24,12 +25,14 @@ _TIMEOUT_S = 120.0
 _OWN = "/run/engines"
 _CONTAINERD = "/run/containerd/containerd.sock"
 _WITHOUT_CRI = 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n'
-# An overlay would hide the mounts below its folder, so these are mounted again.
+# An overlay would hide the mounts below its folder, so these are mounted again. A folder that the
+# node has covered is its own already, and in a container Linux would refuse a third overlay.
 _ISOLATE = f"""
 [ ! -d {_OWN} ] || exit 0
 for top in /etc /opt /var/lib /var/cache /usr/local; do
     at={_OWN}$top
     mkdir -p $at/upper $at/work $at/all
+    ! findmnt -t overlay --mountpoint $top -no OPTIONS | grep -q "upperdir={RUN_ROOT}/" || continue
     mount -t overlay -o lowerdir=$top,upperdir=$at/upper,workdir=$at/work overlay $at/all
     for inner in $(findmnt -rno TARGET | grep ^$top/ | grep -v resolv.conf | sort -u); do
         [ ! -e $inner ] || mount --bind $inner $at/all${{inner#$top}}
@@ -142,6 +145,12 @@ class Docker:
         shell(self.node, "cat >/etc/docker/containerd.toml", _WITHOUT_CRI)
         # The lab's router is not root, and dockerd would close this folder.
         shell(self.node, "mkdir -p /run/docker")
+
+
+def download_docker() -> None:
+    """Gets what a default `Docker` needs, so that it starts without a network. Raises LabError."""
+    for package in ("docker.io", "busybox-static"):
+        _fetch("unpack-debian-packages", "bookworm", package)
 
 
 def install_compose(node: Machine) -> None:
