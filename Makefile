@@ -5,6 +5,7 @@ SHELL := /bin/bash
 
 # Debian keeps nft and others out of a user's PATH.
 export PATH := $(PATH):/usr/sbin:/sbin
+# More workers than cores make tests miss their deadlines.
 WORKERS ?= 2
 BIN := .venv/bin
 SOURCES := $(wildcard libs/*/src services/*/src) proto/src cli/src lab/src
@@ -19,7 +20,8 @@ compiled = scripts/install-debian-packages cores && $(BIN)/python scripts/compil
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
-E2E := $(addprefix tests/k8s/suite/,policy_files.py coordination.py install.py policies.py services.py flushes.py multicast.py laptop.py account.py crash_loops.py rollouts.py disruption.py api_server.py nodes.py uninstall.py registry.py upgrade.py variants.py encryption.py)
+SUITES := policy_files coordination install policies services flushes multicast laptop account crash_loops rollouts disruption api_server nodes uninstall registry upgrade variants encryption
+E2E = $(SUITES:%=tests/k8s/suite/%.py)
 
 # The tools of `make docs` have a folder of their own, so that no other target installs them.
 DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
@@ -27,9 +29,9 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-feature test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
-DAILY := setup check test lint format demo kind test-system e2e chart docs
+DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
 
 help: ## List the targets
@@ -109,19 +111,20 @@ format: setup ## Format the code and fix what can be fixed
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-# Many tests wait for a process or a cluster, so further workers use the idle time of two cores.
-test test-here: WORKERS = 3
-test-system: WORKERS = 4
-
 test: ## The quick tests of all packages and, as root, one lab; in a container if this machine lacks something; ARGS=services/ipam
 	@scripts/here-or-in-container test
 
 test-here: loops
-	$(TIER) quick $(ARGS)
+	$(TIER) quick --own-network $(ARGS)
 
 test-system: system build front-end ## Tests of the kernel, labs, simulations, the CNI kit and the slow tests of packages; needs root and Go
-	scripts/install-debian-packages browser visitor
+	scripts/install-debian-packages browser visitor $(if $(findstring --each-push,$(ARGS)),,loads multicast)
 	$(TIER) system $(ARGS)
+
+test-feature: system build front-end ## All tiers of one feature: NAME=egress; ARGS=--list prints the commands; needs root, Go and micromamba
+	scripts/install-debian-packages browser visitor loads multicast resolvers
+	export KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} MAKEFLAGS= ARGS= && \
+		$(BIN)/python -m tests.features '$(NAME)' -n $(WORKERS) --dist loadgroup $(ARGS)
 
 test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds plain hosts, the path over TCP, `direct` and a large cluster
 	$(if $(FROM),scripts/install-debian-packages upgrade)
@@ -295,10 +298,11 @@ publish: ## Push the image for amd64 and arm64, and the chart, to REGISTRY=examp
 ENCLOSED_PYTEST = $(BIN)/python -m tests.k8s.enclosure $(PYTEST) -p no:xdist -s -v
 IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$(scripts/build-version).tgz" ] || scripts/build-images
 
-e2e: root setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; NIGHTLY=1 adds the repetitions
+e2e: root setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; SUITES='install policies' selects modules; NIGHTLY=1 adds the repetitions
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.downloads
+	$(if $(findstring conformance,$(E2E)),$(BIN)/python -m tests.k8s.conformance.programs)
 	$(ENCLOSED_PYTEST) --timeout 600 $(if $(NIGHTLY),,-m 'not nightly') $(E2E) $(ARGS)
 
 e2e-migration: root setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'

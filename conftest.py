@@ -13,7 +13,7 @@ from weave_runtime import retried
 
 # Shared parts of the tests show the compared values too when they fail.
 pytest.register_assert_rewrite("tests")
-pytest_plugins = ["pytester", "tests.tiers"]
+pytest_plugins = ["pytester", "tests.tiers", "tests.own_network"]
 
 from tests.ports import reserved_port  # noqa: E402 - after the rewrite is registered
 from tests.tiers import privileged_marker  # noqa: E402 - after the rewrite is registered

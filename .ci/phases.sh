@@ -27,7 +27,7 @@ phase() { # <minutes at most> <name> <command>...
     [ "$result" = ok ]
 }
 
-# Prints the slowest tests, the errors of failed phases, each phase, and each test that needed a second try. Then exits.
+# Prints the slowest tests, the errors of failed phases, and each phase. Then exits.
 finish() {
     echo "== slowest tests"
     grep --no-filename --text -E '^[0-9.]+s (setup|call|teardown) ' "$logs"/*.log | sort --numeric-sort --reverse | awk 'NR <= 20'
@@ -39,7 +39,6 @@ finish() {
     done < <(awk '/FAILED/ { print $2 }' "$logs/results")
     echo "== summary after $SECONDS s"
     cat "$logs/results"
-    grep --no-filename --text '^rerun: ' "$logs"/*.log || echo "no test ran twice"
     # Each phase that began has a log, also one in the background that never wrote its result.
     local begun=("$logs"/*.log) passed
     passed=$(grep --count ' ok$' "$logs/results")

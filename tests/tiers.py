@@ -5,6 +5,8 @@ from collections import Counter
 
 import pytest
 
+from tests.features import EACH_PUSH, is_within
+
 TARGETS = {"quick": "make test", "system": "make test-system", "nightly": "make test-nightly"}
 PRIVILEGED_MARKERS = ("kernel", "lab")
 # The first marker that a test has decides. Without any, its tier is `quick`.
@@ -22,7 +24,7 @@ def privileged_marker(item):
 
 
 def all_at_night(values, each_push):
-    """Parameters of a test. A push runs only some of them."""
+    """Parameters of a test. Only those in `each_push` are not nightly."""
     return [
         value if value in each_push else pytest.param(value, marks=pytest.mark.nightly)
         for value in values
@@ -33,15 +35,18 @@ def pytest_addoption(parser):
     group = parser.getgroup("tiers")
     group.addoption("--tier", choices=TARGETS, help="run only the tests of this tier")
     group.addoption(
-        "--second-tries",
+        "--each-push",
         action="store_true",
-        help="repeat a failed test once if it has the marker `second_try`",
+        help="of the tier's labs, run only those that tests/features.toml names",
     )
 
 
 def pytest_collection_modifyitems(config, items):
     if tier := config.getoption("--tier"):
         reasons = {item: why for item in items if (why := _why_left_out(item, tier))}
+        if config.getoption("--each-push"):
+            others = (item for item in items if item not in reasons and not _is_of_each_push(item))
+            reasons |= dict.fromkeys(others, "labs of `make test-feature`")
         items[:] = [item for item in items if item not in reasons]
         config.hook.pytest_deselected(items=list(reasons))
         config.stash[_LEFT_OUT] = dict(Counter(reasons.values()))
@@ -49,9 +54,6 @@ def pytest_collection_modifyitems(config, items):
             config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
     # Otherwise one worker begins a long module when the others are nearly done.
     items.sort(key=lambda item: not item.get_closest_marker("long"))
-    if config.getoption("--second-tries"):
-        for item in filter(_may_run_twice, items):
-            item.add_marker(pytest.mark.flaky(reruns=1))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -62,18 +64,14 @@ def pytest_testnodedown(node):
 
 
 def pytest_terminal_summary(terminalreporter, config):
-    for report in terminalreporter.getreports("rerun"):
-        terminalreporter.write_sep("=", "first failure")
-        # .ci/run repeats these lines in its summary.
-        terminalreporter.write_line(f"rerun: {report.nodeid}")
-        terminalreporter.write_line(report.longreprtext)
     for reason, count in sorted(config.stash.get(_LEFT_OUT, {}).items()):
         terminalreporter.write_line(f"left out: {count} {reason}")
 
 
-def _may_run_twice(item):
-    """The marker of a module does not count: a new test of forbidden traffic would inherit it."""
-    return any(marker.name == "second_try" for marker in item.own_markers)
+def _is_of_each_push(item):
+    # xdist appends the group.
+    test_id = item.nodeid.partition("@")[0]
+    return not item.get_closest_marker("lab") or any(is_within(test_id, e) for e in EACH_PUSH)
 
 
 def _why_left_out(item, wanted):

@@ -1,6 +1,7 @@
 """The shell functions behind .ci/run are green only if each phase ran and passed."""
 
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -24,12 +25,6 @@ def test_run_fails_with_any_of_its_phases(tmp_path, phase):
     assert (status, summary[-1]) == (1, "phases: 1 passed, 1 failed")
 
 
-def test_summary_names_each_rerun(tmp_path):
-    status, summary = run(tmp_path, "phase 1 one echo 'rerun: a'; phase 1 two echo 'rerun: b'")
-
-    assert (status, summary[-3:]) == (0, ["rerun: a", "rerun: b", "phases: 2 passed, 0 failed"])
-
-
 def test_summary_lists_the_slowest_tests_of_all_phases(tmp_path):
     script = "phase 1 one echo '9.50s call     a'; phase 1 two echo '10.25s setup    b'"
 
@@ -44,3 +39,40 @@ def test_workflow_runs_each_part_of_the_night():
     workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
 
     assert sorted(workflow["jobs"]["run"]["strategy"]["matrix"]["part"]) == sorted(parts)
+
+
+def test_unknown_phase_is_refused_with_the_names_of_all():
+    done = subprocess.run(
+        [ROOT / ".ci/run", "lint", "lap"], capture_output=True, text=True, check=False
+    )
+
+    assert done.returncode == 2
+    assert done.stderr.startswith("there is no phase lap; choose from: lint ")
+
+
+def begun_phases(folder, *names):
+    """Runs a copy of .ci/run whose phases do nothing."""
+    (folder / ".ci").mkdir(exist_ok=True)
+    shutil.copy(ROOT / ".ci/run", folder / ".ci")
+    idle = 'phase() { echo "phase $2"; }; find_kubernetes() { :; }; finish() { exit; }'
+    (folder / ".ci/phases.sh").write_text(f"logs=.; : >results; {idle}")
+    (folder / "scripts").mkdir(exist_ok=True)
+    shutil.copy(shutil.which("true"), folder / "scripts/leave-root-cgroup")
+    said = subprocess.check_output([folder / ".ci/run", *names], text=True)
+    return [line.split()[1] for line in said.splitlines()]
+
+
+def test_push_runs_each_phase_and_a_name_only_its_own(tmp_path):
+    names = re.search(r"(?m)^all=\((.*)\)", (ROOT / ".ci/run").read_text())[1].split()
+
+    def among_names(*chosen):
+        return [each for each in begun_phases(tmp_path, *chosen) if each in names]
+
+    assert among_names() == names
+    assert [among_names(name) for name in names] == [[name] for name in names]
+
+
+def test_runner_is_prepared_only_at_github():
+    done = subprocess.run([ROOT / ".ci/prepare-runner"], env={}, capture_output=True, check=False)
+
+    assert (done.returncode, b"only for the runners" in done.stderr) == (1, True)

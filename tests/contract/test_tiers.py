@@ -1,4 +1,4 @@
-"""Each test has one tier, and only a test that asks for it gets a second try."""
+"""Each test has one tier, and a push runs only the labs of its list."""
 
 import os
 
@@ -10,7 +10,7 @@ MARKERS = {
     "plain": [],
     "smoke": ["lab", "smoke"],
     "kernel": ["kernel"],
-    "lab": ["lab", "second_try"],
+    "lab": ["lab"],
     "sim": ["sim"],
     "slow": ["slow"],
     "nightly": ["kernel", "nightly"],
@@ -19,18 +19,18 @@ MARKERS = {
 
 @pytest.fixture
 def run(pytester, monkeypatch):
-    """Runs one test for each entry of MARKERS. Returns the names of all tries, and the output."""
+    """Runs one test for each entry of MARKERS. Returns their names, and the output."""
 
-    def run(*arguments, uid=0, passes=True):
+    def run(*arguments, uid=0):
         monkeypatch.setattr(os, "geteuid", lambda: uid)
         monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        lines = ["import pytest", "pytestmark = pytest.mark.second_try"]
+        lines = ["import pytest"]
         for name, markers in MARKERS.items():
             lines += [f"@pytest.mark.{marker}" for marker in markers]
-            lines.append(f"def test_{name}(): assert {passes}")
+            lines.append(f"def test_{name}(): ...")
         pytester.makepyfile(test_it="\n".join(lines))
-        pytester.makeini("[pytest]\nmarkers =\n " + "\n ".join([*MARKERS, "second_try"]))
-        done = pytester.runpytest_inprocess("-p", "rerunfailures", *arguments, plugins=[tiers])
+        pytester.makeini("[pytest]\nmarkers =\n " + "\n ".join(MARKERS))
+        done = pytester.runpytest_inprocess(*arguments, plugins=[tiers])
         reports = done.reprec.getreports("pytest_runtest_logreport")
         names = [each.nodeid.split("::test_")[1] for each in reports if each.when == "call"]
         return names, done.outlines
@@ -68,10 +68,14 @@ def test_long_tests_start_first(pytester, monkeypatch):
     done.stdout.fnmatch_lines(["*::test_b PASSED*", "*::test_a PASSED*"])
 
 
-def test_only_a_test_with_its_own_marker_runs_again_and_is_named(run):
-    names, lines = run("--tier", "system", "--second-tries", passes=False)
+@pytest.mark.parametrize(
+    ("entry", "labs"),
+    [("test_it.py::test_lab", ["lab"]), ("test_it.py", ["lab"]), ("test_it.py::test_la", [])],
+)
+def test_push_leaves_out_only_the_labs_that_its_list_lacks(run, monkeypatch, entry, labs):
+    monkeypatch.setattr(tiers, "EACH_PUSH", [entry])
 
-    assert names == ["kernel", "lab", "lab", "sim", "slow"]
-    assert [line for line in lines if line.startswith("rerun: ")] == [
-        "rerun: test_it.py::test_lab",
-    ]
+    names, lines = run("--tier", "system", "--each-push")
+
+    assert names == ["kernel", *labs, "sim", "slow"]
+    assert ("left out: 1 labs of `make test-feature`" in lines) == (not labs)

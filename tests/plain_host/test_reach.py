@@ -15,7 +15,7 @@ from weave_lab import cgroups, layout
 from weave_lab.command import check
 from weave_lab.engines import Docker, install_podman
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
 NAME = "t-reach"
 RANGE = "10.32.0.0/12,fd00:32::/48"
@@ -172,8 +172,10 @@ def start(host, peer, release, variables):
     ("release", "variables"),
     [
         pytest.param("bookworm", {}, id="docker-20.10"),
-        pytest.param("forky", {"WEAVE_FAST_PATH": "auto"}, id="docker-28"),
-        pytest.param("", {"WEAVE_DIRECT": "true"}, id="podman"),
+        pytest.param(
+            "forky", {"WEAVE_FAST_PATH": "auto"}, id="docker-28", marks=pytest.mark.nightly
+        ),
+        pytest.param("", {"WEAVE_DIRECT": "true"}, id="podman", marks=pytest.mark.nightly),
     ],
 )
 def test_who_reaches_whom_is_as_documented(release, variables):

@@ -13,7 +13,7 @@ from weave_lab import Lab, LabSpec, Node, traffic
 from weave_lab.errors import LabError
 from weave_lab.services import SERVICES
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 # A busy machine starts services slowly; the awaited events come within seconds.
 PATIENCE_S = 60.0

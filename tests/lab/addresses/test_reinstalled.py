@@ -62,7 +62,6 @@ def up(name: str, address_range: str = DEFAULT_RANGE) -> Lab:
     return lab
 
 
-@pytest.mark.nightly
 def test_node_takes_another_overlay_address_when_it_returns_into_a_new_cluster() -> None:
     with up("t-new-ring") as lab:
         by_address = {own_address(node): node for node in lab.nodes()}

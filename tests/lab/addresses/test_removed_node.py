@@ -9,7 +9,7 @@ from tests.lab.diagnosis.test_command import shares, weave
 from tests.waiting import wait_until
 from weave_lab import traffic
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 # The range has 64 addresses. So many pods need a part of the share of n3, which is at least 16.
 PODS = 50

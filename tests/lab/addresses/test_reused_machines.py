@@ -14,7 +14,7 @@ from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, traffic
 from weave_lab.services import SERVICES
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 OURS = "10.42.0.0/16,fd00:42::/48"
 SYSTEM = "/api/v1/namespaces/kube-system"

@@ -174,8 +174,3 @@ def test_client_in_go_is_built_from_the_interfaces(scene: Scene, tmp_path: Path)
     done = scene.near.exec([f"{RUN_DIR}/addresses"])
 
     assert f"default/{scene.source.name} {scene.source.address}/32\n" in done.stdout, done.stderr
-
-
-if __name__ == "__main__":
-    # CI builds it before the tests: beside them, the build gets too little CPU time.
-    GRPCURL.find_all(["grpcurl"])

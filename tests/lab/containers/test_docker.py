@@ -209,7 +209,6 @@ def test_container_is_back_after_a_restart_of_dockerd(hosts, daemons, number, op
     wait_until(lambda: lookup(n2, "always")[:1] == allocated(n1) == ["10.33.0.9"])
 
 
-@nightly
 def test_address_is_released_if_its_container_ended_without_the_driver(hosts):
     n1, n2 = hosts
     start(n1, "lost", "--ip 10.33.0.10 -p 8080:80")
@@ -224,7 +223,6 @@ def test_address_is_released_if_its_container_ended_without_the_driver(hosts):
     wait_until(lambda: not lookup(n2, "lost"))
 
 
-@nightly
 def test_containers_that_start_together_get_different_addresses(hosts):
     n1, n2 = hosts
     with ThreadPoolExecutor(8) as pool:
@@ -237,7 +235,6 @@ def test_containers_that_start_together_get_different_addresses(hosts):
     succeeds_soon(n1, f"weave why {resolved(n1, 'c0')[0]} {resolved(n1, 'c1')[0]} 80")
 
 
-@nightly
 def test_container_of_a_bridge_is_connected_and_attached(hosts):
     n1, n2 = hosts
     start(n2, "web")

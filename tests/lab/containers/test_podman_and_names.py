@@ -62,7 +62,6 @@ def test_names_of_an_unreachable_host_are_hidden(hosts):
     wait_until(lambda: not lookup(n2, "printer"))
 
 
-@pytest.mark.nightly
 def test_neighbour_gets_no_answer(hosts):
     n1, _ = hosts
     # A machine behind n1 that is not one of its containers.
@@ -80,7 +79,6 @@ def test_neighbour_gets_no_answer(hosts):
     assert dig(n1, "weave.local") == "NOERROR"
 
 
-@pytest.mark.nightly
 def test_bad_input_is_named(hosts):
     n1, n2 = hosts
     for words, reason in {

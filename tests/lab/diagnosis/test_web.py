@@ -73,7 +73,6 @@ def served(node: Node) -> Iterator[str]:
             serving.terminate()
 
 
-@pytest.mark.second_try
 async def test_page_follows_a_node_that_is_cut_off_and_comes_back(lab: Lab, scene: Scene) -> None:
     network = ["nsenter", f"--net=/proc/{scene.near.holder.pid}/ns/net", "--"]
     with served(scene.near) as address:

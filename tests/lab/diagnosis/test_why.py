@@ -129,7 +129,6 @@ def blames_nothing(stage: Stage, variation: Variation) -> None:
 
 
 @in_lab_of(PATHS[0])
-@pytest.mark.nightly
 def test_routers_survive_questions_that_make_no_sense(stage_on) -> None:
     with stage_on(PATHS[0]).scene("n2") as made:
         address = made.target.address

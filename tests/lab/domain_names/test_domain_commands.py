@@ -14,7 +14,7 @@ from tests.lab.lab_agents import LabAgents
 from tests.waiting import wait_until
 from weave_cli.cluster.status import summaries
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 NAMES = ["example.org", "*.example.org"]
 BY_NAME = "egress allowed by rule 2 of ClusterNetworkPolicy job, for the name"

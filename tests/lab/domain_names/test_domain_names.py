@@ -32,7 +32,7 @@ from tests.waiting import wait_until
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.answer_rules import RENEWAL
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 NAMES = ["example.org", "*.example.org", "*.svc.cluster.local"]
 

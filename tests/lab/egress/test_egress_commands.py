@@ -13,7 +13,7 @@ from tests.waiting import wait_until
 from weave_cli.cluster.status import summaries
 from weave_cli.cluster.verdicts import Result, egress_addresses
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 # `why` takes 198.51.100.1 for `outside`, and tries no connection to it.
 SERVER = "198.51.100.7", "2001:db8:1::7"

@@ -41,7 +41,7 @@ from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 FAILOVER_S = 10.0
 NOTHING = "", ""

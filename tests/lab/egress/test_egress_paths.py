@@ -33,7 +33,7 @@ from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 PROGRAMS = Path(__file__).parents[3] / "services/router/bpf/build/flow_cache.o"
 VARIABLES = {"WEAVE_EGRESS": EGRESS, "IPALLOC_RANGE": RANGES}

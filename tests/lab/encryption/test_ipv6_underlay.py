@@ -9,7 +9,7 @@ from tests.lab.encryption import encrypted_lab
 from tests.lab.spaces import host
 from tests.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 RANGES = "10.32.0.0/12", "fd00:32::/64"
 REMEDY = "IPv6_rpfilter=no"

@@ -84,7 +84,6 @@ def test_command_turns_encryption_on_and_off_without_a_loss() -> None:
                 assert is_readable(lab, n1, n2.pod("a").address) is (mode == "off")
 
 
-@pytest.mark.nightly
 def test_first_agent_of_a_rollback_restores_the_traffic_after_sleeve_has_gone() -> None:
     spec = LabSpec(name="t-rollback", nodes=3, environment=ONLY_SLEEVE | {"WEAVE_PASSWORD": SECRET})
     with Lab.create(spec) as lab:

@@ -19,7 +19,7 @@ from weave_lab.pods import Pod
 from weave_lab.traffic import flowing
 from weave_lab.underlay import BRIDGE
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(2 * PATIENCE_S)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
 
 SECRET = "five-boxing-wizards"
 # The last byte of the gateway's address, by node.

@@ -93,14 +93,12 @@ def wait_for_udp(lab):
     wait(lab, lambda status: sum(map(is_straight, status.paths)) == 2)
 
 
-@pytest.mark.nightly
 def test_wireguard_takes_the_external_addresses(lab):
     with no_clear_packet(lab):
         wait_for_udp(lab)
         all_pods_reach_each_other(lab)
 
 
-@pytest.mark.nightly
 def test_key_rotation_loses_no_packet(lab):
     wait_for_udp(lab)
 
@@ -111,7 +109,6 @@ def test_key_rotation_loses_no_packet(lab):
         assert {each.lost for each in stop()} == {0}
 
 
-@pytest.mark.nightly
 def test_packets_take_tcp_while_a_gateway_blocks_udp(lab):
     gateway = entering(gateway_netns(NAME, "n1"))
     wait_for_udp(lab)

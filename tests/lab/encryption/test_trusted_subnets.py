@@ -28,7 +28,7 @@ from weave.router.v1 import router_pb2
 from weave_lab import Lab, Node
 from weave_lab.traffic import flowing
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(2 * PATIENCE_S)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
 
 SECRET = "pack-my-box-with-jugs"
 # It holds the addresses of n1 and n2, but not that of n3.

@@ -16,7 +16,7 @@ from weave_lab import Lab, LabSpec, Node, Pod
 from weave_lab.cni import Sandbox
 from weave_lab.traffic import transfer
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(2 * PATIENCE_S)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
 
 OLD_KERNEL = {**ON, "PYTHONPATH": str(Path(__file__).parent / "without_tcx")}
 LIMITED = "limited"

@@ -22,7 +22,7 @@ from tests.lab.spaces import connected, datagrams, exchange, host, mac
 from tests.waiting import wait_until
 from weave_lab.traffic import transfer
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 SERVICE = "10.96.0.10"
 # An `exchange` has at least 40 packets.

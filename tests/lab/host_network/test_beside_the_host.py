@@ -150,7 +150,6 @@ def test_policies_judge_a_client_that_keeps_its_address(kubernetes, pods):
     assert not any(outside.ping(address, count=1) for address in pods[1].addresses)
 
 
-@pytest.mark.nightly
 def test_client_keeps_its_address_on_an_encrypted_path():
     with encrypted_lab("t-routed", "a secret of this test cluster", variables=VARIABLES) as lab:
         assert_sees_the_client(lab.node("n2").pod("a"), route_to_first_node(lab))

@@ -302,7 +302,6 @@ def connections(node: Node) -> str:
     return node.exec(["weave", "status", "connections"]).stdout
 
 
-@pytest.mark.nightly
 def test_status_names_a_firewall_that_blocks_the_mesh() -> None:
     fw = BLOCKED.replace("udp dport 6784", "tcp dport 6783")
     with Lab.create(LabSpec(name="t-alone", nodes=2)) as made:

@@ -77,7 +77,6 @@ def test_commands_of_the_readme_work(checkout: Path) -> None:
     assert "3 received" in said
 
 
-@pytest.mark.nightly
 def test_tests_and_benchmarks_find_their_files_in_a_node(checkout: Path) -> None:
     lab_test = "tests/contract/cni/test_versions.py -k weave-net"
 

@@ -20,7 +20,7 @@ from tests.lab.multicast.members import DUAL_STACK, joined, shell
 from tests.waiting import wait_until
 from weave_lab.groups import PORT, GroupSocket
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 OUTSIDE = "10.99.0.254", "fd99::254"
 SERVICE = "10.96.0.10", "fd00:96::10"

@@ -10,7 +10,7 @@ import pytest
 
 from weave_lab import Lab, LabSpec, Node
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 # The whole machine shares tables of the kernel. So the flood has only 600 connections a second and
 # this time limit. A busy machine needs most of it to start the peer.

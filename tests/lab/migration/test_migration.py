@@ -98,7 +98,6 @@ def test_pods_keep_connections_sources_and_policies_through_a_migration(kind: st
         both.wait_right()
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("kind", KINDS)
 def test_networks_reach_each_other_on_a_strict_host(kind: str) -> None:
     with two_networks(kind) as both:
@@ -114,7 +113,6 @@ def test_networks_reach_each_other_on_a_strict_host(kind: str) -> None:
         both.wait_right()
 
 
-@pytest.mark.nightly
 def test_networks_reach_each_other_with_encryption() -> None:
     with two_networks(
         "weave", {"WEAVE_PASSWORD": "a long secret of the migration", **WITH_SLEEVE}
@@ -128,7 +126,6 @@ def test_networks_reach_each_other_with_encryption() -> None:
         both.wait_right()
 
 
-@pytest.mark.nightly
 def test_networks_reach_each_other_while_weave_net_is_in_sleeve_mode():
     with two_networks("weave") as both:
         both.start_old(others="--sleeve")
@@ -145,7 +142,6 @@ def test_networks_reach_each_other_while_weave_net_is_in_sleeve_mode():
         both.wait_right()
 
 
-@pytest.mark.nightly
 def test_new_pod_does_not_reach_the_tunnel_ports_of_flannel():
     with two_networks("flannel") as both:
         start_both(both)
@@ -162,7 +158,6 @@ def test_new_pod_does_not_reach_the_tunnel_ports_of_flannel():
         assert re.findall(r"packets (\d+)", sh(n1, "nft list table ip seen")) == ["0", "0", "1"]
 
 
-@pytest.mark.nightly
 def test_networks_reach_each_other_through_a_relay() -> None:
     with two_networks("weave", nodes=3) as both:
         n1, n2, _ = both.lab.nodes()
@@ -175,7 +170,6 @@ def test_networks_reach_each_other_through_a_relay() -> None:
         both.wait_right()
 
 
-@pytest.mark.nightly
 def test_networks_reach_each_other_with_the_fast_path() -> None:
     with two_networks("weave", FAST) as both:
         start_both(both)
@@ -187,7 +181,6 @@ def test_networks_reach_each_other_with_the_fast_path() -> None:
         assert [talk.stop().error for talk in talks] == ["", ""]
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("kind", KINDS)
 def test_networks_reach_each_other_on_direct_paths(kind: str) -> None:
     with two_networks(kind, {"WEAVE_DIRECT": "true"}) as both:
@@ -203,7 +196,6 @@ def test_networks_reach_each_other_on_direct_paths(kind: str) -> None:
         both.wait_right()
 
 
-@pytest.mark.nightly
 def test_packets_to_old_pods_stay_off_the_uplink_without_the_old_route() -> None:
     def counted(chain: str) -> int:
         return int(re.findall(r"packets (\d+)", sh(n1, f"nft list chain ip seen {chain}"))[0])
@@ -222,7 +214,6 @@ def test_packets_to_old_pods_stay_off_the_uplink_without_the_old_route() -> None
         assert (counted("sent"), counted("left")) == (1, 0)
 
 
-@pytest.mark.nightly
 def test_multicast_of_an_old_pod_passes_its_egress_policy() -> None:
     with two_networks("weave") as both:
         start_both(both)
@@ -247,7 +238,6 @@ def test_multicast_of_an_old_pod_passes_its_egress_policy() -> None:
         )
 
 
-@pytest.mark.nightly
 def test_guard_drops_sources_that_come_from_the_wrong_device() -> None:
     def spoofed() -> int:
         return int(re.findall(r"packets (\d+)", sh(n1, "nft list counter inet weave spoofed"))[0])
@@ -277,7 +267,6 @@ def test_guard_drops_sources_that_come_from_the_wrong_device() -> None:
         send(both.pods["new-db-n1"], "old-web-n1", "old-db-n1")
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("kind", KINDS)
 def test_old_network_works_after_an_abandoned_migration(kind: str) -> None:
     with two_networks(kind) as both:
@@ -299,7 +288,6 @@ def test_old_network_works_after_an_abandoned_migration(kind: str) -> None:
         both.wait_right()
 
 
-@pytest.mark.nightly
 def test_router_refuses_a_wrong_port_and_changes_nothing() -> None:
     with two_networks("weave") as both:
         n1 = both.lab.node("n1")

@@ -301,7 +301,6 @@ def test_joins_of_others_lose_and_double_nothing(source: Pod, pods: list[Pod]) -
                 assert_heard_once(members, sent)
 
 
-@pytest.mark.nightly
 def test_hidden_nodes_carry_groups(source: Pod, pods: list[Pod]) -> None:
     with contextlib.ExitStack() as stack:
         for pod in pods[:2]:
@@ -344,7 +343,6 @@ def test_restarts_lose_and_double_nothing(made: Cluster, source: Pod, pods: list
         assert_heard_once(members, sent)
 
 
-@pytest.mark.nightly
 def test_relay_without_offloads(made: Cluster, source: Pod, pods: list[Pod]) -> None:
     for node in made.lab.nodes():
         shell(node, "ethtool -K eth0 tx off rx off")
@@ -383,7 +381,6 @@ def test_objects_exist_from_the_first_use_until_off_or_reset() -> None:
         assert not has_objects(n1)
 
 
-@pytest.mark.nightly
 def test_router_runs_when_the_kernel_refuses_multicast() -> None:
     holder = (
         "from weave_router.multicast.members import Reports\n"
@@ -402,7 +399,6 @@ def test_router_runs_when_the_kernel_refuses_multicast() -> None:
         assert "to_group" not in shell(node, "nft list ruleset")
 
 
-@pytest.mark.nightly
 def test_documented_rules_open_a_host_firewall(source: Pod, pods: list[Pod]) -> None:
     wall = """nft 'table inet wall {
         chain i { type filter hook input priority 0; udp dport 6787 accept

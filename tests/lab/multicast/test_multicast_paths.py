@@ -15,7 +15,7 @@ from weave.router.v1 import router_pb2
 from weave_lab import Lab, LabSpec
 from weave_lab.groups import GroupSocket
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 _PROGRAMS = Path(__file__).parents[3] / "services/router/bpf/build/flow_cache.o"
 # Counts what enters a node and is neither WireGuard nor the mesh, and is larger than a trial.

@@ -11,7 +11,7 @@ from tests.lab.multicast.members import joined, shell
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Pod
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 _AVAHI = """[server]
 host-name=twin

@@ -19,7 +19,6 @@ _INTERVAL_S, _LATE_S = 0.01, 10.0
 _TAKEN = "cannot find a way around blocked ports"
 
 
-@pytest.mark.nightly
 def test_packets_take_the_spare_port_and_come_back_without_a_loss() -> None:
     """The fast path is on if the kernel can, and a router starts again on the way."""
     fast = {"WEAVE_FAST_PATH": "auto", "WEAVE_FAST_PATH_DELAY": "1s"}

@@ -71,7 +71,6 @@ def test_packets_use_the_tunnel_when_the_underlay_drops_addresses_of_pods(
     assert reaches(near, far)
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("refused", ["tcp, udp", "tcp", "udp"])
 def test_packets_use_the_tunnel_when_the_underlay_passes_only_some_protocols_of_pods(
     lab: Lab, pods: list[Pod], refused: str
@@ -87,7 +86,6 @@ def test_packets_use_the_tunnel_when_the_underlay_passes_only_some_protocols_of_
     until(lambda: kinds(lab) == ["direct", "direct"], CHOSEN_S)
 
 
-@pytest.mark.nightly
 def test_path_becomes_direct_between_hosts_that_close_their_unused_ports(lab: Lab) -> None:
     """Packets of pods do not pass the input chain."""
     closed = "ct state established,related accept; meta l4proto { tcp, udp } th dport != 6781-6787"

@@ -108,7 +108,6 @@ def test_paths_stay_unchanged_while_a_router_is_down(cluster: Lab) -> None:
     assert not [line for line in logged(n1, begin) if "using" in line]
 
 
-@pytest.mark.nightly
 def test_loss_of_large_packets_lowers_the_mtu_of_one_path(cluster: Lab, pods: list[Pod]) -> None:
     n1, n2, _ = cluster.nodes()
     full = paths(n1)["n2"]["MTU"]

@@ -7,7 +7,7 @@ from tests.waiting import wait_until
 from weave_kubernetes.testing.api_server import node as node_object
 from weave_lab import Lab, LabSpec
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 
 def status(node):

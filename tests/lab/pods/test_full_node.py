@@ -16,7 +16,7 @@ from weave_lab import Lab, LabSpec, Node, Pod
 from weave_lab.groups import GroupSocket
 from weave_lab.services import NPC, SERVICES
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 PODS = 1100
 PROGRAMS = Path(__file__).parents[3] / "services/router/bpf/build/flow_cache.o"

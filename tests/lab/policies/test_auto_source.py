@@ -12,7 +12,7 @@ from tests.lab.kubernetes import cluster_with_npc, passes
 from tests.lab.policies.pod_sources import add_pod, relabel, source_of, traffic
 from tests.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 
 @pytest.mark.parametrize("ranges", ["10.32.0.0/12", "fd00:77::/64"])

@@ -15,7 +15,7 @@ import pytest
 from weave_lab import Lab, LabError, LabSpec, Node, Pod, traffic
 from weave_lab.services import ALL, SERVICES
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+pytestmark = pytest.mark.lab
 
 DURATION_S = 20.0
 PING_INTERVAL_S = 0.02

@@ -13,7 +13,6 @@ from weave_lab.leftovers import Snapshot
 pytestmark = pytest.mark.lab
 
 
-@pytest.mark.nightly
 def test_two_labs_run_side_by_side_and_leave_nothing() -> None:
     with ExitStack() as stack:
         labs = [

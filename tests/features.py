@@ -1,0 +1,64 @@
+"""Runs the tests of one feature in all tiers. features.toml says which those are.
+
+python -m tests.features NAME [--list] [PYTEST_ARGUMENT...]
+"""
+
+import argparse
+import fnmatch
+import functools
+import shlex
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).parents[1]
+_TABLE = tomllib.loads((ROOT / "tests/features.toml").read_text())
+FEATURES, PROMISES = _TABLE["features"], _TABLE["promises"]
+EACH_PUSH = [*PROMISES.values(), *(e for f in FEATURES.values() for e in f["each_push"])]
+_IN_A_VIRTUAL_MACHINE = "tests/debian_kernel/"
+
+
+def is_within(test_id, entry):
+    """Whether an entry of `each_push` names this test, its module or one of its folders."""
+    return test_id == entry or test_id.startswith((f"{entry}/", f"{entry}::", f"{entry}["))
+
+
+@functools.cache
+def all_modules():
+    tops = "charts", "cli", "lab", "libs", "services", "tests"
+    paths = (path for top in tops for path in (ROOT / top).rglob("test_*.py"))
+    return sorted(str(path.relative_to(ROOT)) for path in paths)
+
+
+def modules_of(name):
+    feature = FEATURES[name]
+    named = (entry.partition("::")[0] for entry in feature["each_push"])
+    patterns = f"tests/lab/{name}/*", *feature["tests"], *named
+    return sorted({path for each in patterns for path in fnmatch.filter(all_modules(), each)})
+
+
+def commands_of(name, pytest_arguments=()):
+    emulated = [path for path in modules_of(name) if path.startswith(_IN_A_VIRTUAL_MACHINE)]
+    here = [path for path in modules_of(name) if path not in emulated]
+    commands = [[sys.executable, "-m", "pytest", *pytest_arguments, *here]]
+    if emulated:
+        commands.append(["make", "test-debian-kernel", f"TESTS={' '.join(emulated)}"])
+    return commands + [["make", *shlex.split(each)] for each in FEATURES[name].get("make", ())]
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="make test-feature", allow_abbrev=False)
+    parser.add_argument("name", metavar="NAME", choices=FEATURES)
+    parser.add_argument("--list", action="store_true", help="only print the commands")
+    options, pytest_arguments = parser.parse_known_args()
+    failed = []
+    for command in commands_of(options.name, pytest_arguments):
+        print(shlex.join(command), flush=True)
+        if not options.list and subprocess.run(command, cwd=ROOT, check=False).returncode:
+            failed.append(f"failed: {shlex.join(command)}")
+    sys.exit("\n".join(failed) or None)
+
+
+if __name__ == "__main__":
+    main()
