@@ -72,6 +72,7 @@ jobs:
       # The package has no fakes, so the tests get an editable install. conftest.py needs Linux.
       - run: |
           python -m venv build/venv
+          # shellcheck disable=SC1090
           source build/venv/*/activate
           python -m pip install --editable . pytest pytest-asyncio pytest-timeout
           python -m pytest --noconftest cli/tests/test_kubectl.py
