@@ -287,7 +287,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/managed-by: kubectl
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0-dev
         name: weave-net
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
@@ -662,7 +662,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-69de8b20
+  name: weave-secret-39861767
   namespace: kube-system
   labels:
     name: weave-net
