@@ -11,8 +11,11 @@ import pytest
 
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
+from weave.ipam.v1 import ipam_pb2
+from weave_client import Node as Client
 from weave_lab import Lab, Node, Pod, traffic
 from weave_lab.services import ALL, SERVICES, selected
+from weave_model.prefix import Prefix, coalesce
 
 pytestmark = pytest.mark.lab
 
@@ -28,6 +31,15 @@ def pods(cluster: Lab) -> Iterator[list[Pod]]:
     yield made
     for node, name in places:
         cluster.node(node).delete_pod(name)
+    # The next module finds a whole ring: n1 claims its former blocks only after it is ready.
+    wait_until(lambda: all(map(has_whole_ring, cluster.nodes())))
+
+
+def has_whole_ring(node):
+    with Client(node.layout.run_dir) as client:
+        ring = client.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=30).families[0].ring
+    blocks = coalesce([Prefix.parse(block.prefix) for block in ring.blocks])
+    return list(map(str, blocks)) == [ring.universe]
 
 
 def peer_name(node: Node) -> str:
