@@ -16,6 +16,7 @@ import grpc
 from tests.waiting import wait_until
 from weave.npc.v1 import npc_pb2
 from weave_client import Node as Client
+from weave_client.errors import NotAnswering
 from weave_lab import Lab, LabSpec, Pod
 
 API = "https://10.99.0.254:6443"
@@ -63,7 +64,10 @@ class Cluster:
     def _counted_policies(self) -> dict[str, int]:
         counts = {}
         for node in self.lab.nodes():
-            with contextlib.suppress(grpc.RpcError), Client(node.layout.run_dir) as client:
+            with (
+                contextlib.suppress(grpc.RpcError, NotAnswering),
+                Client(node.layout.run_dir) as client,
+            ):
                 status = client.npc.GetStatus(npc_pb2.GetStatusRequest(), timeout=5)
                 if status.ready and not status.HasField("stale"):
                     counts[node.name] = status.policies
