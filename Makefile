@@ -5,7 +5,7 @@ SHELL := /bin/bash
 
 # Debian keeps nft and others out of a user's PATH.
 export PATH := $(PATH):/usr/sbin:/sbin
-# More workers than cores make tests miss their deadlines.
+# With more workers than cores, labs miss their deadlines.
 WORKERS ?= 2
 BIN := .venv/bin
 SOURCES := $(wildcard libs/*/src services/*/src) proto/src cli/src lab/src

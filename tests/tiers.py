@@ -37,7 +37,7 @@ def pytest_addoption(parser):
     group.addoption(
         "--each-push",
         action="store_true",
-        help="of the tier's labs, run only those that tests/features.toml names",
+        help="of the labs and slow tests, run only those that tests/features.toml names",
     )
 
 
@@ -46,7 +46,7 @@ def pytest_collection_modifyitems(config, items):
         reasons = {item: why for item in items if (why := _why_left_out(item, tier))}
         if config.getoption("--each-push"):
             others = (item for item in items if item not in reasons and not _is_of_each_push(item))
-            reasons |= dict.fromkeys(others, "labs of `make test-feature`")
+            reasons |= dict.fromkeys(others, "of `make test-feature`")
         items[:] = [item for item in items if item not in reasons]
         config.hook.pytest_deselected(items=list(reasons))
         config.stash[_LEFT_OUT] = dict(Counter(reasons.values()))
@@ -71,7 +71,10 @@ def pytest_terminal_summary(terminalreporter, config):
 def _is_of_each_push(item):
     # xdist appends the group.
     test_id = item.nodeid.partition("@")[0]
-    return not item.get_closest_marker("lab") or any(is_within(test_id, e) for e in EACH_PUSH)
+    marker = privileged_marker(item)
+    if marker == "kernel" or (marker is None and item.get_closest_marker("sim")):
+        return True
+    return any(is_within(test_id, entry) for entry in EACH_PUSH)
 
 
 def _why_left_out(item, wanted):

@@ -67,7 +67,7 @@ def test_feature_runs_its_tests_of_all_tiers():
 @pytest.mark.slow
 def test_each_entry_of_a_push_names_a_test_that_a_push_runs():
     paths = sorted({entry.partition("::")[0] for entry in EACH_PUSH})
-    options = "--collect-only", "-q", "--tier=system", "--each-push", "-m", "lab or kernel"
+    options = "--collect-only", "-q", "--tier=system", "--each-push"
     command = [sys.executable, "-m", "pytest", *options, *paths]
 
     tests = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()

@@ -1,4 +1,4 @@
-"""Each test has one tier, and a push runs only the labs of its list."""
+"""Each test has one tier, and a push runs only the labs and slow tests of its list."""
 
 import os
 
@@ -69,13 +69,16 @@ def test_long_tests_start_first(pytester, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("entry", "labs"),
-    [("test_it.py::test_lab", ["lab"]), ("test_it.py", ["lab"]), ("test_it.py::test_la", [])],
+    ("entry", "wanted"),
+    [
+        ("test_it.py", ["kernel", "lab", "sim", "slow"]),
+        ("test_it.py::test_lab", ["kernel", "lab", "sim"]),
+        ("test_it.py::test_la", ["kernel", "sim"]),
+    ],
 )
-def test_push_leaves_out_only_the_labs_that_its_list_lacks(run, monkeypatch, entry, labs):
+def test_push_leaves_out_the_labs_and_slow_tests_that_its_list_lacks(
+    run, monkeypatch, entry, wanted
+):
     monkeypatch.setattr(tiers, "EACH_PUSH", [entry])
 
-    names, lines = run("--tier", "system", "--each-push")
-
-    assert names == ["kernel", *labs, "sim", "slow"]
-    assert ("left out: 1 labs of `make test-feature`" in lines) == (not labs)
+    assert run("--tier", "system", "--each-push")[0] == wanted

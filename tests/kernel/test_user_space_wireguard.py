@@ -79,11 +79,13 @@ def test_ipv6_of_a_pod_passes_a_reverse_path_filter(filtering):
 
 def test_ipv6_of_a_node_passes_a_reverse_path_filter(filtering, request):
     a, b = filtering
+    limit_s = PATIENCE_S
     if request.node.callspec.params["made"]:
         reason = "the route to the end of an IPv6 tunnel uses WireGuard, but packets come by VXLAN"
         request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
+        limit_s = 2
 
-    assert a.netns.succeeds("ping", "-c", "1", "-W", str(PATIENCE_S), b.pods[0].ip6)
+    assert a.netns.succeeds("ping", "-c", "1", "-W", str(limit_s), b.pods[0].ip6)
 
 
 def test_host_reaches_pods_of_other_nodes_from_any_address(made: tuple[Cluster, Carriers]) -> None:

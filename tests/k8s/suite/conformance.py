@@ -1,5 +1,7 @@
 """A sample of each conformance suite for policies. `make conformance-policy` runs all cases."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.k8s import proxy
@@ -30,9 +32,17 @@ def prepared(cluster, tmp_path_factory):
     cluster.kubectl("delete", "-f", str(suites.cluster_policy_definition()))
 
 
-@pytest.mark.parametrize("suite", [suites.netpol, suites.cluster_policy, suites.cyclonus])
-def test_sample_passes(prepared, suite):
-    result = suite(prepared, LOGS, suites.Mode(quick=True))
+# Two suites that mostly wait run side by side. Their policies select only their own namespaces.
+@pytest.mark.parametrize(
+    "together",
+    [[suites.netpol], [suites.cluster_policy, suites.cyclonus]],
+    ids=lambda together: "+".join(suite.__name__ for suite in together),
+)
+def test_sample_passes(prepared, together):
+    with ThreadPoolExecutor() as pool:
+        results = list(pool.map(lambda run: run(prepared, LOGS, suites.Mode(quick=True)), together))
 
-    print(f"{result.suite}: {len(result.names(Verdict.PASSED))} passed")
-    assert result.is_good, f"{result.broken or result.names(Verdict.FAILED)}; see {LOGS}"
+    for each in results:
+        print(f"{each.suite}: {len(each.names(Verdict.PASSED))} passed")
+    failed = {e.suite: e.broken or e.names(Verdict.FAILED) for e in results if not e.is_good}
+    assert failed == {}, f"see {LOGS}"

@@ -25,6 +25,7 @@ SERVICES = ("gossip", "ipam", "router", "cni-shim", "npc")
 # range. It also takes that range instead of the cluster's pod CIDR.
 IS_7E9261B2 = former_release.COMMIT.startswith("7e9261b")
 WAYS = {
+    "forward": ["upgrade --reuse-values"],
     "there and back": ["upgrade --reuse-values", "rollback"],
     "after a failure": ["upgrade --reuse-values", "rollback", "upgrade"],
 }
@@ -52,7 +53,7 @@ def former_version(cluster):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("way", all_at_night(WAYS, each_push=("there and back",)))
+@pytest.mark.parametrize("way", all_at_night(WAYS, each_push=("forward",)))
 def test_pods_talk_throughout_upgrades_and_a_rollback(cluster, former_version, way):
     deploy(cluster, "kept", 3)
     deploy(cluster, "db", 1)
