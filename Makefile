@@ -121,8 +121,10 @@ test-system: system build front-end ## Tests of the kernel, labs, simulations, t
 	scripts/install-debian-packages browser visitor $(if $(findstring --each-push,$(ARGS)),,loads multicast)
 	$(TIER) system $(ARGS)
 
-test-feature: system build front-end ## All tiers of one feature: NAME=egress; ARGS=--list prints the commands; needs root, Go and micromamba
-	scripts/install-debian-packages browser visitor loads multicast resolvers
+test-feature: setup ## All tiers of one feature: NAME=egress; needs root, Go and micromamba
+	@$(BIN)/python -m tests.features '$(NAME)' --list >/dev/null
+	@$(MAKE) --no-print-directory system build front-end
+	scripts/install-debian-packages browser visitor loads multicast resolvers upgrade model
 	export KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} MAKEFLAGS= ARGS= && \
 		$(BIN)/python -m tests.features '$(NAME)' -n $(WORKERS) --dist loadgroup $(ARGS)
 

@@ -17,6 +17,8 @@ _TABLE = tomllib.loads((ROOT / "tests/features.toml").read_text())
 FEATURES, PROMISES = _TABLE["features"], _TABLE["promises"]
 EACH_PUSH = [*PROMISES.values(), *(e for f in FEATURES.values() for e in f["each_push"])]
 _IN_A_VIRTUAL_MACHINE = "tests/debian_kernel/"
+# Simulations keep the processors busy, and the table of disturbances needs them idle.
+_APART = "tests/sim", "tests/disturbances/"
 
 
 def is_within(test_id, entry):
@@ -39,9 +41,13 @@ def modules_of(name):
 
 
 def commands_of(name, pytest_arguments=()):
-    emulated = [path for path in modules_of(name) if path.startswith(_IN_A_VIRTUAL_MACHINE)]
-    here = [path for path in modules_of(name) if path not in emulated]
-    commands = [[sys.executable, "-m", "pytest", *pytest_arguments, *here]]
+    def below(folders):
+        return [path for path in modules_of(name) if path.startswith(folders)]
+
+    emulated, apart = below(_IN_A_VIRTUAL_MACHINE), below((_IN_A_VIRTUAL_MACHINE, *_APART))
+    pytest = sys.executable, "-m", "pytest", *pytest_arguments
+    commands = [[*pytest, *(path for path in modules_of(name) if path not in apart)]]
+    commands += [[*pytest, "--timeout=900", *below(each)] for each in _APART if below(each)]
     if emulated:
         commands.append(["make", "test-debian-kernel", f"TESTS={' '.join(emulated)}"])
     return commands + [["make", *shlex.split(each)] for each in FEATURES[name].get("make", ())]

@@ -64,6 +64,13 @@ def test_feature_runs_its_tests_of_all_tiers():
     assert cluster == ["make", "e2e-egress"]
 
 
+def test_simulations_run_beside_no_lab():
+    others, simulations, *_ = commands_of("addresses")
+
+    assert [path for path in others if path.startswith("tests/sim")] == []
+    assert "tests/sim_ipam/test_chaos.py" in simulations
+
+
 @pytest.mark.slow
 def test_each_entry_of_a_push_names_a_test_that_a_push_runs():
     paths = sorted({entry.partition("::")[0] for entry in EACH_PUSH})
