@@ -12,13 +12,10 @@ from weave_runtime import memory
 
 def test_settle_takes_all_objects_from_the_collector() -> None:
     loaded = [[number] for number in range(100)]
-    try:
-        memory.settle()
+    memory.settle()
 
-        assert gc.get_freeze_count() >= len(loaded)
-        assert not any(each is loaded for each in gc.get_objects())
-    finally:
-        gc.unfreeze()
+    assert gc.get_freeze_count() >= len(loaded)
+    assert not any(each is loaded for each in gc.get_objects())
 
 
 def test_free_pages_between_used_ones_are_given_back() -> None:
