@@ -16,6 +16,7 @@ ROOT = Path(__file__).parents[1]
 _TABLE = tomllib.loads((ROOT / "tests/features.toml").read_text())
 FEATURES, PROMISES = _TABLE["features"], _TABLE["promises"]
 EACH_PUSH = [*PROMISES.values(), *(e for f in FEATURES.values() for e in f["each_push"])]
+PATHS_OF_EACH_PUSH = sorted({entry.partition("::")[0] for entry in EACH_PUSH})
 _IN_A_VIRTUAL_MACHINE = "tests/debian_kernel/"
 # Simulations keep the processors busy, and the table of disturbances needs them idle.
 _APART = "tests/sim", "tests/disturbances/"

@@ -37,7 +37,7 @@ def pytest_addoption(parser):
     group.addoption(
         "--each-push",
         action="store_true",
-        help="of the labs and slow tests, run only those that tests/features.toml names",
+        help="run only the kernel tests and those that tests/features.toml names",
     )
 
 
@@ -71,10 +71,7 @@ def pytest_terminal_summary(terminalreporter, config):
 def _is_of_each_push(item):
     # xdist appends the group.
     test_id = item.nodeid.partition("@")[0]
-    marker = privileged_marker(item)
-    if marker == "kernel" or (marker is None and item.get_closest_marker("sim")):
-        return True
-    return any(is_within(test_id, entry) for entry in EACH_PUSH)
+    return privileged_marker(item) == "kernel" or any(is_within(test_id, e) for e in EACH_PUSH)
 
 
 def _why_left_out(item, wanted):

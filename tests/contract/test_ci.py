@@ -56,8 +56,9 @@ def begun_phases(folder, *names):
     shutil.copy(ROOT / ".ci/run", folder / ".ci")
     idle = 'phase() { echo "phase $2"; }; find_kubernetes() { :; }; finish() { exit; }'
     (folder / ".ci/phases.sh").write_text(f"logs=.; : >results; {idle}")
-    (folder / "scripts").mkdir(exist_ok=True)
-    shutil.copy(shutil.which("true"), folder / "scripts/leave-root-cgroup")
+    for program in (folder / "scripts/leave-root-cgroup", folder / ".venv/bin/python"):
+        program.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(shutil.which("true"), program)
     said = subprocess.check_output([folder / ".ci/run", *names], text=True)
     return [line.split()[1] for line in said.splitlines()]
 

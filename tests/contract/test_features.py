@@ -10,6 +10,7 @@ import pytest
 from tests.features import (
     EACH_PUSH,
     FEATURES,
+    PATHS_OF_EACH_PUSH,
     ROOT,
     all_modules,
     commands_of,
@@ -73,9 +74,8 @@ def test_simulations_run_beside_no_lab():
 
 @pytest.mark.slow
 def test_each_entry_of_a_push_names_a_test_that_a_push_runs():
-    paths = sorted({entry.partition("::")[0] for entry in EACH_PUSH})
     options = "--collect-only", "-q", "--tier=system", "--each-push"
-    command = [sys.executable, "-m", "pytest", *options, *paths]
+    command = [sys.executable, "-m", "pytest", *options, *PATHS_OF_EACH_PUSH]
 
     tests = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
 

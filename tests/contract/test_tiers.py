@@ -1,4 +1,4 @@
-"""Each test has one tier, and a push runs only the labs and slow tests of its list."""
+"""Each test has one tier, and a push runs only a fixed part of one."""
 
 import os
 
@@ -72,13 +72,11 @@ def test_long_tests_start_first(pytester, monkeypatch):
     ("entry", "wanted"),
     [
         ("test_it.py", ["kernel", "lab", "sim", "slow"]),
-        ("test_it.py::test_lab", ["kernel", "lab", "sim"]),
-        ("test_it.py::test_la", ["kernel", "sim"]),
+        ("test_it.py::test_lab", ["kernel", "lab"]),
+        ("test_it.py::test_la", ["kernel"]),
     ],
 )
-def test_push_leaves_out_the_labs_and_slow_tests_that_its_list_lacks(
-    run, monkeypatch, entry, wanted
-):
+def test_push_runs_the_kernel_tests_and_those_of_its_list(run, monkeypatch, entry, wanted):
     monkeypatch.setattr(tiers, "EACH_PUSH", [entry])
 
     assert run("--tier", "system", "--each-push")[0] == wanted
