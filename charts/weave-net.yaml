@@ -349,6 +349,7 @@ spec:
               valueFrom: {secretKeyRef: {name: "weave-net-mesh", key: previous, optional: true}}
             - {name: CONN_LIMIT, value: "30"}
             - {name: WEAVE_CLUSTER_ID, value: ""}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             - {name: WEAVE_LIVE_SETTINGS, value: kube-system/weave-net-settings}
             - {name: WEAVE_METRICS_OF, value: "gossip=127.0.0.1:6786,ipam=127.0.0.1:6787,router=127.0.0.1:6784,cni-shim=127.0.0.1:6788,weave=127.0.0.1:6780,npc=127.0.0.1:6781"}
             - {name: WEAVE_LOG_LEVEL, value: info}
@@ -444,6 +445,7 @@ spec:
             - {name: WEAVE_RANGE_FROM_CLUSTER, value: "true"}
             - {name: WEAVE_MTU, value: "0"}
             - {name: NO_MASQ_LOCAL, value: "true"}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             - {name: WEAVE_LIVE_SETTINGS, value: kube-system/weave-net-settings}
             - {name: WEAVE_DIRECT, value: "false"}
             - {name: WEAVE_MULTICAST, value: "true"}
@@ -505,6 +507,7 @@ spec:
             - {name: WEAVE_STRICT_NODE_EGRESS, value: "false"}
             - {name: WEAVE_CLUSTER_DOMAIN, value: "cluster.local"}
             - {name: WEAVE_NAME_GRACE, value: "60s"}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             - {name: WEAVE_LIVE_SETTINGS, value: kube-system/weave-net-settings}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
@@ -551,6 +554,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_MTU, value: "0"}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             - {name: EXPECT_NPC, value: "true"}
             - {name: WEAVE_CHAIN, value: "portmap"}
             - {name: WEAVE_LOG_LEVEL, value: info}
@@ -603,6 +607,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: WEAVE_KUBE_NOT_READY_TAINT, value: "weave-net.io/not-ready"}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           startupProbe:

@@ -177,6 +177,7 @@ spec:
             - {name: CONN_LIMIT, value: {{ .Values.mesh.connLimit | int64 | quote }}}
             - {name: WEAVE_CLUSTER_ID, value: {{ .Values.mesh.clusterId | quote }}}
             {{- include "weave-net.options.gossip" . }}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             {{- include "weave-net.settingsEnv" (list . "egress") | trim | nindent 12 }}
             {{- with .Values.trustedSubnets }}
             - {name: WEAVE_KUBE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
@@ -241,6 +242,7 @@ spec:
             - {name: WEAVE_NICKNAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- include "weave-net.rangeEnv" . | nindent 12 }}
             {{- include "weave-net.options.router" . }}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             {{- $gateways := list }}
             {{- range $pod := .Values.gatewayPods }}
             {{- range $pod.networks }}{{ $gateways = append $gateways (printf "%s/%s=%s" $pod.namespace $pod.name .) }}{{ end }}
@@ -295,6 +297,7 @@ spec:
             - {name: WEAVE_POD_SOURCE, value: {{ .Values.networkPolicy.podSource }}}
             {{- end }}
             {{- include "weave-net.options.npc" . }}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             {{- include "weave-net.settingsEnv" (list . "policy") | trim | nindent 12 }}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
@@ -340,6 +343,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- include "weave-net.options.cni-shim" . }}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             {{- if .Values.networkPolicy.enabled }}
             - {name: EXPECT_NPC, value: "true"}
             {{- end }}
@@ -367,6 +371,7 @@ spec:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             {{- include "weave-net.options.weave" . }}
+            - {name: WEAVE_PREFLIGHT, value: "true"}
             {{- if ne .Values.name "weave-net" }}
             - {name: WEAVE_KUBE_DAEMON_SET, value: {{ .Values.name }}}
             {{- end }}

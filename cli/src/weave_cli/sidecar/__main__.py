@@ -22,7 +22,7 @@ from weave_model.options import option
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_model.version import VERSION
-from weave_runtime import logs, memory
+from weave_runtime import logs, memory, preflight
 from weave_runtime.addresses import parse_listener
 from weave_runtime.config import load_or_exit
 from weave_runtime.http import HttpServer
@@ -51,6 +51,12 @@ class Config:
     migration_from: tuple[Prefix, ...] = option(
         (), parse=parse_range, help="pod CIDRs of an old network; empty: a migration may finish"
     )
+    preflight: bool = option(
+        False,
+        chart="",
+        harmless=True,
+        help="on Kubernetes: change nothing while another pod network serves this node",
+    )
     run_dir: Path = option(Path("/run/weave"), help="directory of all services' sockets")
     http_addr: str = option(
         "127.0.0.1:6780",
@@ -73,6 +79,7 @@ async def run(config: Config) -> int:
         config.kube_daemon_set,
         is_migrating=bool(config.migration_from),
         key=config.kube_not_ready_taint,
+        has_taken_over=lambda: not config.preflight or preflight.has_passed(config.run_dir),
     )
     with Node(config.run_dir) as node:
         observer = Observer(node, config.run_dir, scheduling.keep_pods_away)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 
 from weave_cli.sidecar.migration import uses_old_network
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
@@ -36,7 +37,9 @@ class Scheduling:
         *,
         is_migrating: bool = False,
         key: str = NOT_READY,
+        has_taken_over: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._has_taken_over = has_taken_over
         self._key = key
         self._is_migrating = is_migrating
         self._api = api

@@ -68,6 +68,12 @@ class CommonOptions:
         chart="otlpSignals",
         help="what the collector gets: traces, metrics, logs, flows",
     )
+    preflight: bool = option(
+        False,
+        chart="",
+        harmless=True,
+        help="on Kubernetes: change nothing while another pod network serves this node",
+    )
     # Not an option: level and text of a log line for each former name and likely mistake.
     notes: tuple[tuple[int, str], ...] = field(default=(), compare=False)
 

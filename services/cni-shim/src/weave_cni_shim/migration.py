@@ -59,6 +59,7 @@ class SwitchedConflist(Conflist):
         self.is_wanted = present is not None or not self.is_migrating
         has_migrated = present and present.name == host_files.EARLY_CONFLIST
         self._network = (has_migrated and old_network.read(self.path).network) or NETWORK
+        self.k3s_runs_flannel = False
         self._plain = text
         self._chain = chain
         self._has_left = False

@@ -128,6 +128,7 @@ class CniService(cni_pb2_grpc.CniServicer):
             has_old_network=migration.has_old_network,
             ready=not self._readiness.last,
             refusal=refusal,
+            k3s_runs_flannel=migration.k3s_runs_flannel,
         )
 
     async def Withdraw(

@@ -15,7 +15,7 @@ from weave_npc.pods.admitted import STATE_FORMAT, prepare
 from weave_npc.service.assembly import PolicyNode
 from weave_npc.service.service import NpcService, open_flows
 from weave_npc.table import old_bridge
-from weave_runtime import otlp_variables, removal
+from weave_runtime import otlp_variables, preflight, removal
 from weave_runtime.exports import Signal
 from weave_runtime.http import HttpServer
 from weave_runtime.process import Supervisor
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Serves until the process must stop."""
+    await preflight.wait(config, "npc")
     api = ApiClient.in_cluster(os.environ)
     async with AsyncExitStack() as stack:
         store = await open_store(

@@ -201,7 +201,8 @@ class RouterService(RouterServicer):
         self, request: pb.FinishMigrationRequest, context: Any
     ) -> pb.FinishMigrationResponse:
         """See the proto."""
-        removed, left = await self._router.migration.finish()
+        migration = self._router.migration
+        removed, left = await migration.finish(only_k3s_policies=request.only_k3s_policies)
         await self._router.reconciler.settled()
         return pb.FinishMigrationResponse(removed=removed, left=left)
 

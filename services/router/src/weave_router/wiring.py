@@ -49,7 +49,7 @@ from weave_router.questions import answer_questions
 from weave_router.records import STATE_FORMAT, Records, prepare
 from weave_router.router import Router
 from weave_router.service import RouterService
-from weave_runtime import cluster_ranges, removal
+from weave_runtime import cluster_ranges, preflight, removal
 from weave_runtime.client import connect
 from weave_runtime.http import HttpServer
 from weave_runtime.process import Supervisor
@@ -66,6 +66,7 @@ log = logging.getLogger(__name__)
 
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Runs the service until it is asked to stop. Raises DomainError if it cannot continue."""
+    await preflight.wait(config, "router")
     name = await new_peer.decided_name(config)
     if config.asks_gossip(config.ipalloc_range):
         config = replace(config, ipalloc_range=await cluster_ranges.pod_ranges(config.run_dir))

@@ -12,6 +12,7 @@ COMMENTS = {
     (4, 1, 2, 10): ' The reason why an ADD would find no address although the node is ready. Empty: there are\n addresses.\n',
     (4, 1, 2, 11): ' The files with stored records that the service could not read (docs/formats.md).\n',
     (4, 1, 2, 12): ' One sentence for each write, repair or check that keeps failing.\n',
+    (4, 1, 2, 13): ' All problems of this service, with the root cause first. Other fields repeat some of them.\n',
     (4, 2, 2, 0): ' The network "weave-attach.net1.10.33.1.0-24" isolates it in that subnet (docs/formats.md).\n',
     (4, 2, 2, 3): ' Exactly these addresses ("10.32.4.2/32"), at most one per family. Empty: any.\n',
     (4, 3, 2, 0): ' "10.32.4.2/32".\n',
@@ -26,5 +27,6 @@ COMMENTS = {
     (4, 7, 2, 2): ' The host has a CNI configuration of Weave Net or flannel.\n',
     (4, 7, 2, 3): ' An ADD would succeed.\n',
     (4, 7, 2, 4): ' Why the step was not taken. Empty: it was.\n',
+    (4, 7, 2, 5): ' In a move from k3s: k3s on this node was started with its flannel.\n',
     (4, 9, 2, 0): ' The paths of the removed files.\n',
 }

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from weave.types.v1 import types_pb2 as weave_dot_types_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16weave/cni/v1/cni.proto\x12\x0cweave.cni.v1\x1a\x1aweave/types/v1/types.proto\"\x12\n\x10GetStatusRequest\"\x8b\x02\n\x11GetStatusResponse\x12\r\n\x05ready\x18\x01 \x01(\x08\x12\x0f\n\x07reasons\x18\x02 \x03(\t\x12\x10\n\x08\x63onflist\x18\x03 \x01(\t\x12\x12\n\nexecutable\x18\x04 \x01(\t\x12\x14\n\x0c\x63ni_versions\x18\x05 \x03(\t\x12\x0c\n\x04\x61\x64\x64s\x18\x06 \x01(\x04\x12\x0c\n\x04\x64\x65ls\x18\x07 \x01(\x04\x12\x10\n\x08\x66\x61ilures\x18\x08 \x01(\x04\x12\x0f\n\x07spooled\x18\t \x01(\x04\x12\x17\n\x0f\x65nforces_policy\x18\n \x01(\x08\x12\x10\n\x08shortage\x18\x0b \x01(\t\x12\x1a\n\x12unreadable_records\x18\x1e \x03(\t\x12\x14\n\x0c\x66\x61iling_work\x18\x1f \x03(\t\"\x8e\x01\n\rAttachRequest\x12*\n\x03key\x18\x01 \x01(\x0b\x32\x1d.weave.types.v1.AttachmentKey\x12\x12\n\nnetns_path\x18\x02 \x01(\t\x12*\n\x08workload\x18\x03 \x01(\x0b\x32\x18.weave.types.v1.Workload\x12\x11\n\trequested\x18\x04 \x03(\t\"#\n\x0e\x41ttachResponse\x12\x11\n\taddresses\x18\x01 \x03(\t\"O\n\rDetachRequest\x12*\n\x03key\x18\x01 \x01(\x0b\x32\x1d.weave.types.v1.AttachmentKey\x12\x12\n\nnetns_path\x18\x02 \x01(\t\"#\n\x0e\x44\x65tachResponse\x12\x11\n\taddresses\x18\x01 \x03(\t\";\n\x0eMigrateRequest\x12)\n\x04step\x18\x01 \x01(\x0e\x32\x1b.weave.cni.v1.MigrationStep\"o\n\x0fMigrateResponse\x12\x11\n\tmigrating\x18\x01 \x01(\x08\x12\x10\n\x08switched\x18\x02 \x01(\x08\x12\x17\n\x0fhas_old_network\x18\x03 \x01(\x08\x12\r\n\x05ready\x18\x04 \x01(\x08\x12\x0f\n\x07refusal\x18\x05 \x01(\t\"\x11\n\x0fWithdrawRequest\"#\n\x10WithdrawResponse\x12\x0f\n\x07removed\x18\x01 \x03(\t*\xa7\x01\n\rMigrationStep\x12\x1e\n\x1aMIGRATION_STEP_UNSPECIFIED\x10\x00\x12\x19\n\x15MIGRATION_STEP_SWITCH\x10\x01\x12\x1e\n\x1aMIGRATION_STEP_SWITCH_BACK\x10\x02\x12#\n\x1fMIGRATION_STEP_REMOVE_OLD_FILES\x10\x03\x12\x16\n\x12MIGRATION_STEP_END\x10\x04\x32\x89\x03\n\x03\x43ni\x12Q\n\tGetStatus\x12\x1e.weave.cni.v1.GetStatusRequest\x1a\x1f.weave.cni.v1.GetStatusResponse\"\x03\x90\x02\x01\x12H\n\x06\x41ttach\x12\x1b.weave.cni.v1.AttachRequest\x1a\x1c.weave.cni.v1.AttachResponse\"\x03\x90\x02\x02\x12H\n\x06\x44\x65tach\x12\x1b.weave.cni.v1.DetachRequest\x1a\x1c.weave.cni.v1.DetachResponse\"\x03\x90\x02\x02\x12K\n\x07Migrate\x12\x1c.weave.cni.v1.MigrateRequest\x1a\x1d.weave.cni.v1.MigrateResponse\"\x03\x90\x02\x02\x12N\n\x08Withdraw\x12\x1d.weave.cni.v1.WithdrawRequest\x1a\x1e.weave.cni.v1.WithdrawResponse\"\x03\x90\x02\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16weave/cni/v1/cni.proto\x12\x0cweave.cni.v1\x1a\x1aweave/types/v1/types.proto\"\x12\n\x10GetStatusRequest\"\xba\x02\n\x11GetStatusResponse\x12\r\n\x05ready\x18\x01 \x01(\x08\x12\x0f\n\x07reasons\x18\x02 \x03(\t\x12\x10\n\x08\x63onflist\x18\x03 \x01(\t\x12\x12\n\nexecutable\x18\x04 \x01(\t\x12\x14\n\x0c\x63ni_versions\x18\x05 \x03(\t\x12\x0c\n\x04\x61\x64\x64s\x18\x06 \x01(\x04\x12\x0c\n\x04\x64\x65ls\x18\x07 \x01(\x04\x12\x10\n\x08\x66\x61ilures\x18\x08 \x01(\x04\x12\x0f\n\x07spooled\x18\t \x01(\x04\x12\x17\n\x0f\x65nforces_policy\x18\n \x01(\x08\x12\x10\n\x08shortage\x18\x0b \x01(\t\x12\x1a\n\x12unreadable_records\x18\x1e \x03(\t\x12\x14\n\x0c\x66\x61iling_work\x18\x1f \x03(\t\x12-\n\x0cproblem_list\x18! \x03(\x0b\x32\x17.weave.types.v1.Problem\"\x8e\x01\n\rAttachRequest\x12*\n\x03key\x18\x01 \x01(\x0b\x32\x1d.weave.types.v1.AttachmentKey\x12\x12\n\nnetns_path\x18\x02 \x01(\t\x12*\n\x08workload\x18\x03 \x01(\x0b\x32\x18.weave.types.v1.Workload\x12\x11\n\trequested\x18\x04 \x03(\t\"#\n\x0e\x41ttachResponse\x12\x11\n\taddresses\x18\x01 \x03(\t\"O\n\rDetachRequest\x12*\n\x03key\x18\x01 \x01(\x0b\x32\x1d.weave.types.v1.AttachmentKey\x12\x12\n\nnetns_path\x18\x02 \x01(\t\"#\n\x0e\x44\x65tachResponse\x12\x11\n\taddresses\x18\x01 \x03(\t\";\n\x0eMigrateRequest\x12)\n\x04step\x18\x01 \x01(\x0e\x32\x1b.weave.cni.v1.MigrationStep\"\x89\x01\n\x0fMigrateResponse\x12\x11\n\tmigrating\x18\x01 \x01(\x08\x12\x10\n\x08switched\x18\x02 \x01(\x08\x12\x17\n\x0fhas_old_network\x18\x03 \x01(\x08\x12\r\n\x05ready\x18\x04 \x01(\x08\x12\x0f\n\x07refusal\x18\x05 \x01(\t\x12\x18\n\x10k3s_runs_flannel\x18\x06 \x01(\x08\"\x11\n\x0fWithdrawRequest\"#\n\x10WithdrawResponse\x12\x0f\n\x07removed\x18\x01 \x03(\t*\xa7\x01\n\rMigrationStep\x12\x1e\n\x1aMIGRATION_STEP_UNSPECIFIED\x10\x00\x12\x19\n\x15MIGRATION_STEP_SWITCH\x10\x01\x12\x1e\n\x1aMIGRATION_STEP_SWITCH_BACK\x10\x02\x12#\n\x1fMIGRATION_STEP_REMOVE_OLD_FILES\x10\x03\x12\x16\n\x12MIGRATION_STEP_END\x10\x04\x32\x89\x03\n\x03\x43ni\x12Q\n\tGetStatus\x12\x1e.weave.cni.v1.GetStatusRequest\x1a\x1f.weave.cni.v1.GetStatusResponse\"\x03\x90\x02\x01\x12H\n\x06\x41ttach\x12\x1b.weave.cni.v1.AttachRequest\x1a\x1c.weave.cni.v1.AttachResponse\"\x03\x90\x02\x02\x12H\n\x06\x44\x65tach\x12\x1b.weave.cni.v1.DetachRequest\x1a\x1c.weave.cni.v1.DetachResponse\"\x03\x90\x02\x02\x12K\n\x07Migrate\x12\x1c.weave.cni.v1.MigrateRequest\x1a\x1d.weave.cni.v1.MigrateResponse\"\x03\x90\x02\x02\x12N\n\x08Withdraw\x12\x1d.weave.cni.v1.WithdrawRequest\x1a\x1e.weave.cni.v1.WithdrawResponse\"\x03\x90\x02\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,28 +42,28 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CNI'].methods_by_name['Migrate']._serialized_options = b'\220\002\002'
   _globals['_CNI'].methods_by_name['Withdraw']._loaded_options = None
   _globals['_CNI'].methods_by_name['Withdraw']._serialized_options = b'\220\002\002'
-  _globals['_MIGRATIONSTEP']._serialized_start=889
-  _globals['_MIGRATIONSTEP']._serialized_end=1056
+  _globals['_MIGRATIONSTEP']._serialized_start=963
+  _globals['_MIGRATIONSTEP']._serialized_end=1130
   _globals['_GETSTATUSREQUEST']._serialized_start=68
   _globals['_GETSTATUSREQUEST']._serialized_end=86
   _globals['_GETSTATUSRESPONSE']._serialized_start=89
-  _globals['_GETSTATUSRESPONSE']._serialized_end=356
-  _globals['_ATTACHREQUEST']._serialized_start=359
-  _globals['_ATTACHREQUEST']._serialized_end=501
-  _globals['_ATTACHRESPONSE']._serialized_start=503
-  _globals['_ATTACHRESPONSE']._serialized_end=538
-  _globals['_DETACHREQUEST']._serialized_start=540
-  _globals['_DETACHREQUEST']._serialized_end=619
-  _globals['_DETACHRESPONSE']._serialized_start=621
-  _globals['_DETACHRESPONSE']._serialized_end=656
-  _globals['_MIGRATEREQUEST']._serialized_start=658
-  _globals['_MIGRATEREQUEST']._serialized_end=717
-  _globals['_MIGRATERESPONSE']._serialized_start=719
-  _globals['_MIGRATERESPONSE']._serialized_end=830
-  _globals['_WITHDRAWREQUEST']._serialized_start=832
-  _globals['_WITHDRAWREQUEST']._serialized_end=849
-  _globals['_WITHDRAWRESPONSE']._serialized_start=851
-  _globals['_WITHDRAWRESPONSE']._serialized_end=886
-  _globals['_CNI']._serialized_start=1059
-  _globals['_CNI']._serialized_end=1452
+  _globals['_GETSTATUSRESPONSE']._serialized_end=403
+  _globals['_ATTACHREQUEST']._serialized_start=406
+  _globals['_ATTACHREQUEST']._serialized_end=548
+  _globals['_ATTACHRESPONSE']._serialized_start=550
+  _globals['_ATTACHRESPONSE']._serialized_end=585
+  _globals['_DETACHREQUEST']._serialized_start=587
+  _globals['_DETACHREQUEST']._serialized_end=666
+  _globals['_DETACHRESPONSE']._serialized_start=668
+  _globals['_DETACHRESPONSE']._serialized_end=703
+  _globals['_MIGRATEREQUEST']._serialized_start=705
+  _globals['_MIGRATEREQUEST']._serialized_end=764
+  _globals['_MIGRATERESPONSE']._serialized_start=767
+  _globals['_MIGRATERESPONSE']._serialized_end=904
+  _globals['_WITHDRAWREQUEST']._serialized_start=906
+  _globals['_WITHDRAWREQUEST']._serialized_end=923
+  _globals['_WITHDRAWRESPONSE']._serialized_start=925
+  _globals['_WITHDRAWRESPONSE']._serialized_end=960
+  _globals['_CNI']._serialized_start=1133
+  _globals['_CNI']._serialized_end=1526
 # @@protoc_insertion_point(module_scope)

@@ -85,6 +85,7 @@ class GetStatusResponse(_message.Message):
     SHORTAGE_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     FAILING_WORK_FIELD_NUMBER: _builtins.int
+    PROBLEM_LIST_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     conflist: _builtins.str
     """Path of the conflist while it is present, else empty."""
@@ -115,6 +116,10 @@ class GetStatusResponse(_message.Message):
     def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One sentence for each write, repair or check that keeps failing."""
 
+    @_builtins.property
+    def problem_list(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Problem]:
+        """All problems of this service, with the root cause first. Other fields repeat some of them."""
+
     def __init__(
         self,
         *,
@@ -131,10 +136,11 @@ class GetStatusResponse(_message.Message):
         shortage: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         failing_work: _abc.Iterable[_builtins.str] | None = ...,
+        problem_list: _abc.Iterable[_types_pb2.Problem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds", b"adds", "cni_versions", b"cni_versions", "conflist", b"conflist", "dels", b"dels", "enforces_policy", b"enforces_policy", "executable", b"executable", "failing_work", b"failing_work", "failures", b"failures", "ready", b"ready", "reasons", b"reasons", "shortage", b"shortage", "spooled", b"spooled", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds", b"adds", "cni_versions", b"cni_versions", "conflist", b"conflist", "dels", b"dels", "enforces_policy", b"enforces_policy", "executable", b"executable", "failing_work", b"failing_work", "failures", b"failures", "problem_list", b"problem_list", "ready", b"ready", "reasons", b"reasons", "shortage", b"shortage", "spooled", b"spooled", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -272,6 +278,7 @@ class MigrateResponse(_message.Message):
     HAS_OLD_NETWORK_FIELD_NUMBER: _builtins.int
     READY_FIELD_NUMBER: _builtins.int
     REFUSAL_FIELD_NUMBER: _builtins.int
+    K3S_RUNS_FLANNEL_FIELD_NUMBER: _builtins.int
     migrating: _builtins.bool
     """From a start with --migration-from until MIGRATION_STEP_END."""
     switched: _builtins.bool
@@ -281,6 +288,8 @@ class MigrateResponse(_message.Message):
     """An ADD would succeed."""
     refusal: _builtins.str
     """Why the step was not taken. Empty: it was."""
+    k3s_runs_flannel: _builtins.bool
+    """In a move from k3s: k3s on this node was started with its flannel."""
     def __init__(
         self,
         *,
@@ -289,10 +298,11 @@ class MigrateResponse(_message.Message):
         has_old_network: _builtins.bool = ...,
         ready: _builtins.bool = ...,
         refusal: _builtins.str = ...,
+        k3s_runs_flannel: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_old_network", b"has_old_network", "migrating", b"migrating", "ready", b"ready", "refusal", b"refusal", "switched", b"switched"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_old_network", b"has_old_network", "k3s_runs_flannel", b"k3s_runs_flannel", "migrating", b"migrating", "ready", b"ready", "refusal", b"refusal", "switched", b"switched"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -48,5 +48,6 @@ COMMENTS = {
     (4, 28, 2, 17): ' A sentence, if this Kubernetes Node has no usable address of its own.\n',
     (4, 28, 2, 18): ' The files with stored records that the service could not read (docs/formats.md).\n',
     (4, 28, 2, 19): ' One sentence for each write, repair or check that keeps failing.\n',
-    (4, 28, 2, 20): ' The same for the services host, remote and weave of this node, each as "service: text". It also\n names those that are down. Empty with `brief`.\n',
+    (4, 28, 2, 20): ' All problems of this service, with the root cause first. Other fields repeat some of them.\n',
+    (4, 28, 2, 21): ' The same for the services host, remote and weave of this node, each as "service: text". It also\n names those that are down. Empty with `brief`.\n',
 }

@@ -948,6 +948,7 @@ class GetStatusResponse(_message.Message):
     SHARED_ADDRESS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     FAILING_WORK_FIELD_NUMBER: _builtins.int
+    PROBLEM_LIST_FIELD_NUMBER: _builtins.int
     FAILING_WORK_OF_OTHERS_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     name: _builtins.str
@@ -982,6 +983,10 @@ class GetStatusResponse(_message.Message):
         """One sentence for each write, repair or check that keeps failing."""
 
     @_builtins.property
+    def problem_list(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Problem]:
+        """All problems of this service, with the root cause first. Other fields repeat some of them."""
+
+    @_builtins.property
     def failing_work_of_others(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The same for the services host, remote and weave of this node, each as "service: text". It also
         names those that are down. Empty with `brief`.
@@ -1010,11 +1015,12 @@ class GetStatusResponse(_message.Message):
         shared_address: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         failing_work: _abc.Iterable[_builtins.str] | None = ...,
+        problem_list: _abc.Iterable[_types_pb2.Problem] | None = ...,
         failing_work_of_others: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "failing_work", b"failing_work", "failing_work_of_others", b"failing_work_of_others", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "quarantined", b"quarantined", "shared_address", b"shared_address", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "connection_limit", b"connection_limit", "connections", b"connections", "discovery", b"discovery", "documents", b"documents", "encrypted", b"encrypted", "failing_work", b"failing_work", "failing_work_of_others", b"failing_work_of_others", "incarnation", b"incarnation", "max_protocol", b"max_protocol", "min_protocol", b"min_protocol", "name", b"name", "nickname", b"nickname", "peers", b"peers", "port", b"port", "problem_list", b"problem_list", "quarantined", b"quarantined", "shared_address", b"shared_address", "targets", b"targets", "terminated_connections", b"terminated_connections", "unreadable_records", b"unreadable_records", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

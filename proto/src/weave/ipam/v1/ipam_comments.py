@@ -49,4 +49,5 @@ COMMENTS = {
     (4, 24, 2, 5): ' The reason why a family is exhausted. Empty: none is. Then `ready` is false and `reason` may\n have this text. Health and readiness of the process do not change.\n',
     (4, 24, 2, 6): ' The files with stored records that the service could not read (docs/formats.md).\n',
     (4, 24, 2, 7): ' One sentence for each write, repair or check that keeps failing.\n',
+    (4, 24, 2, 8): ' All problems of this service, with the root cause first. Other fields repeat some of them.\n',
 }

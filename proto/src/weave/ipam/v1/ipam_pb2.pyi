@@ -750,6 +750,7 @@ class GetStatusResponse(_message.Message):
     EXHAUSTED_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     FAILING_WORK_FIELD_NUMBER: _builtins.int
+    PROBLEM_LIST_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     ready: _builtins.bool
     """True while Allocate would succeed."""
@@ -770,6 +771,10 @@ class GetStatusResponse(_message.Message):
     def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One sentence for each write, repair or check that keeps failing."""
 
+    @_builtins.property
+    def problem_list(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Problem]:
+        """All problems of this service, with the root cause first. Other fields repeat some of them."""
+
     def __init__(
         self,
         *,
@@ -781,10 +786,11 @@ class GetStatusResponse(_message.Message):
         exhausted: _builtins.str = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         failing_work: _abc.Iterable[_builtins.str] | None = ...,
+        problem_list: _abc.Iterable[_types_pb2.Problem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exhausted", b"exhausted", "failing_work", b"failing_work", "families", b"families", "name", b"name", "ready", b"ready", "reason", b"reason", "store", b"store", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exhausted", b"exhausted", "failing_work", b"failing_work", "families", b"families", "name", b"name", "problem_list", b"problem_list", "ready", b"ready", "reason", b"reason", "store", b"store", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -34,6 +34,7 @@ COMMENTS = {
     (4, 5, 2, 11): ' The resource version of the ConfigMap with the trusted resolvers and the staging. 0: npc has\n read none.\n',
     (4, 5, 2, 12): ' The files with stored records that the service could not read (docs/formats.md).\n',
     (4, 5, 2, 13): ' One sentence for each write, repair or check that keeps failing.\n',
+    (4, 5, 2, 14): ' All problems of this service, with the root cause first. Other fields repeat some of them.\n',
     (4, 6, 2, 0): ' "namespace/pod", an address, or "outside" for an address that no pod or node has.\n',
     (4, 6, 2, 1): ' The same, or a domain name that is not the name of a node. npc does not resolve it.\n',
     (4, 6, 2, 2): ' "TCP", "UDP", "SCTP". Empty: TCP with a port, and ICMP without one.\n',

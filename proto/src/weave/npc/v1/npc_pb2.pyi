@@ -247,6 +247,7 @@ class GetStatusResponse(_message.Message):
     SETTINGS_VERSION_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     FAILING_WORK_FIELD_NUMBER: _builtins.int
+    PROBLEM_LIST_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     reason: _builtins.str
     policies: _builtins.int
@@ -282,6 +283,10 @@ class GetStatusResponse(_message.Message):
     def failing_work(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One sentence for each write, repair or check that keeps failing."""
 
+    @_builtins.property
+    def problem_list(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Problem]:
+        """All problems of this service, with the root cause first. Other fields repeat some of them."""
+
     def __init__(
         self,
         *,
@@ -299,10 +304,11 @@ class GetStatusResponse(_message.Message):
         settings_version: _builtins.int = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         failing_work: _abc.Iterable[_builtins.str] | None = ...,
+        problem_list: _abc.Iterable[_types_pb2.Problem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["domain_names", b"domain_names", "stale", b"stale"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "failing_work", b"failing_work", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "settings_version", b"settings_version", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachments", b"attachments", "domain_names", b"domain_names", "failing_work", b"failing_work", "pod_source", b"pod_source", "pod_source_reason", b"pod_source_reason", "policies", b"policies", "problem_list", b"problem_list", "problems", b"problems", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "settings_version", b"settings_version", "staged_policies", b"staged_policies", "stale", b"stale", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1549,12 +1549,19 @@ Global___SwitchFastPathResponse: _TypeAlias = SwitchFastPathResponse  # noqa: Y0
 class FinishMigrationRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    ONLY_K3S_POLICIES_FIELD_NUMBER: _builtins.int
+    only_k3s_policies: _builtins.bool
+    """Removes only the chains and ipsets of the policy controller inside k3s, which has stopped. The
+    migration goes on.
+    """
     def __init__(
         self,
+        *,
+        only_k3s_policies: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["only_k3s_policies", b"only_k3s_policies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1907,6 +1914,7 @@ class GetStatusResponse(_message.Message):
     TRUSTED_SUBNETS_FIELD_NUMBER: _builtins.int
     UNREADABLE_RECORDS_FIELD_NUMBER: _builtins.int
     FAILING_WORK_FIELD_NUMBER: _builtins.int
+    PROBLEM_LIST_FIELD_NUMBER: _builtins.int
     MIGRATION_FROM_FIELD_NUMBER: _builtins.int
     PUBLISHED_ONLY_FIELD_NUMBER: _builtins.int
     NON_MASQUERADE_CIDRS_FIELD_NUMBER: _builtins.int
@@ -1973,6 +1981,10 @@ class GetStatusResponse(_message.Message):
         """One sentence for each write, repair or check that keeps failing."""
 
     @_builtins.property
+    def problem_list(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Problem]:
+        """All problems of this service, with the root cause first. Other fields repeat some of them."""
+
+    @_builtins.property
     def migration_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The pod CIDRs of the old network, until FinishMigration has left nothing: "10.32.0.0/12"."""
 
@@ -2008,6 +2020,7 @@ class GetStatusResponse(_message.Message):
         trusted_subnets: _abc.Iterable[_builtins.str] | None = ...,
         unreadable_records: _abc.Iterable[_builtins.str] | None = ...,
         failing_work: _abc.Iterable[_builtins.str] | None = ...,
+        problem_list: _abc.Iterable[_types_pb2.Problem] | None = ...,
         migration_from: _abc.Iterable[_builtins.str] | None = ...,
         published_only: _builtins.bool = ...,
         non_masquerade_cidrs: _abc.Iterable[_builtins.str] | None = ...,
@@ -2017,7 +2030,7 @@ class GetStatusResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "exposed", b"exposed", "failing_work", b"failing_work", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "settings_version", b"settings_version", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "exposed", b"exposed", "failing_work", b"failing_work", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problem_list", b"problem_list", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "settings_version", b"settings_version", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

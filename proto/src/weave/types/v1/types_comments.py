@@ -12,4 +12,13 @@ COMMENTS = {
     (4, 3): ' In every watch: a snapshot starts. When `Synced` follows, it replaces the state that the caller\n holds. Not sent if the producer knows the resume token.\n',
     (4, 4): ' In every watch: all messages before this one together are one consistent state.\n',
     (4, 4, 2, 0): ' Send it with the next watch of the same stream to get only later changes. Only the current\n process of the producer knows it; a new process answers with a snapshot.\n',
+    (5, 0): ' In the order of a list of problems.\n',
+    (5, 0, 2, 1): ' Pods cannot start, lose traffic, or lack their policies.\n',
+    (5, 0, 2, 2): ' Something is wrong, but pods work.\n',
+    (5, 0, 2, 3): ' The service waits for something else. That is never the root cause.\n',
+    (4, 5): ' A current fault of a node.\n',
+    (4, 5, 2, 0): ' The service that has it: "router".\n',
+    (4, 5, 2, 1): ' A fixed word for programs: "route-overlap". Later releases add kinds.\n',
+    (4, 5, 2, 3): ' What is wrong, for people.\n',
+    (4, 5, 2, 4): ' What to do about it.\n',
 }

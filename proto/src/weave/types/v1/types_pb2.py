@@ -24,13 +24,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aweave/types/v1/types.proto\x12\x0eweave.types.v1\"I\n\rAttachmentKey\x12\x0f\n\x07network\x18\x01 \x01(\t\x12\x14\n\x0c\x63ontainer_id\x18\x02 \x01(\t\x12\x11\n\tinterface\x18\x03 \x01(\t\"8\n\x08Workload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\"-\n\x05Route\x12\x13\n\x0b\x64\x65stination\x18\x01 \x01(\t\x12\x0f\n\x07gateway\x18\x02 \x01(\t\"\x0f\n\rSnapshotStart\"\x1e\n\x06Synced\x12\x14\n\x0cresume_token\x18\x01 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aweave/types/v1/types.proto\x12\x0eweave.types.v1\"I\n\rAttachmentKey\x12\x0f\n\x07network\x18\x01 \x01(\t\x12\x14\n\x0c\x63ontainer_id\x18\x02 \x01(\t\x12\x11\n\tinterface\x18\x03 \x01(\t\"8\n\x08Workload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\"-\n\x05Route\x12\x13\n\x0b\x64\x65stination\x18\x01 \x01(\t\x12\x0f\n\x07gateway\x18\x02 \x01(\t\"\x0f\n\rSnapshotStart\"\x1e\n\x06Synced\x12\x14\n\x0cresume_token\x18\x01 \x01(\x0c\"s\n\x07Problem\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12*\n\x08severity\x18\x03 \x01(\x0e\x32\x18.weave.types.v1.Severity\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t*d\n\x08Severity\x12\x18\n\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x12\n\x0eSEVERITY_ERROR\x10\x01\x12\x14\n\x10SEVERITY_WARNING\x10\x02\x12\x14\n\x10SEVERITY_WAITING\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'weave.types.v1.types_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_SEVERITY']._serialized_start=392
+  _globals['_SEVERITY']._serialized_end=492
   _globals['_ATTACHMENTKEY']._serialized_start=46
   _globals['_ATTACHMENTKEY']._serialized_end=119
   _globals['_WORKLOAD']._serialized_start=121
@@ -41,4 +43,6 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SNAPSHOTSTART']._serialized_end=241
   _globals['_SYNCED']._serialized_start=243
   _globals['_SYNCED']._serialized_end=273
+  _globals['_PROBLEM']._serialized_start=275
+  _globals['_PROBLEM']._serialized_end=390
 # @@protoc_insertion_point(module_scope)

@@ -5,6 +5,7 @@ Values that several services use. Addresses are text, see proto/README.md."""
 
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -15,6 +16,32 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _Severity:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _SeverityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Severity.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    SEVERITY_UNSPECIFIED: _Severity.ValueType  # 0
+    SEVERITY_ERROR: _Severity.ValueType  # 1
+    """Pods cannot start, lose traffic, or lack their policies."""
+    SEVERITY_WARNING: _Severity.ValueType  # 2
+    """Something is wrong, but pods work."""
+    SEVERITY_WAITING: _Severity.ValueType  # 3
+    """The service waits for something else. That is never the root cause."""
+
+class Severity(_Severity, metaclass=_SeverityEnumTypeWrapper):
+    """In the order of a list of problems."""
+
+SEVERITY_UNSPECIFIED: Severity.ValueType  # 0
+SEVERITY_ERROR: Severity.ValueType  # 1
+"""Pods cannot start, lose traffic, or lack their policies."""
+SEVERITY_WARNING: Severity.ValueType  # 2
+"""Something is wrong, but pods work."""
+SEVERITY_WAITING: Severity.ValueType  # 3
+"""The service waits for something else. That is never the root cause."""
+Global___Severity: _TypeAlias = Severity  # noqa: Y015
 
 @_typing.final
 class AttachmentKey(_message.Message):
@@ -143,3 +170,40 @@ class Synced(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Synced: _TypeAlias = Synced  # noqa: Y015
+
+@_typing.final
+class Problem(_message.Message):
+    """A current fault of a node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    SEVERITY_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """The service that has it: "router"."""
+    kind: _builtins.str
+    """A fixed word for programs: "route-overlap". Later releases add kinds."""
+    severity: Global___Severity.ValueType
+    cause: _builtins.str
+    """What is wrong, for people."""
+    remedy: _builtins.str
+    """What to do about it."""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        severity: Global___Severity.ValueType = ...,
+        cause: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "kind", b"kind", "remedy", b"remedy", "service", b"service", "severity", b"severity"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Problem: _TypeAlias = Problem  # noqa: Y015

@@ -41,7 +41,7 @@ class Migration:
             except OSError as error:
                 log.warning("the ranges of the old network are not stored: %s", error)
 
-    async def finish(self) -> tuple[list[str], list[str]]:
+    async def finish(self, *, only_k3s_policies: bool = False) -> tuple[list[str], list[str]]:
         """Returns what was removed, and what is left. Raises Conflict and NotReady."""
         # It is needed once, and its modules need memory.
         from weave_router.migration.removal import remove
