@@ -61,7 +61,7 @@ RUN apt-get update -q \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
       /usr/lib/python3.11/lib2to3 /usr/lib/python3.11/pydoc_data /usr/lib/python3.11/distutils /var/lib/dpkg/*-old
 COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve images/finish-migration \
-     /usr/libexec/weave/
+     images/cleanup /usr/libexec/weave/
 # Router and npc start as users of their own, and Kubernetes grants no ambient capabilities. A setpriv that only the
 # service's group may run hands them on, and forbids any further gain.
 RUN chmod 0755 /usr/libexec/weave /usr/libexec/weave/* \

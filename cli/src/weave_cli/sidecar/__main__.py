@@ -79,7 +79,7 @@ async def run(config: Config) -> int:
         config.kube_daemon_set,
         is_migrating=bool(config.migration_from),
         key=config.kube_not_ready_taint,
-        has_taken_over=lambda: not config.preflight or preflight.has_passed(config.run_dir),
+        owns_node=lambda: not config.preflight or preflight.owns_node(config.run_dir),
     )
     with Node(config.run_dir) as node:
         observer = Observer(node, config.run_dir, scheduling.keep_pods_away)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable
 
 from weave_cli.sidecar.migration import uses_old_network
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
+from weave_kubernetes.survey import UNINSTALL_CONDITION, condition
 from weave_kubernetes.taints import NOT_READY, set_not_ready
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
@@ -18,6 +20,7 @@ RETRY_S = 2.0
 _RECHECK_S = {True: 30.0, False: 600.0}
 # The pauses grow from this one. Karpenter may add its startup taints after the agent has started.
 _FIRST_RECHECK_S = 10.0
+_PREFLIGHT_S = 0.5
 _KEY_VARIABLE = "WEAVE_KUBE_NOT_READY_TAINT"
 # The next agent waits for the end of this one.
 _HAND_OVER_S = 5.0
@@ -26,7 +29,7 @@ log = logging.getLogger(__name__)
 
 
 class Scheduling:
-    """Owns the taint `key` of one Node. One on the old network never has it."""
+    """Owns the taint `key` of one Node. One that another network serves never has it."""
 
     def __init__(
         self,
@@ -37,9 +40,11 @@ class Scheduling:
         *,
         is_migrating: bool = False,
         key: str = NOT_READY,
-        has_taken_over: Callable[[], bool] = lambda: True,
+        owns_node: Callable[[], bool | None] = lambda: True,
     ) -> None:
-        self._has_taken_over = has_taken_over
+        """While `owns_node` returns None, the taint stays as it is."""
+        self._owns_node = owns_node
+        self._started = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         self._key = key
         self._is_migrating = is_migrating
         self._api = api
@@ -60,6 +65,8 @@ class Scheduling:
         pauses, recheck_s = Pauses(RETRY_S), _FIRST_RECHECK_S
         updating = Retried(f"update the taint {self._key}")
         while True:
+            while self._owns_node() is None:  # noqa: ASYNC110 - another process decides
+                await asyncio.sleep(_PREFLIGHT_S)
             self._changed.clear()
             is_wanted = bool(self._is_wanted)
             pause_s = min(recheck_s, _RECHECK_S[is_wanted])
@@ -97,7 +104,21 @@ class Scheduling:
         given = {each["name"]: each.get("value") for each in containers["weave"].get("env", ())}
         return given.get(_KEY_VARIABLE) or NOT_READY
 
+    async def _is_uninstalling(self) -> bool:
+        """The uninstall removes the taint while agents that could not clean up still run."""
+        try:
+            agents = await self._api.request("GET", self.daemon_set)
+        except ApiRefused:
+            return False
+        sign = condition(agents, UNINSTALL_CONDITION)
+        # A stored time has whole seconds, and sorts like its text.
+        return sign.get("status") == "True" or sign.get("lastTransitionTime", "") >= self._started
+
     async def _set(self, key: str, *, is_wanted: bool) -> None:
+        if (is_ours := self._owns_node()) is None:
+            return
+        is_wanted = is_wanted and is_ours and not await self._is_uninstalling()
+
         def is_exempt(node: Object) -> bool:
             nonlocal is_wanted
             is_wanted = not uses_old_network(node, is_migrating=self._is_migrating)

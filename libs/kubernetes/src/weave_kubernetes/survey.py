@@ -21,7 +21,13 @@ log.addFilter(once_per(3600))
 NODES = "/api/v1/nodes"
 # The reason in the condition NetworkUnavailable=False. Weave Net writes the same.
 WORKS = "WeaveIsUp"
+# In the status of our DaemonSet, from the start of an uninstall.
+UNINSTALL_CONDITION = "WeaveUninstall"
 SYSTEM = "/api/v1/namespaces/kube-system"
+# The label of the Nodes of the control plane.
+SERVERS = "node-role.kubernetes.io/control-plane"
+# On each Node of k3s: its arguments, with those of its configuration file.
+K3S_ARGUMENTS = "k3s.io/node-args"
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
 _FORBIDDEN, _NOT_FOUND = 403, 404
 # Servers have the same settings, so a few of them are enough.
@@ -48,17 +54,19 @@ class Survey:
     masquerades_all: bool = False
     # A Node says that weave-net works there, or once did.
     has_run: bool = False
+    # How many Nodes were read.
+    nodes: int = 0
 
     def add_node(self, item: Object) -> None:
         """Takes a Node. k3s and RKE2 keep the arguments of a server in an annotation."""
         self.slices.update(prefixes(_at(item, "spec", "podCIDRs") or _at(item, "spec", "podCIDR")))
         addresses = _at(item, "status", "addresses") or ()
         self.node_addresses.update(prefixes([_at(each, "address") for each in addresses]))
-        conditions = _at(item, "status", "conditions") or ()
-        self.has_run |= any(_at(each, "reason") == WORKS for each in conditions)
+        self.nodes += 1
+        self.has_run |= is_served(item)
         if _at(item, "metadata", "labels", "microk8s.io/cluster") and not self.slices:
             self.pod_cidrs = self.pod_cidrs or prefixes(_MICROK8S_PODS)
-        for name in ("k3s.io/node-args", "rke2.io/node-args"):
+        for name in (K3S_ARGUMENTS, "rke2.io/node-args"):
             with suppress(ValueError, TypeError):
                 words = json.loads(_at(item, "metadata", "annotations", name))
                 self.masquerades_all |= _is_set(words, "masquerade-all")
@@ -113,8 +121,7 @@ async def read_survey(api: ApiClient, node: str, ranges: Iterable[Prefix] = ()) 
             survey.add_program(pod)
     survey.add_kubeadm(await _get(api, f"{SYSTEM}/configmaps/kubeadm-config"))
     if ranges:
-        role = "node-role.kubernetes.io/control-plane"
-        servers = await _page(api, NODES, labelSelector=role, limit=_FEW, **cache)
+        servers = await _page(api, NODES, labelSelector=SERVERS, limit=_FEW, **cache)
         for item in filter(None, (*servers, await _get(api, f"{NODES}/{node}"))):
             survey.add_node(item)
     else:
@@ -132,9 +139,7 @@ async def read_pods(api: ApiClient, node: str) -> dict[str, tuple[Prefix, ...]]:
     # With version 0 the API server answers from its cache, which has an index of nodes.
     selector = f"spec.nodeName={node}"
     return {
-        f"{_at(pod, 'metadata', 'namespace')}/{_at(pod, 'metadata', 'name')}": prefixes(
-            [_at(each, "ip") for each in _at(pod, "status", "podIPs") or ()]
-        )
+        f"{_at(pod, 'metadata', 'namespace')}/{_at(pod, 'metadata', 'name')}": addresses_of(pod)
         for pod in await _page(api, "/api/v1/pods", fieldSelector=selector, resourceVersion="0")
         if _at(pod, "status", "phase") == "Running" and not _at(pod, "spec", "hostNetwork")
     }
@@ -151,6 +156,44 @@ async def read_agent_ranges(api: ApiClient, namespace: str, name: str) -> tuple[
                     if variable.get("name") == "IPALLOC_RANGE":
                         return prefixes(variable.get("value"))
     return ()
+
+
+def is_served(node: Object) -> bool:
+    """Whether a Node says that weave-net works there, or once did."""
+    return any(_at(each, "reason") == WORKS for each in _at(node, "status", "conditions") or ())
+
+
+def runs_k3s_flannel(node: Object) -> bool:
+    """Whether a Node is a server of k3s that tells all nodes to run flannel."""
+    try:
+        words = json.loads(_at(node, "metadata", "annotations", K3S_ARGUMENTS))
+        # A later flag replaces an earlier one.
+        return "server" in words and _flag(words, "flannel-backend").split(",")[-1] != "none"
+    except (ValueError, TypeError):
+        return False
+
+
+def condition(item: Object, kind: str) -> Object:
+    """A condition of a Node or a pod. Empty if it has none of this type."""
+    conditions = _at(item, "status", "conditions") or ()
+    return next((each for each in conditions if _at(each, "type") == kind), {})
+
+
+def has_running_sandbox(pod: Object) -> bool:
+    """Whether a pod has an interface of a pod network now.
+
+    After a reboot a pod keeps its phase and its address for a while, but no container runs.
+    """
+    if _at(pod, "spec", "hostNetwork") or _at(pod, "status", "phase") != "Running":
+        return False
+    states = _at(pod, "status", "containerStatuses") or ()
+    is_running = any("running" in (each.get("state") or {}) for each in states)
+    return is_running or condition(pod, "PodReadyToStartContainers").get("status") == "True"
+
+
+def addresses_of(pod: Object) -> tuple[Prefix, ...]:
+    """The addresses in the status of a pod."""
+    return prefixes([_at(each, "ip") for each in _at(pod, "status", "podIPs") or ()])
 
 
 def prefixes(value: object) -> tuple[Prefix, ...]:

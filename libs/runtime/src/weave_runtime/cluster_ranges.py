@@ -9,7 +9,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Literal
 
@@ -25,7 +25,9 @@ _FOLLOW_S = 5.0
 
 log = logging.getLogger(__name__)
 
-Mismatch = tuple[Literal["cluster-range", "service-overlap", "pod-outside-range"], str]
+Mismatch = tuple[
+    Literal["cluster-range", "service-overlap", "pod-outside-range", "name-server-hidden"], str
+]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,6 +53,15 @@ class ClusterRanges:
     pods: tuple[Prefix, ...] = ()
     services: tuple[Prefix, ...] = ()
     warnings: tuple[Mismatch, ...] = ()
+    # The parts of `pods` that pods of another network or of an earlier install may use.
+    reserved: tuple[Prefix, ...] = ()
+    # Name and address of each such pod on this node.
+    old_pods: tuple[tuple[str, Prefix], ...] = ()
+
+    @property
+    def unusable(self) -> tuple[Prefix, ...]:
+        """What no new pod may get."""
+        return (*self.services, *self.reserved)
 
 
 def path(run_dir: Path) -> Path:
@@ -61,7 +72,7 @@ def path(run_dir: Path) -> Path:
 def write(run_dir: Path, ranges: ClusterRanges) -> None:
     """Replaces the file if its content differs. Raises OSError."""
     if ranges != read(run_dir):
-        content = {"pods": ranges.pods, "services": ranges.services, "warnings": ranges.warnings}
+        content = {each.name: getattr(ranges, each.name) for each in fields(ranges)}
         replace_file(path(run_dir), json.dumps(content, default=str).encode(), 0o644)
 
 
@@ -73,6 +84,8 @@ def read(run_dir: Path) -> ClusterRanges:
             tuple(map(Prefix.parse, content["pods"])),
             tuple(map(Prefix.parse, content["services"])),
             tuple((kind, text) for kind, text in content["warnings"]),
+            tuple(map(Prefix.parse, content.get("reserved", ()))),
+            tuple((name, Prefix.parse(held)) for name, held in content.get("old_pods", ())),
         )
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return ClusterRanges()

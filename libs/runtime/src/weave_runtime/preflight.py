@@ -14,22 +14,36 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from weave_model.errors import Conflict
+from weave_model.footprint import FOOTPRINT
 from weave_model.problem import Problem, Severity
-from weave_runtime import former_state, problem_file
+from weave_runtime import problem_file
 from weave_runtime.http import HttpServer
 from weave_runtime.options import CommonOptions
 
 # Below the run directory, an empty file. Each new agent removes it first (images/make-folders).
 MARK = "gossip/preflight-passed"
+# The kind of the problem that names another network.
+OTHER_NETWORK = "other-network"
 _WAITS = "waiting for gossip to find this node free for weave-net"
 _LOOK_S = 0.1
+_DEVICES = Path("/sys/class/net")
+# Weave Net's pods have interfaces with the same names as ours, but not with this address.
+_GATEWAY_MAC = "0e:ee:ee:ee:ee:01"
 
 log = logging.getLogger(__name__)
 
 
 def has_passed(run_dir: Path) -> bool:
     """Whether the services may change this node."""
-    return (run_dir / MARK).exists() or former_state.has_pods()
+    return (run_dir / MARK).exists() or _has_own_pods()
+
+
+def owns_node(run_dir: Path) -> bool | None:
+    """True after the preflight, False while another network serves the node, and else None."""
+    if has_passed(run_dir):
+        return True
+    kinds = {each.kind for each in problem_file.read((run_dir / MARK).parent)}
+    return False if OTHER_NETWORK in kinds else None
 
 
 def let_pass(run_dir: Path) -> None:
@@ -64,3 +78,12 @@ async def wait(config: CommonOptions, service: str, meanwhile: Callable[[], obje
             looks += 1
             await asyncio.sleep(_LOOK_S)
     problem_file.write(config.socket_path.parent, [])
+
+
+def _has_own_pods() -> bool:
+    for path in _DEVICES.glob(f"{FOOTPRINT.pod_link_prefix}*/address"):
+        # The router's own two pods say nothing about those of the cluster.
+        with suppress(OSError):
+            if "probe" not in path.parent.name and path.read_text().strip() == _GATEWAY_MAC:
+                return True
+    return False

@@ -6,6 +6,7 @@ import logging
 import os
 import sys
 
+from weave_cni_shim import preflight
 from weave_cni_shim.config import Config
 from weave_cni_shim.uninstall import remove_folders
 from weave_cni_shim.wiring import run
@@ -15,10 +16,15 @@ from weave_runtime.config import load_or_exit
 PROGRAM = "python -m weave_cni_shim"
 
 
+async def _run(config: Config, supervisor: process.Supervisor) -> None:
+    await preflight.wait(config)
+    await run(config, supervisor)
+
+
 def main() -> int:
     """Runs the service and returns its exit status."""
     config = load_or_exit(Config, sys.argv[1:], os.environ, prog=PROGRAM)
-    status = process.run(run, config, service="cni-shim", has_fast_loop=True)
+    status = process.run(_run, config, service="cni-shim", has_fast_loop=True)
     if removal.is_marked(config.run_dir):
         log = logging.getLogger(__name__)
         for path in remove_folders(config.state_dir.parent):

@@ -56,11 +56,11 @@ class Precedence:
                 return
             path = self._conflist.with_name(name)
             is_folder = path.is_dir() and not path.is_symlink()
-            if name.endswith(SUFFIXES) and not is_folder and not _leads_to_us(path):
+            if name.endswith(SUFFIXES) and not is_folder and not leads_to_us(path):
                 yield path
 
 
-def _leads_to_us(path: Path) -> bool:
+def leads_to_us(path: Path) -> bool:
     """Whether a configuration calls our plugin, directly or through a
     meta-plugin such as Multus."""
     try:

@@ -43,7 +43,7 @@ from weave_gossip.underlay import Underlay
 from weave_gossip.views import Views
 from weave_model.prefix import Prefix
 from weave_model.version import VERSION
-from weave_runtime import removal
+from weave_runtime import preflight, removal
 from weave_runtime.http import HttpServer
 from weave_runtime.metrics_port import MetricsPort
 from weave_runtime.process import Supervisor
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from prometheus_client.registry import Collector
 
     from weave_gossip.kubernetes.cluster import Cluster
+    from weave_gossip.kubernetes.preflight.gate import Preflight
     from weave_gossip.kubernetes.ranges.keeper import RangeKeeper
 
 log = logging.getLogger(__name__)
@@ -69,6 +70,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     """Serves until the supervisor says stop. Raises DomainError if it cannot start."""
     async with contextlib.AsyncExitStack() as stack:
         nickname = config.shown_nickname
+        gate = await _await_free_node(config, stack)
         sockets = bind(config.host, config.port)
         stack.callback(_close_all, sockets)
         owner = f"gossip:{config.name or nickname}"
@@ -98,9 +100,14 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         ranges = _range_keeper(config, coordination) if cluster else None
         if ranges:
             stack.callback(ranges.close)
-            config = _with_ranges(
-                config, await ranges.start(used_ranges(loaded), last_ranges(loaded))
-            )
+            used, is_new = used_ranges(loaded), bool(gate and gate.is_new)
+            nodes = len(cluster.nodes()) if cluster else 0
+            chosen = await ranges.start(used, last_ranges(loaded), is_new=is_new, nodes=nodes)
+            config = _with_ranges(config, chosen)
+            if gate and is_new and not used:
+                await gate.await_fit(chosen, ranges.services)
+        if config.preflight:
+            preflight.let_pass(config.run_dir)
         settings = Settings(
             name=loaded.name,
             nickname=nickname,
@@ -238,6 +245,21 @@ async def _complete(driver: Driver, views: Views, network: TcpNetwork, *, wait: 
                 await network.first_link.wait()
                 await asyncio.sleep(FIRST_DOCUMENTS_S)
     views.complete()
+
+
+async def _await_free_node(config: Config, stack: contextlib.AsyncExitStack) -> Preflight | None:
+    if not (config.preflight and config.kube_node):
+        return None
+    from weave_gossip.kubernetes.preflight.gate import Preflight
+    from weave_kubernetes.api import ApiClient
+
+    api = ApiClient.in_cluster(os.environ)
+    stack.callback(api.close)
+    gate = Preflight(api, config)
+    await gate.await_free_node()
+    if not gate.is_new:
+        preflight.let_pass(config.run_dir)
+    return gate
 
 
 async def _settle_origin(config: Config, store: Store) -> bool:

@@ -214,7 +214,7 @@ class Node:
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())
-        allocator.reserve(cluster_ranges.read(self._config.run_dir).services, time.time())
+        allocator.reserve(cluster_ranges.read(self._config.run_dir).unusable, time.time())
         owner = Owner(allocator, self._store)
         for key, value in (*aside.items(), (identity.BOOT, boot.to_entry())):
             owner.remember(key, value)
@@ -248,7 +248,7 @@ class Node:
         self._supervisor.start("leavers", leavers.run())
 
         def reserve(found: cluster_ranges.ClusterRanges) -> None:
-            owner.post(lambda now: allocator.reserve(found.services, now))
+            owner.post(lambda now: allocator.reserve(found.unusable, now))
 
         self._supervisor.start("Services", cluster_ranges.follow(self._config.run_dir, reserve))
 

@@ -16,7 +16,7 @@ from weave_model.errors import Conflict
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core.changes.diff import Add
-from weave_router.core.naming import TUNNEL_GROUP
+from weave_router.core.naming import TUNNEL_GROUP, is_own_device
 from weave_router.core.planner import precedence, switches
 from weave_router.core.planner.inputs import Options
 from weave_router.core.planner.overlap import HostRoute, overlaps
@@ -163,7 +163,7 @@ class Host:
         node.host.learn_old_routes(found)
         own = node.destinations if node.host.routes else frozenset()
         by_destination = {route.destination: route for route in node.host.routes}
-        pairs = overlaps(node.universes, by_destination)
+        pairs = overlaps(node.universes, by_destination, await self._addresses_of_wide_routes())
         self._overlaps = [
             Problem("route-overlap", _describe(universe, by_destination[destination], own))
             for universe, destination in pairs[:_MAX_NAMED]
@@ -172,6 +172,20 @@ class Host:
         ahead = [_describe_first(r) for r in first if precedence.outranked(own, (r,))]
         node.problems.tell("host routes", [*ahead[:_MAX_NAMED], *self._overlaps])
         self._note_tables()
+
+    async def _addresses_of_wide_routes(self) -> list[Prefix]:
+        """Those of the host on networks that are wider than a universe."""
+        if not self._node.host.routes:
+            return []
+        loop = asyncio.get_running_loop()
+        return [
+            each.address
+            for each in await loop.run_in_executor(self._executor, self._kernel.device_addresses)
+            if not is_own_device(each.link)
+            if any(
+                u.contains(each.address) and each.length < u.length for u in self._node.universes
+            )
+        ]
 
     def _note_tables(self) -> None:
         before, self._separated = self._separated, self._node.separated

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -13,7 +13,7 @@ from weave.gossip.v1 import gossip_pb2, secrets_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
 from weave_model.errors import Conflict, DomainError, Invalid
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 from weave_model.ring import RingView
 from weave_router import codec
 from weave_router.core.planner.inputs import Peer
@@ -39,6 +39,7 @@ _ALLOCATE_TIMEOUT_S = 30.0
 _RETRY_S = 1.0
 # How soon the router notices that the ring gives the node's address to another peer.
 _CHECK_S = 5.0
+_NAMES = 5
 
 log = logging.getLogger(__name__)
 
@@ -64,9 +65,21 @@ async def follow_cluster(node: Node, run_dir: Path) -> None:
     def learn(found: cluster_ranges.ClusterRanges) -> None:
         node.host.learn_services(found.services)
         node.problems.tell("cluster", [Problem(kind, text) for kind, text in found.warnings])
+        node.problems.tell("old pods", _without_network(node, found.old_pods))
         node.on_change()
 
     await cluster_ranges.follow(run_dir, learn)
+
+
+def _without_network(node: Node, old_pods: Iterable[tuple[str, Prefix]]) -> list[Problem]:
+    names = sorted({name for name, held in old_pods if not node.attachments.link_of(held)})
+    more = f" and {len(names) - _NAMES} more" if len(names) > _NAMES else ""
+    text = (
+        "pods have addresses of the range from a former network, and weave-net does not connect "
+        f"them: {', '.join(names[:_NAMES])}{more}"
+    )
+    remedy = "Delete these pods. Until then, no new pod gets their addresses"
+    return [Problem("pod-without-network", text, remedy=remedy)] if names else []
 
 
 async def follow_peers(

@@ -57,6 +57,7 @@ class Problem:
     text: str
     # It affects packets of all pods of this node, so the node is not ready.
     stops_pods: bool = False
+    remedy: str = ""
 
 
 class Problems:

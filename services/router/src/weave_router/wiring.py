@@ -17,7 +17,7 @@ from weave_model import egress
 from weave_model.errors import Conflict, Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_router import chart_values, codec, documents, inputs, new_peer
+from weave_router import chart_values, codec, documents, inputs, leftovers, new_peer
 from weave_router.answers.connection_tracer import ConnectionTracer
 from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
@@ -150,6 +150,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
         _watch_other_programs(supervisor, router, kernel, records, translator)
+        if config.kube_node:
+            supervisor.start("leftovers", leftovers.report(router.node))
         supervisor.start("reconcile", router.reconciler.run())
         supervisor.start("host", router.host.follow())
         supervisor.start("fast path", router.fast_path.run())

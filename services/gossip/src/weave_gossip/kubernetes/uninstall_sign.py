@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -18,13 +19,13 @@ from weave_gossip.coordination.backend import Entry
 from weave_gossip.errors import StartError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
+from weave_kubernetes.survey import UNINSTALL_CONDITION
 from weave_runtime.retried import Retried
 
 log = logging.getLogger(__name__)
 
 # Each new value of the key makes all nodes read the DaemonSet.
 PAUSE_S = 5.0
-_CONDITION = "WeaveUninstall"
 
 
 class UninstallSign:
@@ -42,7 +43,8 @@ class UninstallSign:
     async def give(self, demand: bytes) -> None:
         """Confirms a value before it is written. Empty: none. Raises ApiAway and StartError."""
         status = str(bool(demand))
-        condition = {"type": _CONDITION, "status": status, "message": demand.decode()}
+        condition = {"type": UNINSTALL_CONDITION, "status": status, "message": demand.decode()}
+        condition["lastTransitionTime"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         patch = {"status": {"conditions": [condition]}}
         kind = "application/strategic-merge-patch+json"
         try:
@@ -121,5 +123,5 @@ def _values(agents: Object) -> list[bytes]:
     return [
         each.get("message", "").encode()
         for each in (agents.get("status") or {}).get("conditions") or ()
-        if (each.get("type"), each.get("status")) == (_CONDITION, "True")
+        if (each.get("type"), each.get("status")) == (UNINSTALL_CONDITION, "True")
     ]

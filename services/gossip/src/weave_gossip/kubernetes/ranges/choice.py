@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from weave_gossip.errors import StartError
 from weave_kubernetes.survey import Survey
@@ -11,7 +11,7 @@ from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.cluster_ranges import ClusterRanges, Mismatch
 
 _OTHERS = ("10.48.0.0/12", "10.244.0.0/16", "172.24.0.0/14", "100.80.0.0/12")
-_DEFAULTS = (DEFAULT_RANGE, *map(Prefix.parse, (*_OTHERS, "fd00:32::/48", "fd57:32::/48")))
+DEFAULTS = (DEFAULT_RANGE, *map(Prefix.parse, (*_OTHERS, "fd00:32::/48", "fd57:32::/48")))
 # The usual prefix lengths, for a CIDR of which only parts are visible.
 _POD_LENGTH = {Family.IPV4: 16, Family.IPV6: 56}
 _SERVICE_LENGTH = {Family.IPV4: 16, Family.IPV6: 112}
@@ -19,20 +19,30 @@ _SERVICE_LENGTH = {Family.IPV4: 16, Family.IPV6: 112}
 _NAMES = 5
 
 
-def first_ranges(survey: Survey) -> tuple[Prefix, ...]:
-    """The ranges of a first install. Raises StartError if none is free."""
+def first_ranges(
+    survey: Survey, weight: Callable[[Prefix], int] = lambda _: 0
+) -> tuple[Prefix, ...]:
+    """The ranges of a first install. Raises StartError if none is free.
+
+    Without a pod CIDR in the cluster, it takes the free default with the least `weight`.
+    """
     services = survey.service_cidrs or _around(survey.service_addresses, _SERVICE_LENGTH)
     taken = (*services, *survey.node_addresses)
-    wanted = (*survey.pod_cidrs, *_around(survey.slices, _POD_LENGTH, services))
+    wanted = _pod_cidrs(survey)
     families = {each.family for each in wanted} or {min(services, default=DEFAULT_RANGE).family}
     free = [each for each in wanted if _is_usable(each, survey)]
-    free += [each for each in _DEFAULTS if not overlap([each], taken)]
+    free += [each for each in sorted(DEFAULTS, key=weight) if not overlap([each], taken)]
     chosen = {each.family: each for each in reversed(free) if each.family in families}
     if chosen.keys() != families:
         raise StartError(
             "all default ranges for pods overlap Services or Nodes: set ipam.ranges (IPALLOC_RANGE)"
         )
     return tuple(sorted(chosen.values()))
+
+
+def is_free_choice(survey: Survey) -> bool:
+    """Whether a first install takes a default, because the cluster has no usable pod CIDR."""
+    return not set(first_ranges(survey)) <= set(_pod_cidrs(survey))
 
 
 def compare(
@@ -80,6 +90,11 @@ def contradicts(recorded: Collection[Prefix], used: Collection[Prefix]) -> bool:
 def joined(ranges: Iterable[Prefix]) -> str:
     """The form of IPALLOC_RANGE and of clusterCIDR."""
     return ",".join(map(str, ranges))
+
+
+def _pod_cidrs(survey: Survey) -> tuple[Prefix, ...]:
+    services = survey.service_cidrs or _around(survey.service_addresses, _SERVICE_LENGTH)
+    return (*survey.pod_cidrs, *_around(survey.slices, _POD_LENGTH, services))
 
 
 def _masquerades(ranges: tuple[Prefix, ...], survey: Survey) -> Iterator[str]:

@@ -17,10 +17,18 @@ from dataclasses import replace
 from weave_gossip.config import Config
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination, Entry
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError, StartError
-from weave_gossip.kubernetes.ranges.choice import compare, contradicts, first_ranges, joined
+from weave_gossip.kubernetes.ranges import clashes, host_network, objections, old_pods
+from weave_gossip.kubernetes.ranges.choice import (
+    compare,
+    contradicts,
+    first_ranges,
+    is_free_choice,
+    joined,
+)
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import (
+    Survey,
     prefixes,
     read_agent_ranges,
     read_pods,
@@ -68,12 +76,22 @@ class RangeKeeper:
         self._told = cluster_ranges.ClusterRanges()
         # A warning about the record. Empty: it fits.
         self._contradiction = ""
+        self._host: clashes.HostNetwork | None = None
+        known = cluster_ranges.read(config.run_dir)
+        self._old = old_pods.OldPods(known.reserved, known.old_pods)
+        self._seeks_old_pods = False
         self._surveying = Retried("read the network settings of the cluster")
         self._telling = Retried("tell the address ranges to ipam and the router")
 
-    async def start(self, used: Ranges, last: Ranges) -> Ranges:
+    async def start(
+        self, used: Ranges, last: Ranges, *, is_new: bool = False, nodes: int = 0
+    ) -> Ranges:
         """Returns the ranges. Waits for the API server only if neither the options nor `used` have
-        them. For the arguments see stored_ranges.py. Raises StartError."""
+        them. For the arguments see stored_ranges.py. Raises StartError.
+
+        `is_new`: the preflight has found that weave-net does not serve this node yet. Then it also
+        waits to learn of old pods. `nodes`: how many the cluster has.
+        """
         config = self._config
         if config.ipalloc_range or not config.range_from_cluster:
             self._ranges = tuple(sorted(config.ipalloc_range)) or (DEFAULT_RANGE,)
@@ -85,6 +103,10 @@ class RangeKeeper:
         is_chosen = bool(config.ipalloc_range) or not config.range_from_cluster
         self._may_replace = is_chosen and bool(used) and not lost & families
         log.info("pods get addresses from %s", joined(self._ranges))
+        is_cheap = config.preflight and nodes <= old_pods.SMALL_CLUSTER
+        self._seeks_old_pods = is_new or is_cheap or bool(self._old.reserved)
+        if is_new and not used:
+            await self._await_old_pods()
         with suppress(TimeoutError):
             async with asyncio.timeout(FIRST_SURVEY_S):
                 await self._survey()
@@ -94,6 +116,11 @@ class RangeKeeper:
             services = intersect(self._ranges, (*known.services, *self._api_addresses))
             self._tell(replace(known, pods=self._ranges, services=tuple(services)))
         return self._ranges
+
+    @property
+    def services(self) -> Ranges:
+        """The parts of the ranges that belong to Services."""
+        return self._told.services
 
     async def follow_settings(self, count_nodes: Callable[[], int]) -> None:
         """Compares the ranges with the settings of the cluster, until cancelled."""
@@ -179,9 +206,7 @@ class RangeKeeper:
 
     async def _propose(self, last: Ranges, *, is_patient: bool) -> Ranges:
         """Empty: other nodes may have ranges, and get time to write them."""
-        namespace, _, name = self._config.coordination.partition(":")[2].partition("/")
-        agents = namespace or "kube-system", name or "weave-net"
-        if ranges := await read_agent_ranges(self._api, *agents) or last:
+        if ranges := await read_agent_ranges(self._api, *self._agents) or last:
             return ranges
         survey = await read_survey(self._api, self._config.kube_node)
         has_ring = await self._coordination.get("ipam/genesis/4") is not None
@@ -189,13 +214,48 @@ class RangeKeeper:
             log.info("weave-net has run in this cluster: waiting for a node to record its range")
             return ()
         # Only earlier releases have a ring without the record.
-        return (DEFAULT_RANGE,) if has_ring else self._config.first_range or first_ranges(survey)
+        if has_ring:
+            return (DEFAULT_RANGE,)
+        return self._config.first_range or await self._choose(survey, is_patient=is_patient)
+
+    async def _choose(self, survey: Survey, *, is_patient: bool) -> Ranges:
+        """Empty: other nodes get time for their objections."""
+        if not (self._config.preflight and is_free_choice(survey)):
+            return first_ranges(survey)
+        self._host = self._host or await host_network.read()
+        heard = await objections.share(self._coordination, self._config.kube_node, self._host)
+        if is_patient and len(heard.nodes) < min(survey.nodes, objections.ENOUGH_NODES):
+            return ()
+        return first_ranges(survey, heard.weight)
+
+    @property
+    def _agents(self) -> tuple[str, str]:
+        """Namespace and name of our DaemonSet, and of our ConfigMap."""
+        namespace, _, name = self._config.coordination.partition(":")[2].partition("/")
+        return namespace or "kube-system", name or "weave-net"
+
+    async def _await_old_pods(self) -> None:
+        pauses = Pauses(RETRY_S)
+        while True:
+            try:
+                return await self._read_old_pods()
+            except (ApiAway, ApiRefused) as error:
+                log.warning("waiting for the addresses of running pods: %s", error)
+                await asyncio.sleep(pauses.next_s())
+
+    async def _read_old_pods(self) -> None:
+        if self._seeks_old_pods:
+            configmap = "/api/v1/namespaces/{}/configmaps/{}".format(*self._agents)
+            node, known = self._config.kube_node, self._old.reserved
+            self._old = await old_pods.read(self._api, node, configmap, self._ranges, known)
+            self._seeks_old_pods = bool(self._old.reserved)
 
     async def _survey(self) -> None:
         node = self._config.kube_node
         try:
             survey = await read_survey(self._api, node, self._ranges)
             pods = await read_pods(self._api, node)
+            await self._read_old_pods()
         except (ApiAway, ApiRefused) as error:
             self._surveying.failed(error)
             return
@@ -210,6 +270,10 @@ class RangeKeeper:
             survey.slices = {each for each in survey.slices if not intersect([each], former)}
             found = compare(self._ranges, survey, pods, old)
         self._is_surveyed = True
+        servers = host_network.name_servers() if self._config.preflight else ()
+        for each in self._ranges:
+            for text in clashes.hidden_name_servers(each, servers, found.services):
+                found = replace(found, warnings=(*found.warnings, ("name-server-hidden", text)))
         self._tell(found)
 
     async def _former(self) -> Ranges:
@@ -222,7 +286,7 @@ class RangeKeeper:
         return prefixes(entry.value.decode(errors="replace")) if entry else ()
 
     def _tell(self, ranges: cluster_ranges.ClusterRanges) -> None:
-        self._told = ranges
+        self._told = ranges = replace(ranges, reserved=self._old.reserved, old_pods=self._old.here)
         if self._contradiction:
             warning: cluster_ranges.Mismatch = "cluster-range", self._contradiction
             ranges = replace(ranges, warnings=(*ranges.warnings, warning))

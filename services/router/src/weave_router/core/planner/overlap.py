@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from weave_model.prefix import Prefix
@@ -29,11 +29,18 @@ class HostRoute:
     is_selective: bool = False
 
 
-def overlaps(universes: Iterable[Prefix], routes: Iterable[Prefix]) -> list[tuple[Prefix, Prefix]]:
-    """Pairs of a universe and a route that share addresses, sorted."""
+def overlaps(
+    universes: Iterable[Prefix], routes: Iterable[Prefix], addresses: Collection[Prefix] = ()
+) -> list[tuple[Prefix, Prefix]]:
+    """Pairs of a universe and a route that are in conflict, sorted.
+
+    Like the default route, a wider one only loses the addresses of the universe. That is a conflict
+    if one of the host's `addresses` is among them.
+    """
     return sorted(
         (universe, route)
         for universe in universes
         for route in set(routes)
         if route.length > _MAX_DEFAULT_LENGTH and universe.overlaps(route)
+        if universe.contains(route) or any(map(universe.contains, addresses))
     )

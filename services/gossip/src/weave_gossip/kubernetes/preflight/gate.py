@@ -1,0 +1,111 @@
+"""Keeps gossip, and with it all services, waiting until this node can be taken over."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+
+from weave_gossip.config import Config
+from weave_gossip.kubernetes.preflight import other_network
+from weave_gossip.kubernetes.ranges import clashes, host_network
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.pauses import Pauses
+from weave_kubernetes.survey import K3S_ARGUMENTS, NODES, SERVERS, SYSTEM, is_served
+from weave_model.prefix import Prefix
+from weave_model.problem import Problem, Severity
+from weave_runtime import conflists, former_state, preflight, problem_file
+
+# How long a node with our conflist asks. At a boot, kube-proxy may not run yet.
+ASK_S = 2.0
+_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.1, 7.0
+_NO_CONFLISTS = Problem(
+    "gossip",
+    "preflight",
+    Severity.WAITING,
+    "waiting for cni-shim to list the conflists of this node",
+    "If that lasts, read the log of the container cni-shim",
+)
+
+log = logging.getLogger(__name__)
+
+
+class Preflight:
+    """`await_free_node` comes before all else, and `await_fit` when the ranges are known."""
+
+    def __init__(self, api: ApiClient, config: Config) -> None:
+        self._api = api
+        self._config = config
+        # weave-net does not serve this node yet.
+        self.is_new = not preflight.has_passed(config.run_dir)
+
+    async def await_free_node(self) -> None:
+        """Returns when no other network serves this node, or a migration allows one."""
+        if self.is_new:
+            await self._await(self._other_network)
+
+    async def await_fit(self, ranges: tuple[Prefix, ...], services: tuple[Prefix, ...]) -> None:
+        """Returns when the ranges hide nothing that the host needs. Raises OSError."""
+
+        async def clash() -> Problem | None:
+            return clashes.find(ranges, await host_network.read(), services)
+
+        await self._await(clash)
+
+    async def _await(self, obstacle: Callable[[], Awaitable[Problem | None]]) -> None:
+        folder, pauses = self._config.socket_path.parent, Pauses(_FIRST_PAUSE_S, _LONGEST_PAUSE_S)
+        told: Problem | None = None
+        async with preflight.staying_up(self._config, lambda: told.cause if told else "starting"):
+            while found := await obstacle():
+                if found != told:
+                    level = logging.INFO if found.severity is Severity.WAITING else logging.WARNING
+                    log.log(level, "%s. %s", found.cause, found.remedy)
+                    problem_file.write(folder, [found])
+                told = found
+                await asyncio.sleep(_FIRST_PAUSE_S if found is _NO_CONFLISTS else pauses.next_s())
+        problem_file.write(folder, [])
+
+    async def _other_network(self) -> Problem | None:
+        if self._config.migration_from:
+            return None
+        if (found := conflists.read(self._config.run_dir)) is None:
+            return _NO_CONFLISTS
+        try:
+            async with asyncio.timeout(ASK_S if found.has_ours else None):
+                node = await self._api.request("GET", f"{NODES}/{self._config.kube_node}")
+        except (ApiAway, ApiRefused, TimeoutError) as error:
+            self.is_new = not found.has_ours
+            return _no_answer(error) if self.is_new else None
+        # Our conflist alone may be a leftover from the former cluster of this machine.
+        self.is_new = not (found.has_ours and is_served(node))
+        try:
+            return other_network.find(await self._see(node, found)) if self.is_new else None
+        except (ApiAway, ApiRefused) as error:
+            return _no_answer(error)
+
+    async def _see(self, node: Object, found: conflists.Conflists) -> other_network.Sight:
+        is_k3s = K3S_ARGUMENTS in (node["metadata"].get("annotations") or {})
+        here = f"spec.nodeName={self._config.kube_node}"
+        return other_network.Sight(
+            node,
+            found,
+            pods=await self._list("/api/v1/pods", fieldSelector=here, resourceVersion="0"),
+            servers=await self._list(NODES, labelSelector=SERVERS, limit="5") if is_k3s else (),
+            labelled=await self._list(f"{SYSTEM}/pods", labelSelector="name=weave-net", limit="20"),
+            # Ours would have ended the preflight.
+            has_weave_net_links=former_state.has_pods(),
+            has_weave_net_name=self._config.coordination == "configmap:kube-system/weave-net",
+        )
+
+    async def _list(self, path: str, **query: str) -> list[Object]:
+        return (await self._api.request("GET", with_query(path, query))).get("items") or []
+
+
+def _no_answer(error: Exception) -> Problem:
+    return Problem(
+        "gossip",
+        "api-server",
+        Severity.ERROR,
+        f"cannot find out whether another network serves this node: {error}",
+        "Let this node reach the API server. Without kube-proxy, set kubernetes.apiServer",
+    )

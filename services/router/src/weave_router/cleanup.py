@@ -1,0 +1,67 @@
+"""Removes all of weave-net from the kernel after its services have ended.
+
+    python -m weave_router.cleanup
+
+It needs no state, and can be repeated. Exit status 1: something is left, and the output names it.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+import sys
+from contextlib import closing
+
+from weave_model.footprint import FOOTPRINT
+from weave_netlink.transactions import TransactionSocket
+from weave_router.core import naming
+from weave_router.core.rules import multicast
+from weave_router.errors import KernelRefused
+from weave_router.kernel.firewall import objects
+from weave_router.kernel.linux import LinuxKernel
+
+# The kernel has no nftables, so no router has run.
+_NO_NFTABLES = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
+
+
+def remove() -> list[str]:
+    """Returns what is left. Raises KernelRefused and OSError."""
+    try:
+        with TransactionSocket() as firewall:
+            objects.chains(firewall)
+    except OSError as error:
+        if error.errno not in _NO_NFTABLES:
+            raise
+        return []
+    with closing(LinuxKernel()) as kernel:
+        # Weave Net has devices with the names of ours, but no such routes.
+        is_foreign = FOOTPRINT.is_default and kernel.old_weave().devices
+        left = [] if is_foreign and not kernel.found(()).routes else _remove_data_plane(kernel)
+    with TransactionSocket() as firewall:
+        tables = {(each.family, each.table) for each in objects.chains(firewall)}
+        own = [each for each in tables if each[1].partition("-")[0] == "weave"]
+        firewall.commit([request for each in own for request in objects.table_removal(*each)])
+    return left
+
+
+def _remove_data_plane(kernel: LinuxKernel) -> list[str]:
+    kernel.remove_flow_cache()
+    left = kernel.reset()
+    for _, name in socket.if_nameindex():
+        if naming.is_own_device(name) or name == multicast.DEVICE:
+            kernel.detach(name)
+    return left
+
+
+def main() -> int:
+    """Returns the exit status."""
+    try:
+        left = remove()
+    except (KernelRefused, OSError) as error:
+        left = [str(error)]
+    sys.stdout.writelines(f"cannot remove: {each}\n" for each in left)
+    return int(bool(left))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
