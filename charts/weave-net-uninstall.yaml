@@ -3,6 +3,7 @@
 #   kubectl apply -f weave-net-uninstall.yaml
 #   kubectl -n kube-system create job weave-net-uninstall --from=cronjob/weave-net-uninstall
 #   kubectl -n kube-system wait --for=condition=complete --timeout=240s job/weave-net-uninstall
+#   kubectl -n kube-system logs job/weave-net-uninstall
 #   kubectl delete --ignore-not-found -f weave-net-uninstall.yaml -f weave-net.yaml
 #   kubectl -n kube-system delete secret weave-net-mesh
 ---
@@ -136,6 +137,8 @@ spec:
               args: [kube-system, weave-net, "name=weave-net"]
               env:
                 - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
+                - {name: IMAGE, value: "weave-net:0.4.0-dev"}
+                - {name: CLEANUP_COMMAND, value: "kubectl weave cleanup --image=$(IMAGE)"}
               resources: {requests: {cpu: 10m, memory: 32Mi}}
               securityContext:
                 allowPrivilegeEscalation: false

@@ -2,6 +2,8 @@
 # Kubernetes 1.29 has no ValidatingAdmissionPolicy. Without it, root on one node can taint,
 # label and cordon all Nodes (docs/security.md). Only there, first take it out of this file:
 #   sed -i.bak '/^# Source: .*admission.yaml/,/^---/d' weave-net.yaml
+# Weave Net has objects with the same names, and this file would replace them. If the cluster
+# runs Weave Net, follow docs/migration.md instead.
 # Install or update with:
 #   kubectl apply -f weave-net.yaml
 # To uninstall, see weave-net-uninstall.yaml.

@@ -107,6 +107,8 @@ spec:
           args: [{{ .Release.Namespace }}, {{ .Values.name }}, "name={{ .Values.name }}"]
           env:
             - {name: WEAVE_UNINSTALL_JOB, value: {{ .Values.name }}-uninstall}
+            - {name: IMAGE, value: {{ include "weave-net.image" . | quote }}}
+            - {name: CLEANUP_COMMAND, value: {{ include "weave-net.cleanupCommand" . | quote }}}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}

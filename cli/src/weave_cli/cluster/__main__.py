@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Sequence
 
+from weave_cli.cluster import cleanup
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.parser import common_options, make_parser
 from weave_cli.cluster.rig import ENDINGS
@@ -28,6 +29,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             signal.signal(each, signal.default_int_handler)
     kubectl = Kubectl(options.kubeconfig, options.context, options.user, options.kubectl_options)
     try:
+        if options.command == "cleanup":
+            return cleanup.run(kubectl, options)
         if options.command != "migration":
             return int(options.ask(Agents(kubectl, options), options))
         text, status = migration.run(options, kubectl)

@@ -9,6 +9,7 @@ from typing import Any
 
 from weave_cli.cluster import check, questions, record, report, status, web
 from weave_cli.cluster.agents import Agents
+from weave_cli.cluster.cleanup import add_cleanup
 from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
@@ -70,7 +71,7 @@ def common_options() -> argparse.ArgumentParser:
 
 
 def make_parser() -> argparse.ArgumentParser:
-    """All commands but `migration` have `ask`, which returns the exit status."""
+    """All commands but `migration` and `cleanup` have `ask`, which returns the exit status."""
     parser = StrictParser(
         prog="kubectl weave",
         description="Show and test the pod network of a cluster, with your Kubernetes rights.",
@@ -100,6 +101,7 @@ def make_parser() -> argparse.ArgumentParser:
     add("--patience", type=_positive, default=15, metavar="SECONDS", help="to retry a probe (15)")
     add = _verb(verbs, "report", report.report, "write an archive for a bug report")
     add("-o", "--output", metavar="FILE", help="a new file (default: weave-report-TIME.tar.gz)")
+    add_cleanup(verbs, common_options())
     return parser
 
 

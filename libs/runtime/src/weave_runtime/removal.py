@@ -1,8 +1,8 @@
 """Lets each service remove its own state at an uninstall.
 
-Only the service itself may read its state directory. The uninstall sets a mark when the host is
-clean. From then on a service that ends removes its state, also after an error. The next start of
-the services removes the mark first.
+Only the service itself may read its state directory. The uninstall sets a mark when it has removed
+the conflist. From then on a service that ends removes its state, also after an error. The next
+start of the services removes the mark first.
 """
 
 from __future__ import annotations

@@ -85,8 +85,9 @@ class Uninstall:
         log.info("uninstall: removing conflist, executables, devices and tables")
         await self._withdraw()
         await asyncio.to_thread(remove_executable, self._bin_dir)
-        await self._until_done("router", self._reset)
+        # First, so that npc removes its table at its end, also if the router never answers.
         await asyncio.to_thread(removal.mark, self._run_dir)
+        await self._until_done("router", self._reset)
 
     async def _reset(self) -> None:
         answer = await self._router.Reset(router_pb2.ResetRequest(), timeout=_CALL_S)

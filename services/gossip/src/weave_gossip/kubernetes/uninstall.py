@@ -14,8 +14,10 @@ import asyncio
 import logging
 import os
 import sys
+import time
 import uuid
 from contextlib import suppress
+from http import HTTPStatus
 from urllib.parse import quote
 
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
@@ -23,12 +25,10 @@ from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.uninstall_sign import UninstallSign
-from weave_kubernetes.annotations import PUBLISHER
+from weave_kubernetes import cleanup
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
-from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import NODES, WORKS
-from weave_kubernetes.taints import is_not_ready, set_not_ready
+from weave_kubernetes.survey import NODES, condition
 from weave_model.errors import DomainError
 from weave_runtime import logs
 
@@ -42,7 +42,14 @@ MAX_KEYS = 20
 MAX_NAME = 200
 # An agent cleans up within seconds. A node that is down never does.
 PATIENCE_S = 90.0
+# An agent that is not ready may still clean up, but one with a service that does not run cannot.
+UNREADY_S = 10.0
 _POLL_S = 0.5
+_ATTEMPTS = 5
+_PATCH_TYPES = {
+    "merge": "application/merge-patch+json",
+    "strategic": "application/strategic-merge-patch+json",
+}
 _OWN_PODS_S = 20.0
 # Makes sure that the ConfigMap exists, because it owns the receipts.
 _OWNER_KEY = "receipts"
@@ -59,7 +66,8 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
     await _remove_own_pods(api, namespace, name)
     coordination = ConfigMapCoordination(api, namespace, name)
     folder = f"/api/v1/namespaces/{namespace}/configmaps"
-    nodes = await _nodes_with_agents(api, namespace, selector)
+    agents = await _agents(api, namespace, selector)
+    nodes = frozenset(agents)
     # Nodes that are clean since an interrupted run answer only a new value.
     demand = uuid.uuid4().hex.encode()
     if len(nodes) > MAX_KEYS or any(len(node) > MAX_NAME for node in nodes):
@@ -81,15 +89,57 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
     left, pauses = nodes, Pauses(_POLL_S, 4 * _POLL_S)
     with suppress(TimeoutError):
         async with asyncio.timeout(PATIENCE_S):
-            while left := await _not_done(api, folder, coordination, left):  # noqa: ASYNC110
+            brief_end = time.monotonic() + UNREADY_S
+            while left := await _not_done(api, folder, coordination, left):
+                if time.monotonic() > brief_end and not any(map(agents.get, left)):
+                    break
                 await asyncio.sleep(pauses.next_s())
     for node in sorted(left):
-        log.warning("node has not cleaned up: see docs/upgrade.md, Uninstall", extra={"node": node})
+        log.warning("node has not cleaned up", extra={"node": node})
+    if left:
+        log.warning(
+            "these nodes may keep the %s of weave-net. Helm cleans them next. Without Helm, delete "
+            "the manifests, and run: %s",
+            cleanup.LEFT,
+            cleanup_command(),
+        )
     with suppress(ApiRefused):
         await api.request("DELETE", f"{folder}/{name}")
     await sign.give(b"")
-    await _clean_node_objects(api)
+    await clean_node_objects(api)
     return 0
+
+
+async def clean_node_objects(api: ApiClient) -> None:
+    """Removes our marks from all Nodes. Raises ApiAway."""
+    try:
+        names, _ = await api.list_as(NODES, _name_if_marked)
+        for name in filter(None, names):
+            await _unmark(api, f"{NODES}/{name}")
+    except ApiRefused as error:
+        log.warning("%s: Nodes may keep our taint; run %s", error, cleanup_command())
+
+
+def cleanup_command() -> str:
+    """The chart knows its options."""
+    return os.environ.get("CLEANUP_COMMAND") or "kubectl weave cleanup --image=IMAGE"
+
+
+def _name_if_marked(node: Object) -> str:
+    return str(node["metadata"]["name"]) if any(cleanup.patches(node)) else ""
+
+
+async def _unmark(api: ApiClient, path: str) -> None:
+    for attempt in range(1, _ATTEMPTS + 1):
+        try:
+            for body, kind, part in cleanup.patches(await api.request("GET", path)):
+                where = f"{path}/{part}" if part else path
+                await api.request("PATCH", where, body, kind=_PATCH_TYPES[kind])
+        except ApiRefused as error:
+            if error.status != HTTPStatus.CONFLICT or attempt == _ATTEMPTS:
+                raise
+        else:
+            return
 
 
 async def _remove_own_pods(api: ApiClient, namespace: str, name: str) -> None:
@@ -120,49 +170,22 @@ async def _is_stray_hook(api: ApiClient, namespace: str, job: str) -> bool:
     return is_hook and any(each.startswith(("kubectl", "kustomize")) for each in writers)
 
 
-async def _clean_node_objects(api: ApiClient) -> None:
-    """Removes our taint, label and annotations, and the word that weave-net is up."""
-
-    def marks(node: Object) -> tuple[str, bool, bool, bool]:
-        is_tainted = any(map(is_not_ready, (node.get("spec") or {}).get("taints") or ()))
-        said = [each.get("reason") for each in (node.get("status") or {}).get("conditions") or ()]
-        metadata = node["metadata"]
-        named = {*(metadata.get("labels") or ()), *(metadata.get("annotations") or ())}
-        is_marked = bool(named & {LABEL, ANNOTATION, PUBLISHER})
-        return metadata["name"], is_tainted, WORKS in said, is_marked
-
-    patch = {"status": {"conditions": [{"type": "NetworkUnavailable", "reason": "WeaveIsRemoved"}]}}
-    try:
-        nodes, _ = await api.list_as(NODES, marks)
-        for name, is_tainted, is_up, is_marked in nodes:
-            if is_marked:
-                # With the label, the next install would switch the node at once.
-                annotations = {ANNOTATION: None, PUBLISHER: None}
-                unmark = {"metadata": {"labels": {LABEL: None}, "annotations": annotations}}
-                kind = "application/merge-patch+json"
-                await api.request("PATCH", f"{NODES}/{name}", unmark, kind=kind)
-            if is_tainted:
-                await set_not_ready(api, name, is_wanted=False)
-            if is_up:
-                kind = "application/strategic-merge-patch+json"
-                await api.request("PATCH", f"{NODES}/{name}/status", patch, kind=kind)
-    except ApiRefused as error:
-        log.warning("%s: remove the taint with `kubectl taint nodes --all KEY-`", error)
-
-
 async def _write_once(coordination: Coordination, key: str, value: bytes) -> None:
     with suppress(RevisionConflictError):  # an earlier run has written it
         await coordination.compare_and_swap(key, 0, value)
 
 
-async def _nodes_with_agents(api: ApiClient, namespace: str, selector: str) -> frozenset[str]:
-    def node_of(pod: Object) -> str | None:
+async def _agents(api: ApiClient, namespace: str, selector: str) -> dict[str, bool]:
+    """For each node with an agent, whether that may be ready."""
+
+    def state(pod: Object) -> tuple[str, bool]:
         is_running = (pod.get("status") or {}).get("phase") == "Running"
-        return pod["spec"].get("nodeName") if is_running else None
+        may_be_ready = is_running and condition(pod, "Ready").get("status") != "False"
+        return pod["spec"].get("nodeName", ""), may_be_ready
 
     path = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(selector)}"
-    nodes, _ = await api.list_as(path, node_of)
-    return frozenset(filter(None, nodes))
+    states, _ = await api.list_as(path, state)
+    return {node: may_be_ready for node, may_be_ready in sorted(states) if node}
 
 
 async def _not_done(

@@ -1,0 +1,77 @@
+"""Waits until a DaemonSet has cleaned all nodes, and then removes our marks from the Nodes.
+
+    python -m weave_gossip.kubernetes.cleanup NAMESPACE NAME
+
+Helm runs this as a hook after it has deleted the release. So it also cleans the nodes whose agents
+could not. Exit status 1 makes `helm uninstall` fail and print the log, which names what is left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from contextlib import suppress
+
+from weave_gossip.kubernetes.uninstall import clean_node_objects, cleanup_command
+from weave_kubernetes import cleanup
+from weave_kubernetes.api import ApiClient, ApiRefused, with_query
+from weave_kubernetes.pauses import Pauses
+from weave_model.errors import DomainError
+
+# An agent may take 30 s to end. Helm waits five minutes.
+PATIENCE_S = 90.0
+_POLL_S = 0.5
+
+
+async def finish(api: ApiClient, namespace: str, name: str) -> dict[str, str]:
+    """Returns the reason for each node that is not clean. Raises DomainError."""
+    cleaners = f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}-cleanup"
+    folder = f"/api/v1/namespaces/{namespace}"
+    selected = with_query(f"{folder}/pods", {"labelSelector": f"app={name}-cleanup"})
+    left, pauses = {"all nodes": "Kubernetes has not created the pods"}, Pauses(_POLL_S, 2.0)
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(PATIENCE_S):
+                while left:
+                    await asyncio.sleep(pauses.next_s())
+                    pods, _ = await api.list(selected)
+                    found = cleanup.unclean(await api.request("GET", cleaners), pods)
+                    left = left if found is None else found
+    finally:
+        # Its pods would keep the agents of a new install from starting.
+        with suppress(ApiRefused):
+            await api.request("DELETE", cleaners)
+    # An agent that could not clean up may have written these again.
+    with suppress(ApiRefused):
+        await api.request("DELETE", f"{folder}/configmaps/{name}")
+    await clean_node_objects(api)
+    return left
+
+
+def report(left: dict[str, str]) -> str:
+    """For the user of Helm."""
+    if not left:
+        return "All nodes are clean.\n"
+    nodes = "".join(f"  {node}: {reason}\n" for node, reason in sorted(left.items()))
+    return (
+        f"weave-net is uninstalled, but these nodes may keep its {cleanup.LEFT}:\n{nodes}"
+        f"When they work again, run: {cleanup_command()}\n"
+    )
+
+
+def main() -> int:
+    """Returns the exit status."""
+    if len(sys.argv) != 3:
+        sys.stderr.write("usage: cleanup NAMESPACE NAME\n")
+        return 2
+    try:
+        left = asyncio.run(finish(ApiClient.in_cluster(os.environ), *sys.argv[1:]))
+    except DomainError as error:
+        left = {"all nodes": str(error)}
+    sys.stdout.write(report(left))
+    return int(bool(left))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
