@@ -29,7 +29,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-feature test-upgrade test-disturbances test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-feature test-upgrade test-disturbances test-first-contacts test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -136,6 +136,9 @@ test-disturbances: system build ## Seeded pairs of disturbances of a host, again
 	TABLE_SEED=$(or $(SEED),1) TABLE_PAIRS=$(if $(CASES),0,$(or $(PAIRS),200)) TABLE_VARIANT=$(VARIANT) TABLE_CASES='$(CASES)' \
 		$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/disturbances $(ARGS)
 
+test-first-contacts: system build ## Install on nodes that have another network, its leftovers, routes or closed ports; needs root; ARGS='-k k3s'
+	$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/first_contacts $(ARGS)
+
 test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
 
@@ -161,7 +164,8 @@ kind-down: ## Remove the cluster of `make kind`
 
 test-kind: root setup ## Run `make kind` with real kind, as a user of Docker; needs root, Go and micromamba
 	scripts/install-debian-packages visitor cluster
-	KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} $(PYTEST) -n0 -s -v tests/kind/cluster.py $(ARGS)
+	$(IMAGES_IF_MISSING)
+	KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} $(PYTEST) -n0 -s -v tests/kind/cluster.py tests/kind/beside_kindnet.py $(ARGS)
 
 test-visitor: root setup ## Run the README's commands on bare Debian 12 and 13, and as a user of Docker or podman; needs root and Go
 	scripts/install-debian-packages visitor

@@ -1,6 +1,6 @@
 """The table of first contacts: what a cluster may have when weave-net is installed.
 
-tests/k8s/first_contacts has the entries that need real kubelets.
+The suites beside_k3s, uninstall and failed_uninstalls of tests/k8s have real kubelets.
 """
 
 import json

@@ -96,7 +96,27 @@ async def small_formats(folder):
         "returns": {fence_book.overflow_of(PEER): registered.hex()},
         **await of_kubernetes(folder),
         **await of_neighbours(folder),
+        **of_preflight(folder / "preflight"),
     }
+
+
+def of_preflight(folder):
+    if not importlib.util.find_spec("weave_runtime.preflight"):
+        return {}
+    from weave_gossip.kubernetes.ranges import objections
+    from weave_model.problem import Problem, Severity
+    from weave_runtime import conflists, problem_file
+
+    folder.mkdir()
+    other = conflists.Conflist("10-a.conflist", "a", "ptp", conflists.Rank.BEFORE_OURS)
+    conflists.write(folder, conflists.Conflists(others=(other,)))
+    problem_file.write(folder, [Problem("gossip", "other-network", Severity.ERROR, "a", "B")])
+    old = Prefix.parse("10.32.0.9")
+    found = cluster_ranges.ClusterRanges(RANGES, reserved=(old,), old_pods=(("shop/web", old),))
+    cluster_ranges.write(folder, found)
+    files = {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*.json")}
+    heard = objections.Objections(("a",), ("10.32.0.0/12",), ("10.48.0.0/12",))
+    return {"preflight": files | {objections.KEY: heard.encode().decode()}}
 
 
 async def of_neighbours(folder):

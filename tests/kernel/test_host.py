@@ -56,7 +56,7 @@ def devices(node: Netns) -> dict[str, tuple[str, list[str]]]:
     ("command", "route"),
     [
         ("ip addr add 10.44.250.1/16 dev br-x", "10.44.0.0/16"),
-        ("ip route add 10.0.0.0/8 dev br-x", "10.0.0.0/8"),
+        ("ip addr add 10.44.250.1/8 dev br-x", "10.0.0.0/8"),
         (
             "ip route add 10.44.0.0/24 dev br-x table 77; ip rule add lookup 77 pref 100",
             "10.44.0.0/24",

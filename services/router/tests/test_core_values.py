@@ -76,7 +76,7 @@ def test_derived_hardware_addresses_are_unicast_and_local() -> None:
     [
         ("10.32.0.0/12", True),
         ("10.40.1.0/24", True),
-        ("10.0.0.0/8", True),
+        ("10.0.0.0/8", False),
         ("10.48.0.0/12", False),
         ("0.0.0.0/0", False),
         ("0.0.0.0/1", False),

@@ -10,6 +10,8 @@ import pytest
 from tests.k8s import figures
 from tests.k8s.agents import CHART, agents, wait_ready
 from tests.k8s.cluster import ROOT, Cluster, wait
+from tests.k8s.first_contacts import crash_router, free_router_port
+from tests.k8s.plugin import plugin
 from tests.k8s.residue import clean_helm_uninstall, clean_uninstall
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.workload import Counting, deploy, failures, remove, running
@@ -18,14 +20,23 @@ MANIFEST = ROOT / "charts" / "weave-net.yaml"
 UNINSTALL = ROOT / "charts" / "weave-net-uninstall.yaml"
 
 
-def test_uninstall_leaves_nothing(cluster: Cluster) -> None:
+def test_uninstall_leaves_nothing_although_one_router_crashes(cluster: Cluster) -> None:
     # The tests before this one have installed it. Alone, this test does.
     cluster.helm("upgrade", "--install", "weave-net", str(ROOT / CHART))
     wait_ready(cluster)
     remove(cluster, "web")
+    broken = cluster.nodes[2]
+    crash_router(cluster, broken)
 
-    seconds = clean_helm_uninstall(cluster)
+    try:
+        wait("the status has the cause", lambda: ":6784" in plugin(cluster, "status")[1], 30)
+        seconds = clean_helm_uninstall(cluster)
+    finally:
+        free_router_port(broken)
 
+    # The agents of the other nodes have cleaned up by themselves.
+    told = cluster.kubectl("logs", "-n", "kube-system", "job/weave-net-uninstall")
+    assert set(re.findall(r"node\d", told)) == {broken.name}
     figures.note("helm uninstall", f"{seconds:.1f} s")
 
 
@@ -80,6 +91,7 @@ def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
         cluster.kubectl("create", "job", name, "-n", "kube-system", f"--from=cronjob/{name}")
         job = ["-n", "kube-system", "job/weave-net-uninstall", "--timeout=110s"]
         cluster.kubectl("wait", "--for=condition=complete", *job)
+        assert "not cleaned up" not in cluster.kubectl("logs", *job[:3])
         cluster.kubectl("delete", "--ignore-not-found", "-f", str(UNINSTALL), "-f", str(MANIFEST))
         cluster.kubectl("delete", *secret)
 

@@ -116,13 +116,16 @@ def free_ports(variables: Mapping[str, str]) -> None:
 
 
 def free_range(variables: Mapping[str, str]) -> None:
-    """No other network of the host is in the range."""
+    """No other network of the host is in the range. A wider route is none, unless the host's own
+    address on it is in the range."""
     for each in ranges(variables):
         for route in listing("ip", "-j", f"-{int(each.family)}", "route"):
             device = route.get("dev", "weave")
             if route["dst"] == "default" or device.startswith(("weave", "vethwe", "vxlan")):
                 continue
-            if (other := Prefix.parse(route["dst"])).length > 1 and overlap([each], [other]):
+            other = Prefix.parse(route["dst"])
+            own = Prefix.parse(route["prefsrc"]) if "prefsrc" in route else other
+            if each.contains(other) or (other.contains(each) and each.contains(own)):
                 raise Failure(
                     f"the range {each} overlaps the route to {other} on {device}:"
                     " choose another --ipalloc-range for all hosts"

@@ -9,7 +9,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
@@ -72,7 +72,13 @@ def path(run_dir: Path) -> Path:
 def write(run_dir: Path, ranges: ClusterRanges) -> None:
     """Replaces the file if its content differs. Raises OSError."""
     if ranges != read(run_dir):
-        content = {each.name: getattr(ranges, each.name) for each in fields(ranges)}
+        content: dict[str, object] = {
+            "pods": ranges.pods,
+            "services": ranges.services,
+            "warnings": ranges.warnings,
+        }
+        if ranges.reserved:
+            content |= {"reserved": ranges.reserved, "old_pods": ranges.old_pods}
         replace_file(path(run_dir), json.dumps(content, default=str).encode(), 0o644)
 
 

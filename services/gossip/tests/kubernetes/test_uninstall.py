@@ -10,6 +10,8 @@ import pytest
 from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
+from weave_kubernetes.annotations import PUBLISHER
+from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.taints import MARK, NOT_READY
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.errors import DomainError
@@ -83,7 +85,7 @@ async def test_uninstall_removes_the_pods_of_helm_test(server):
 
 
 async def test_uninstall_removes_the_marks_of_a_migration(server):
-    labels, annotations = {uninstall.LABEL: "true", "a": "b"}, {uninstall.ANNOTATION: "switched"}
+    labels, annotations = {LABEL: "true", "a": "b"}, {ANNOTATION: "switched"}
     await server.put(
         "/api/v1/nodes/n1", {"metadata": {"labels": labels, "annotations": annotations}}
     )
@@ -95,7 +97,7 @@ async def test_uninstall_removes_the_marks_of_a_migration(server):
 
 
 async def test_uninstall_removes_the_annotation_of_npc(server):
-    await server.put("/api/v1/nodes/n1", {"metadata": {"annotations": {uninstall.PUBLISHER: "x"}}})
+    await server.put("/api/v1/nodes/n1", {"metadata": {"annotations": {PUBLISHER: "x"}}})
 
     await uninstall.uninstall(server.client(), "ns", "next", "a=b")
 

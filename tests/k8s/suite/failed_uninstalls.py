@@ -1,0 +1,72 @@
+"""An uninstall leaves nothing, or names what it has left and the command that removes it."""
+
+import re
+import shlex
+
+import pytest
+
+from tests.k8s.agents import CHART, agents, install, tainted_nodes, wait_ready
+from tests.k8s.cluster import ROOT, ClusterError, wait
+from tests.k8s.plugin import SYSTEM, plugin
+from tests.k8s.residue import clean_helm_uninstall, clean_uninstall
+from tests.k8s.suite.uninstall import MANIFEST
+from tests.k8s.workload import IMAGE
+
+pytestmark = pytest.mark.usefixtures("clean_cluster")
+
+
+def upgrade(cluster, *values):
+    cluster.helm("upgrade", "weave-net", str(ROOT / CHART), "--reuse-values", *values)
+
+
+def clean_up(cluster, *options):
+    def run():
+        assert plugin(cluster, "cleanup", *options) == (0, "All nodes are clean.\n")
+
+    clean_uninstall(cluster, run)
+
+
+def test_half_rolled_out_release_with_all_features_leaves_nothing(cluster):
+    install(cluster, {"encryption": "on", "networkPolicy": {"record": ["*"]}})
+    upgrade(cluster, "--set-json", 'extraEnv=[{"name":"WEAVE_MESH_PORT","value":"no port"}]')
+    wait("the new gossip is named", lambda: "'no port'" in plugin(cluster, "status")[1], 90)
+
+    clean_helm_uninstall(cluster)
+
+
+def test_node_that_is_down_is_named_and_cleaned_later(cluster):
+    install(cluster, {"fastPath": "auto"})
+    down = cluster.nodes[2]
+    cluster.power_off(down)
+    wait("its agent counts as not ready", lambda: "is down" in plugin(cluster, "status")[1], 90)
+
+    with pytest.raises(ClusterError) as failure:
+        cluster.helm("uninstall", "weave-net")
+
+    assert re.findall(r"(?m)^\s+(node\d): ", str(failure.value)) == [down.name]
+    command = re.search(r"run: kubectl weave cleanup (.*)", str(failure.value))[1]
+    cluster.power_on(down, images="pause.tar")
+    cluster.kubectl("delete", "job", *SYSTEM, "weave-net-cleanup")
+    assert "weave" in str(list((down.folder / "cni-conf").iterdir()))
+    clean_up(cluster, *shlex.split(command), "--timeout=120")
+
+
+def test_release_whose_image_is_missing_is_removed_as_documented(cluster):
+    install(cluster, {})
+    assert plugin(cluster, "cleanup", f"--image={IMAGE}")[0] == 2
+    upgrade(cluster, "--set=image.tag=missing,image.pullPolicy=Never")
+    wait("one node has lost its agent", lambda: "ErrImageNeverPull" in str(agents(cluster)))
+    assert tainted_nodes(cluster)
+
+    cluster.helm("uninstall", "weave-net", "--no-hooks")
+
+    clean_up(cluster, f"--image={IMAGE}")
+
+
+def test_manifest_that_was_only_deleted_is_cleaned_with_one_command(cluster):
+    cluster.kubectl("apply", "-f", str(MANIFEST))
+    wait_ready(cluster)
+    cluster.kubectl("delete", "--ignore-not-found", "-f", str(MANIFEST))
+    cluster.kubectl("delete", "secret", *SYSTEM, "weave-net-mesh")
+
+    clean_up(cluster, f"--image={IMAGE}")
