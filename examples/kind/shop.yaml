@@ -66,7 +66,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: db
-          image: weave-net:VERSION
+          image: docker.io/library/weave-net:VERSION
           imagePullPolicy: Never
           command: [serve]
           readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 2}
@@ -93,7 +93,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: web
-          image: weave-net:VERSION
+          image: docker.io/library/weave-net:VERSION
           imagePullPolicy: Never
           command: [sleep, infinity]
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
@@ -113,7 +113,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: guest
-          image: weave-net:VERSION
+          image: docker.io/library/weave-net:VERSION
           imagePullPolicy: Never
           command: [sleep, infinity]
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]

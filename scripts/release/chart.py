@@ -14,7 +14,7 @@ from typing import NamedTuple
 import yaml
 
 from scripts.release.archives import pack_chart
-from scripts.release.versions import ROOT, stale_files
+from scripts.release.versions import LOCAL_IMAGE, ROOT, stale_files
 
 
 class PublishedImage(NamedTuple):
@@ -42,7 +42,7 @@ def write_charts(
         (root / "VERSION").write_text(version)
         for path, text in stale_files(root):
             path.write_text(text)
-        local = image = f"weave-net:{version}"
+        local = image = f"{LOCAL_IMAGE}:{version}"
         if published:
             image = f"{published.repository}:{version}@{published.digest}"
             _name_image(charts / "weave-net", published)

@@ -13,13 +13,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+# The name of the image in its archive.
+LOCAL_IMAGE = "docker.io/library/weave-net"
 # What stands before the version in a line, and what stands behind it.
 _PLACES = {
     "Dockerfile": r"^(ARG VERSION=).+()$",
     "lab/pyproject.toml": r'^(version = ").+(")$',
     "libs/model/src/weave_model/version.py": r'^( +VERSION = ").+(")$',
     "charts/weave-net/Chart.yaml": r"^((?:version|appVersion): ).+()$",
-    "charts/weave-net*.yaml": r'^( *(?:image: "weave-net:|app.kubernetes.io/version: ")).+(")$',
+    "charts/weave-net*.yaml": (
+        rf'^( *(?:image: "{LOCAL_IMAGE}:|app.kubernetes.io/version: ")).+(")$'
+    ),
 }
 
 

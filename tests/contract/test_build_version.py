@@ -83,7 +83,9 @@ def test_chart_and_manifests_of_a_build_name_its_image(tmp_path):
     assert f"\nversion: {version}\nappVersion: {version}\n" in chart
     for name in ("weave-net", "weave-net-uninstall"):
         manifest = (tmp_path / f"{name}-{version}.yaml").read_text()
-        assert set(re.findall('image: "(.*)"', manifest)) == {f"weave-net:{version}"}
+        assert set(re.findall('image: "(.*)"', manifest)) == {
+            f"docker.io/library/weave-net:{version}"
+        }
 
 
 def test_applying_the_folder_of_a_build_starts_no_uninstall(tmp_path):

@@ -12,7 +12,7 @@ from tests.k8s.cluster import Cluster, KubeNode, wait
 from tests.k8s.traffic import PORT
 
 SCRIPT = Path(__file__).with_name("traffic.py").read_text()
-IMAGE = f"weave-net:{project_version()}"
+IMAGE = f"docker.io/library/weave-net:{project_version()}"
 Object = dict[str, Any]
 
 

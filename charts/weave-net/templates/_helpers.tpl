@@ -30,10 +30,11 @@ name: {{ .Values.name }}
 {{/*
 `make publish` writes name and digest of its image into annotations of the chart. In the values,
 `helm upgrade --reuse-values` would keep those of the former release.
+Other charts name the image as its archive does. CRI-O refuses a short name, even for an image that it has.
 */}}
 {{- define "weave-net.image" -}}
 {{- $image := .Values.image }}
-{{- $published := index .Chart.Annotations "weave-net.io/image-repository" | default "weave-net" }}
+{{- $published := index .Chart.Annotations "weave-net.io/image-repository" | default "docker.io/library/weave-net" }}
 {{- $repository := eq $image.repository "weave-net" | ternary $published $image.repository }}
 {{- $digest := $image.digest }}
 {{- if and (eq $repository $published) (not $image.tag) (not $digest) }}

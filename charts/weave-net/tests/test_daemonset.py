@@ -292,7 +292,11 @@ def test_agent_resolves_names_without_the_pod_network() -> None:
             {"repository": "registry:5000/net/weave-net", "tag": "1.0"},
             "registry:5000/net/weave-net:1.0",
         ),
-        ({"tag": f"1.0@sha256:{'0' * 64}"}, f"weave-net:1.0@sha256:{'0' * 64}"),
+        (
+            {"tag": f"1.0@sha256:{'0' * 64}"},
+            f"docker.io/library/weave-net:1.0@sha256:{'0' * 64}",
+        ),
+        ({"repository": "weave-net", "tag": "1.0"}, "docker.io/library/weave-net:1.0"),
     ],
 )
 def test_image_can_have_a_registry_and_a_digest(image: dict[str, str], reference: str) -> None:

@@ -141,7 +141,9 @@ def _roll_back_a_failed_upgrade(cluster, version):
 
 def _wait_for_version(cluster, version):
     def images():
-        return {each["image"] for pod in agents(cluster) for each in pod["spec"]["containers"]}
+        found = (each["image"] for pod in agents(cluster) for each in pod["spec"]["containers"])
+        # The charts up to 0.3.0 have the short name.
+        return {name.removeprefix("docker.io/library/") for name in found}
 
     wait(f"all agents have {version}", lambda: images() == {f"weave-net:{version}"}, 240)
     wait_ready(cluster)
