@@ -35,7 +35,8 @@
 /* A daemon that stops as planned leaves this file. Its successor has more time then (planned_restart.py). */
 #define PLANNED "/run/weave/cni/restarting"
 #define PLANNED_S 60
-/* While this file exists, STATUS succeeds: a failure would make Kubernetes evict running pods (kubelet.py). */
+/* While this file exists, STATUS succeeds: a failure would make Kubernetes evict running pods (kubelet.py).
+ * And only a difference fails a CHECK: CRI-O would forget the pod's address, and the kubelet would replace the pod. */
 #define KUBERNETES "/run/weave/cni/kubernetes"
 /* During a migration: a line with the name of the old network's plugin, then its configuration (migration.py). */
 #define OLD_PLUGIN "/var/lib/weave/cni/old-plugin-1"
@@ -269,6 +270,8 @@ int main(int argc, char **argv) {
     size_t env = 0;
     int is_over = !strcmp(name, "weave-ipam") && append(&env, "WEAVE_ARGV0=weave-ipam");
     if (is_shown) is_over |= append(&env, shown);
+    int is_lenient = !strcmp(command, "CHECK") && !access(KUBERNETES, F_OK);
+    if (is_lenient) is_over |= append(&env, "WEAVE_KUBERNETES=1");
     for (char **variable = environ; *variable && !is_over; variable++)
         is_over = is_sent(*variable) && append(&env, *variable);
     if (is_over) return fail(ERR_ENV, "environment too large", "over 64 KiB");
@@ -301,7 +304,7 @@ int main(int argc, char **argv) {
     if (code >= 0) return code;
     if (is_del)
         return spool(length) ? fail(ERR_TRY_AGAIN, "weave-net does not answer and the DEL cannot be stored", strerror(errno)) : 0;
-    if (is_status && is_planned()) return 0;
+    if (is_lenient || (is_status && is_planned())) return 0;
     if (is_status) return fail(ERR_NOT_AVAILABLE, "weave-net does not answer", SOCKET_PATH);
     if (strcmp(command, "ADD") && strcmp(command, "CHECK") && strcmp(command, "GC"))
         return fail(ERR_ENV, "unknown CNI_COMMAND", "one of ADD, DEL, CHECK, GC, STATUS, VERSION is expected");

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from weave_cni_shim.addresses import IpamPlugin
@@ -22,9 +23,12 @@ from weave_cni_shim.lifecycle import Lifecycle
 from weave_cni_shim.readiness import Readiness
 from weave_cni_shim.sources import AddressSources
 from weave_model.errors import Absent, DomainError
+from weave_model.prefix import Prefix
 from weave_runtime import telemetry
 
 _STATUS_CODES = (Code.NOT_AVAILABLE, Code.LIMITED_CONNECTIVITY)
+# The host executable adds this variable to a CHECK (weave-net.c).
+_ON_KUBERNETES = "WEAVE_KUBERNETES"
 
 log = logging.getLogger(__name__)
 tracer = telemetry.tracer(__name__)
@@ -114,23 +118,28 @@ class Verbs:
         previous = call.config.previous()
         if previous is None:
             raise CniError(Code.INVALID_CONFIG, "required prevResult missing")
-        recorded = {address.host for address in (await self._ipam.lookup(call.key)).addresses}
         expected = addresses_in(previous)
         problems = []
-        # Later plugins of a chain may have added addresses. Ours must still be among them (S34).
-        if not recorded:
-            problems.append("no address is recorded")
-        elif not recorded <= expected:
-            names = ", ".join(sorted(map(str, recorded - expected)))
-            problems.append(f"address: recorded {names}, which prevResult does not have")
+        with _tolerating_silence(call):
+            problems += await self._address_differences(call, expected)
         if not call.is_ipam:
-            problems += await self._differences(call)
+            with _tolerating_silence(call):
+                problems += await self._differences(call)
         if problems:
             raise CniError(
                 Code.CHECK_FAILED, f"{call.key} is not as it should be", "; ".join(problems)
             )
         if plugin:
             await plugin.run(Command.CHECK)
+
+    async def _address_differences(self, call: Call, expected: Collection[Prefix]) -> list[str]:
+        recorded = {address.host for address in (await self._ipam.lookup(call.key)).addresses}
+        if not recorded:
+            return ["no address is recorded"]
+        # Later plugins of a chain may have added addresses. Ours must still be among them (S34).
+        if names := ", ".join(sorted(map(str, recorded.difference(expected)))):
+            return [f"address: recorded {names}, which prevResult does not have"]
+        return []
 
     async def _differences(self, call: Call) -> list[str]:
         try:
@@ -182,6 +191,17 @@ class Verbs:
             extra={**_fields(request), "code": int(error.code), "details": error.details},
         )
         return Answer(1, error.to_json(version_in(request.stdin)), stderr)
+
+
+@contextlib.contextmanager
+def _tolerating_silence(call: Call) -> Iterator[None]:
+    """On Kubernetes, skips a part of a CHECK whose service cannot answer now (docs/adr/0003)."""
+    try:
+        yield
+    except DomainError as error:
+        if _ON_KUBERNETES not in call.request.environ or failure_of(error).code != Code.TRY_AGAIN:
+            raise
+        log.info("skipped a part of a CHECK: %s", error, extra=_fields(call.request))
 
 
 def _fields(request: Request) -> dict[str, str]:
