@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from weave_cni_shim.chain import AUTO, NONE, Chain
+from weave_cni_shim.core.conflist import render
 from weave_cni_shim.install import remove_executable
 from weave_model.errors import NotReady
 
@@ -160,3 +161,48 @@ async def test_chain_prefers_the_plugins_of_the_host(tmp_path, bundled, offers):
 
     assert chain.types == {"portmap": "portmap"}
     assert (tmp_path / "loopback").is_symlink()
+
+
+FLANNEL = json.dumps({"plugins": [{"type": "flannel"}, {"type": "portmap"}]})
+PODMAN = json.dumps({"plugins": [{"type": "bridge"}, {"type": "portmap"}]})
+
+
+@pytest.mark.parametrize(
+    ("conflists", "portmap"),
+    [
+        ({}, "weave-portmap"),
+        ({"87-podman.conflist": PODMAN}, "weave-portmap"),
+        ({"10-weave.conflist": render(mtu=0, chain=["bandwidth"])}, "weave-portmap"),
+        ({"10-weave.conflist": render(mtu=0, chain=["portmap"])}, "portmap"),
+        ({"05-weave.conflist": render(mtu=0, chain=["portmap"])}, "portmap"),
+        ({"10-flannel.conflist": FLANNEL}, "portmap"),
+    ],
+    ids=["new", "podman", "no host ports", "upgraded", "migrated", "migrating"],
+)
+async def test_chain_takes_the_portmap_of_the_host_only_where_pods_have_it(
+    tmp_path, bundled, offers, conflists, portmap
+):
+    for name in ("portmap", "bandwidth"):
+        put(tmp_path / name, speaking("1.0.0"))
+    for name, text in conflists.items():
+        (tmp_path / name).write_text(text)
+    names = "portmap", "bandwidth"
+    chain = Chain(names, tmp_path, offers.append, bundled=bundled, conf_dir=tmp_path)
+
+    assert await chain.why_not_ready() == ""
+
+    assert chain.types == {"portmap": portmap, "bandwidth": "bandwidth"}
+
+
+async def test_chain_keeps_the_portmap_of_the_host_when_the_conflist_is_deleted(
+    tmp_path, bundled, offers
+):
+    put(tmp_path / "portmap", speaking("1.0.0"))
+    (tmp_path / "10-weave.conflist").write_text(render(mtu=0, chain=["portmap"]))
+    chain = Chain(("portmap",), tmp_path, offers.append, bundled=bundled, conf_dir=tmp_path)
+    await chain.why_not_ready()
+
+    (tmp_path / "10-weave.conflist").unlink()
+    await chain.why_not_ready()
+
+    assert chain.types == {"portmap": "portmap"}

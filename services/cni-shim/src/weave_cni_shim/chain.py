@@ -17,11 +17,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from weave_cni_shim import old_network
 from weave_cni_shim.core.conflist import OFFERED
 from weave_cni_shim.executable import call
 from weave_cni_shim.install import install_plugin
 from weave_model.errors import NotReady
-from weave_runtime.host_files import PLUGIN_COPIES
+from weave_runtime.host_files import PLUGIN_COPIES, our_conflists
 
 # An executable that only prints its versions takes milliseconds.
 _VERSION_S = 5.0
@@ -59,6 +60,10 @@ class Chain:
     `bundled`: a folder with plugins for hosts that lack them. A link that leads out of the
     container counts as a missing plugin. The files of the host stay as they are.
 
+    `conf_dir`: with it, the bundled portmap is also preferred to that of the host, unless a
+    conflist there shows that pods may have the host's. A plugin does not tell its release, and
+    some take packets for other destinations (GHSA-jv3w-x3r3-g6rm).
+
     `others` gives the plugins that other programs have added to the conflist.
     """
 
@@ -71,7 +76,10 @@ class Chain:
         bundled: Path | None = None,
         *,
         others: Callable[[], Sequence[str]] = tuple,
+        conf_dir: Path | None = None,
     ) -> None:
+        # Decided once: the pods stay if a conflist is deleted.
+        self._avoids_portmap_of_host = conf_dir is not None and not _pods_have_portmap(conf_dir)
         self._others = others
         self._of_others: dict[str, _Plugin] = {}
         self._wanted = names
@@ -144,7 +152,7 @@ class Chain:
             return
         copy = self._bin_dir / PLUGIN_COPIES[name]
         # A node keeps its copy, so that the same plugin removes the rules that it has made.
-        if not copy.exists():
+        if not (copy.exists() or (name == _PORTMAP and self._avoids_portmap_of_host)):
             with contextlib.suppress(NotReady):
                 await self._ask_if_new(name, self._bin_dir / name)
                 if self._known[name].versions.intersection(OFFERED):
@@ -161,6 +169,13 @@ class Chain:
         known = self._known.get(name)
         if known is None or known.identity != identity:
             self._known[name] = _Plugin(path, identity, await _versions(path))
+
+
+def _pods_have_portmap(conf_dir: Path) -> bool:
+    """After a migration, our conflist also gets the DELs of the old network's pods."""
+    ours = map(old_network.read, our_conflists(conf_dir))
+    old = old_network.old_configuration(conf_dir)
+    return any(each and _PORTMAP in each.types for each in (*ours, old))
 
 
 def _identity(path: Path) -> tuple[int, int, int]:
