@@ -11,6 +11,7 @@ import pytest
 
 from tests.kernel import packets
 from tests.kernel.namespaces import Netns
+from tests.lab.host_ports import crio_rules
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec
 from weave_lab.cni import Sandbox
@@ -53,8 +54,9 @@ def run(node, script):
 
 
 @contextlib.contextmanager
-def pod(node, *, tells_router=True, **of_portmap):
-    name, given = secrets.token_hex(8), {"runtimeConfig": {"portMappings": PORTS}}
+def pod(node, *, tells_router=True, crio=None, **of_portmap):
+    name = secrets.token_hex(8)
+    given = {} if crio else {"runtimeConfig": {"portMappings": PORTS}}
     own, portmap = node.network().plugins
     plugins = own | (given if tells_router else {}), portmap | given | of_portmap
     network = replace(node.network(), plugins=plugins)
@@ -62,6 +64,8 @@ def pod(node, *, tells_router=True, **of_portmap):
     run(node, f"ip netns add {name}")
     result, _ = node.runtime().add(network, sandbox)
     try:
+        for each in result["ips"] if crio else ():
+            run(node, crio(name, each["address"].partition("/")[0], PORTS))
         yield Netns(f"../../proc/{node.holder.pid}/root{sandbox.netns}")
     finally:
         node.runtime().delete(network, sandbox, result)
@@ -167,6 +171,44 @@ def test_rules_of_the_nftables_backend_are_removed_only_for_the_pod_cidr(node):
 
     wait_until(lambda: "10.32.9.9" not in run(node, "nft list table ip cni_hostport"), LIMIT_S)
     assert "10.88.0.2" in run(node, "nft list table ip cni_hostport")
+
+
+@pytest.fixture(params=[crio_rules.with_nftables, crio_rules.with_iptables])
+def crio(request, node):
+    yield request.param
+    run(node, "nft flush ruleset; conntrack -F")
+    wait_until(lambda: own_rules(node), LIMIT_S)
+    node.wait_ready()
+
+
+def test_host_port_of_crio_returns_after_a_flush(node, client, crio):
+    with pod(node, crio=crio) as server:
+        wait_until(lambda: own_rules(node).count("dnat ip to") == 3, LIMIT_S)
+        wait_until(lambda: own_rules(node).count("dnat ip6 to") == 2, LIMIT_S)
+        node.stop("router")
+        run(node, "nft flush ruleset; conntrack -F")
+
+        node.start("router")
+
+        wait_for_answers(node, client, server)
+        assert "ip daddr 127.0.0.1 udp dport 5454 dnat" in own_rules(node)
+        assert not seen_as(client, server, node.address, 5454)
+
+
+def test_rules_of_crio_for_a_former_pod_are_neither_copied_nor_removed(node, crio):
+    def with_former_pods(name, address, ports):
+        if ":" in address:
+            return "true"
+        former = {"containerPort": 80, "protocol": "tcp"}
+        same_address = crio("former", address, [former | {"hostPort": 7001}])
+        free_address = crio("gone", "10.32.9.9", [former | {"hostPort": 7002}])
+        return f"{same_address}; {free_address}; {crio(name, address, ports)}"
+
+    with pod(node, crio=with_former_pods):
+        wait_until(lambda: "dport 8080" in own_rules(node), LIMIT_S)
+
+        assert "dport 700" not in own_rules(node)
+        assert all(port in run(node, "nft list ruleset ip") for port in ("7001", "7002"))
 
 
 @pytest.fixture

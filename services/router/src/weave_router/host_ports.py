@@ -6,6 +6,9 @@ same ports in `inet weave`, behind those of portmap. Three things are left for t
 - A saved ruleset brings rules of former pods back. They would come first, so they are removed.
 - An attachment of a former release, or from a lost store, gets its ports from portmap's rules.
 - UDP flows that began under other rules are ended.
+
+CRI-O writes rules of its own instead of portmap. An attachment gets its ports from those, too, but
+they are never removed.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from weave_model.host_ports import Forward, HostPort
 from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Record
 from weave_router.core.planner.inputs import Inputs
-from weave_router.kernel.firewall import portmap
+from weave_router.kernel.firewall import crio, portmap
 from weave_router.kernel.tracking import Tracking
 from weave_router.node.node import Node
 from weave_router.records import Records
@@ -67,15 +70,20 @@ class HostPorts:
         live: dict[AttachmentKey, set[Forward]] = {}
         limited: set[Forward] = set()
         # A pod is attached before portmap runs, so the rules are read before the attachments.
-        for mapping in await in_thread(portmap.mappings):
+        of_portmap, of_crio = await in_thread(lambda: (portmap.mappings(), crio.mappings()))
+        for mapping in of_portmap:
             address = Prefix.parse(mapping.forward.address)
-            holder = node.attachments.of_link(node.attachments.link_of(address))
+            holder = self._holder(mapping.forward)
             if holder and mapping.is_of(holder.key):
                 live.setdefault(holder.key, set()).add(mapping.forward)
                 if mapping.has_conditions:
                     limited.add(mapping.forward)
             elif holder or self._is_only_for_pods(address):
                 stale.append(mapping)
+        for found in of_crio:
+            holder = self._holder(found.forward)
+            if holder and found.is_of(holder.key):
+                live.setdefault(holder.key, set()).add(found.forward)
         for record in [each for each in node.attachments if each.key in live]:
             # Our rules would serve the clients that the conditions of an operator refuse.
             self._adopt(record, (live[record.key] | record.attachment.forwards) - limited)
@@ -87,6 +95,10 @@ class HostPorts:
             for f in (each.forward for each in stale)
         )
         node.data_path.drift.note(_SCOPE, dict.fromkeys(texts, node.settings.repairs_drift))
+
+    def _holder(self, forward: Forward) -> Record | None:
+        attachments = self._node.attachments
+        return attachments.of_link(attachments.link_of(Prefix.parse(forward.address)))
 
     def _is_only_for_pods(self, address: Prefix) -> bool:
         """Another plugin can get addresses from our ipam. Then the host has a route to them."""

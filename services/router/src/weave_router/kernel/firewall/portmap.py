@@ -88,21 +88,27 @@ def remove(stale: Iterable[Mapping]) -> None:
         kernel.commit([objects.rule_removal(each.family, each.table, each.rule) for each in stale])
 
 
+def forward_of(family: str, *rules: Rule) -> Forward | None:
+    """The port that these rules translate together, if any. A later one overrides an earlier."""
+    fields = {name: value for rule in rules for name, value in _fields(rule).items()}
+    protocol = PROTOCOLS.get(int.from_bytes(fields.get("protocol", b"")))
+    if not protocol or not all(map(fields.get, ("host_port", "address", "port"))):
+        return None
+    size = _ADDRESS_BYTES[family]
+    return Forward(
+        protocol,
+        address_text(fields.get("host") or bytes(size)),
+        int.from_bytes(fields["host_port"]),
+        address_text(fields["address"][:size]),
+        int.from_bytes(fields["port"]),
+    )
+
+
 def _mappings(family: str, table: str, rules: list[Rule]) -> Iterator[Mapping]:
     jumps = tuple(r for r in rules if r.verdict[1] and not r.chain.startswith(_OF_CONTAINER))
     has_conditions = any(_fields(jump).keys() - _OF_ANY_JUMP for jump in jumps)
-    size = _ADDRESS_BYTES[family]
     for rule in rules:
-        fields = _fields(rule)
-        protocol = PROTOCOLS.get(int.from_bytes(fields.get("protocol", b"")))
-        if protocol and all(map(fields.get, ("host_port", "address", "port"))):
-            forward = Forward(
-                protocol,
-                address_text(fields.get("host") or bytes(size)),
-                int.from_bytes(fields["host_port"]),
-                address_text(fields["address"][:size]),
-                int.from_bytes(fields["port"]),
-            )
+        if forward := forward_of(family, rule):
             yield Mapping(family, table, rule, forward, has_conditions, jumps)
 
 

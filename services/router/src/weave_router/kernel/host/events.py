@@ -17,7 +17,7 @@ from weave_router.core.planner.overlap import overlaps
 from weave_router.core.rules import multicast, ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
 from weave_router.kernel.event_source import Concern
-from weave_router.kernel.firewall import portmap
+from weave_router.kernel.firewall import crio, portmap
 from weave_router.kernel.host.own_entries import OwnEntries
 from weave_router.kernel.netlink import links, neighbours, netconf, queues, routes, rules
 
@@ -211,7 +211,8 @@ def _concerns_us(kind: int, message: Message, watched: Container[tuple[str, str]
     if kind not in (_NFT_MSG_NEWRULE, _NFT_MSG_DELRULE):
         return False
     chain = wire.read_text(attributes.get(_RULE_CHAIN_ATTRIBUTE, b""))
-    if kind == _NFT_MSG_NEWRULE and portmap.is_its_chain(table, chain):
+    is_of_host_ports = portmap.is_its_chain(table, chain) or crio.is_its_chain(table, chain)
+    if kind == _NFT_MSG_NEWRULE and is_of_host_ports:
         return True
     # Our rule in a foreign chain has this comment.
     return (table, chain) in watched or ruleset.FOREIGN_COMMENT.encode() in message.payload
