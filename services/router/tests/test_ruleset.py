@@ -85,3 +85,10 @@ def test_table_without_port_changes_equals_its_golden_file() -> None:
     body = ruleset.text(OPTIONS["changing-encryption"])
 
     assert_golden("without-port-changes", ruleset.without_port_changes(body))
+
+
+def test_host_ports_stay_when_the_kernel_lets_no_rule_change_a_packet() -> None:
+    body = ruleset.without_port_changes(ruleset.text(OPTIONS["everything"]))
+
+    assert "dport 8080 dnat" in body
+    assert "daddr set" not in body

@@ -15,6 +15,7 @@ from tests.lab.host_ports import crio_rules
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec
 from weave_lab.cni import Sandbox
+from weave_router.core.naming import POD_GROUP
 
 pytestmark = pytest.mark.lab
 
@@ -209,6 +210,47 @@ def test_rules_of_crio_for_a_former_pod_are_neither_copied_nor_removed(node, cri
 
         assert "dport 700" not in own_rules(node)
         assert all(port in run(node, "nft list ruleset ip") for port in ("7001", "7002"))
+
+
+@contextlib.contextmanager
+def killed_pod(node):
+    """Like k3s-killall.sh: it ends the agent, and removes links and the rules of portmap."""
+    with pod(node):
+        wait_until(lambda: "dnat ip6 to" in own_rules(node), LIMIT_S)
+        node.stop("router")
+        try:
+            run(node, f"ip link del group {POD_GROUP}")
+            run(node, "iptables -t nat -F; ip6tables -t nat -F; conntrack -F")
+            yield
+        finally:
+            node.start("router")
+            node.wait_ready()
+
+
+def test_copied_rule_serves_a_pod_while_the_router_is_down(node, client):
+    with pod(node) as server:
+        wait_until(lambda: "dnat ip6 to" in own_rules(node), LIMIT_S)
+        node.stop("router")
+        run(node, "iptables -t nat -F; ip6tables -t nat -F; conntrack -F")
+
+        seen = [seen_as(c, server, each) for c in (client, server) for each in addresses(node)]
+
+        node.start("router")
+        node.wait_ready()
+        assert all(seen)
+
+
+def test_port_of_a_killed_pod_is_free_for_clients_on_other_hosts(node, client):
+    host = Netns(node.layout.netns)
+    with killed_pod(node):
+        assert all(seen_as(client, host, each, port=5353) for each in addresses(node))
+
+
+@pytest.mark.xfail(strict=True, reason="a rule at the output hook cannot look up a route")
+def test_port_of_a_killed_pod_is_free_for_clients_on_the_host(node):
+    host = Netns(node.layout.netns)
+    with killed_pod(node):
+        assert seen_as(host, host, "127.0.0.1", port=5353)
 
 
 @pytest.fixture

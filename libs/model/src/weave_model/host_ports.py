@@ -58,8 +58,13 @@ def forwards(ports: Iterable[HostPort], addresses: Collection[str]) -> Iterator[
                 yield Forward(port.protocol, host, port.host_port, address, port.port)
 
 
-def chains(wanted: Collection[Forward], priority: int) -> Iterator[tuple[str, list[str], str]]:
-    """Name, rules and hook of each chain. `priority` is that of the DNAT; iptables has -100."""
+def chains(
+    wanted: Collection[Forward], priority: int, guards: Iterable[str] = ()
+) -> Iterator[tuple[str, list[str], str]]:
+    """Name, rules and hook of each chain. `priority` is that of the DNAT; iptables has -100.
+
+    `guards`: rules that see an arriving packet first. One that they accept is not translated.
+    """
     if not wanted:
         return
     jump = "fib daddr type local jump published"
@@ -67,10 +72,18 @@ def chains(wanted: Collection[Forward], priority: int) -> Iterator[tuple[str, li
     exceptions = [f"ip daddr {_GATEWAY} return", "ip6 daddr ::1 return"]
     yield "published", [*exceptions, *map(_dnat, sorted(wanted))], ""
     # A neighbour could send packets for 127.0.0.1 to this host.
-    yield "arriving", ["ip daddr 127.0.0.0/8 return", jump], _hook("prerouting", priority)
+    yield "arriving", ["ip daddr 127.0.0.0/8 return", *guards, jump], _hook("prerouting", priority)
     yield "own", [jump], _hook("output", priority)
     addresses = sorted({each.address for each in wanted})
     yield "sources", list(map(_masquerade, addresses)), _hook("postrouting", 100)
+
+
+def match(forward: Forward) -> str:
+    """Matches the packets for this port, among those for the host."""
+    version, host = _family(forward.address), forward.host_address
+    is_any = host == ANY[version]
+    where = f"meta nfproto ipv{version}" if is_any else f"{_HEADER[version]} daddr {host}"
+    return f"{where} {forward.protocol} dport {forward.host_port}"
 
 
 def _hook(where: str, priority: int) -> str:
@@ -79,11 +92,8 @@ def _hook(where: str, priority: int) -> str:
 
 def _dnat(forward: Forward) -> str:
     version = _family(forward.address)
-    header, host = _HEADER[version], forward.host_address
-    where = f"meta nfproto ipv{version}" if host == ANY[version] else f"{header} daddr {host}"
     target = forward.address if version == 4 else f"[{forward.address}]"
-    port = f"{forward.protocol} dport {forward.host_port}"
-    return f"{where} {port} dnat {header} to {target}:{forward.port}"
+    return f"{match(forward)} dnat {_HEADER[version]} to {target}:{forward.port}"
 
 
 def _masquerade(address: str) -> str:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class PortChange(str):
-    """A rule that changes a port. Some kernels refuse it, and then the table goes without it."""
+    """A rule that changes a port or an address. If the kernel refuses it, it is left out."""
 
     __slots__ = ()
 

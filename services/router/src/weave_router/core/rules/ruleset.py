@@ -16,13 +16,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from weave_model import host_ports
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import state as kernel_state
 from weave_router.core.rules import (
     direct_probes,
     fast_path,
     guards,
+    host_ports,
     limits,
     multicast,
     old_network,
@@ -102,7 +102,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         *other_networks.chains(options),
         *old_network.chains(options.old),
         *options.egress.chains,
-        *(Chain(*each) for each in host_ports.chains(options.forwards, _AFTER_PORTMAP)),
+        *host_ports.chains(options.forwards, _AFTER_PORTMAP),
         _last_nat(options),
         *(_marking(encryption) if options.mark_forwarded else ()),
     ]
@@ -144,7 +144,7 @@ def replacement(
 
 
 def without_port_changes(body: str) -> str:
-    """The result of `text` without the rules that lead packets to and from the spare port."""
+    """The result of `text` without the rules that change a packet, as for the spare port."""
     return body.plain if isinstance(body, _Body) else body
 
 
