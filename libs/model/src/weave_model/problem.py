@@ -28,5 +28,11 @@ class Problem:
     cause: str
     remedy: str
 
+    @property
+    def headline(self) -> str:
+        """The service and the cause."""
+        names_service = self.cause.startswith(f"{self.service} ")
+        return self.cause if names_service else f"{self.service}: {self.cause}"
+
     def __str__(self) -> str:
-        return f"{self.service}: {self.cause}. {self.remedy}"
+        return f"{self.headline}. {self.remedy}"

@@ -23,7 +23,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from weave_model.options import REDACTED, REQUIRED, Spec
-from weave_runtime import variables
+from weave_model.problem import Problem, Severity
+from weave_runtime import problem_file, variables
 from weave_runtime.former_variables import obstacle
 from weave_runtime.option_values import parser_of
 
@@ -71,12 +72,38 @@ def load_or_exit(
         config = _with_warnings(load(config_class, words, environ), environ)
     except ConfigError as error:
         sys.stderr.write(f"{prog}: {error}\n")
+        if _CHECK not in argv:
+            _leave_reason(config_class, argv, environ, prog, str(error))
         raise SystemExit(EXIT_STATUS) from None
     if _CHECK in argv:
         notes = getattr(config, "notes", ())
         sys.stdout.writelines(f"WARNING: {text}\n" for level, text in notes if level > logging.INFO)
         raise SystemExit(0)
     return config
+
+
+def _leave_reason(
+    config_class: type, argv: Sequence[str], environ: Mapping[str, str], prog: str, reason: str
+) -> None:
+    """Tells `weave status` why a service does not start."""
+    options = list(_options(config_class))
+    socket = next((item for item in options if item.name == "socket_path"), None)
+    if socket is None:
+        return
+    try:
+        given = _flags(argv, options).get(socket.name, [])
+    except ConfigError:
+        # The default may be the folder of another process.
+        if any(word.startswith(socket.flag) for word in argv):
+            return
+        given = []
+    path = given[-1] if given else environ.get(socket.env) or socket.default
+    if path is not REQUIRED and Path(path).is_absolute():
+        service = prog.removeprefix("python -m weave_").replace("_", "-")
+        cause = f"{service} has exited: {reason}"
+        remedy = "Correct the option, or the chart value that sets it"
+        problem = Problem(service, "bad-options", Severity.ERROR, cause, remedy)
+        problem_file.write_exit(Path(path).parent, problem)
 
 
 def _with_warnings(config: C, environ: Mapping[str, str]) -> C:

@@ -10,6 +10,7 @@ from http import HTTPStatus
 from weave_runtime.addresses import split_port
 from weave_runtime.http_client import HttpError, fetch
 
+NO_ANSWER = "the service does not answer"
 _MAX_BYTES = 4 << 20
 _MAX_FAILURE_LETTERS = 10_000
 _TIMEOUT_S = 2.0
@@ -38,7 +39,7 @@ async def gather_failures(services: Sequence[tuple[str, str]]) -> list[str]:
     pages = await asyncio.gather(*(_page(address, "/failures") for _, address in services))
     found = []
     for (name, address), page in zip(services, pages, strict=True):
-        text = f"the service does not answer on {address}" if page is None else page
+        text = f"{NO_ANSWER} on {address}" if page is None else page
         found += [f"{name}: {line}" for line in text[:_MAX_FAILURE_LETTERS].splitlines()]
     return found
 

@@ -12,9 +12,10 @@ from dataclasses import asdict
 from pathlib import Path
 
 from weave_model.problem import Problem, Severity
-from weave_runtime.files import replace_file
 
 NAME = "problems-1.json"
+# The kubelet copies this file into the status of a container that has exited.
+TERMINATION_LOG = Path("/dev/termination-log")
 
 
 def write(folder: Path, problems: Sequence[Problem]) -> None:
@@ -23,7 +24,19 @@ def write(folder: Path, problems: Sequence[Problem]) -> None:
         if not problems:
             (folder / NAME).unlink(missing_ok=True)
         elif folder.is_dir():
-            replace_file(folder / NAME, json.dumps(list(map(asdict, problems))).encode(), 0o644)
+            # weave_runtime.files is only for Linux, but `kubectl weave` imports this module.
+            temporary = folder / f".{NAME}.tmp"
+            temporary.write_text(json.dumps(list(map(asdict, problems))))
+            temporary.chmod(0o644)
+            temporary.replace(folder / NAME)
+
+
+def write_exit(folder: Path, problem: Problem) -> None:
+    """Leaves the reason why this process exits, also for the kubelet."""
+    write(folder, [problem])
+    with suppress(OSError):
+        if TERMINATION_LOG.is_file():
+            TERMINATION_LOG.write_bytes(problem.cause.encode(errors="replace"))
 
 
 def read(folder: Path) -> list[Problem]:

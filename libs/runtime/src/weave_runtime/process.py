@@ -11,16 +11,19 @@ import os
 import resource
 import signal
 from collections.abc import Callable, Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 from weave_model.errors import DomainError
+from weave_model.problem import Problem, Severity
 from weave_model.version import VERSION
-from weave_runtime import exports, logs, memory, removal
+from weave_runtime import exports, logs, memory, problem_file, removal
 from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.config import describe
 from weave_runtime.core_dumps import forbid_core_dumps
 from weave_runtime.options import CommonOptions
+from weave_runtime.problem_list import one_line, read_log
 
 C = TypeVar("C", bound=CommonOptions)
 
@@ -32,9 +35,13 @@ log = logging.getLogger(__name__)
 
 
 class Supervisor:
-    """Owns the background tasks of a service. If one fails, the service stops."""
+    """Owns the background tasks of a service. If one fails, the service stops.
 
-    def __init__(self) -> None:
+    `tell` gets the reason of the first failure, and an empty text when the service is set up.
+    """
+
+    def __init__(self, tell: Callable[[str], None] = lambda _: None) -> None:
+        self._tell = tell
         self._tasks: set[asyncio.Task[Any]] = set()
         self._stop = asyncio.Event()
         self.has_failed = False
@@ -58,6 +65,8 @@ class Supervisor:
     async def stopped(self) -> None:
         """Waits until the service must stop. Call it when the service is running."""
         self.is_set_up = True
+        if not self.has_failed:
+            self._tell("")
         await self._stop.wait()
 
     async def asked_to_stop(self) -> None:
@@ -66,9 +75,12 @@ class Supervisor:
 
     def fail(self, what: str, error: BaseException) -> None:
         """Logs the reason and stops the service with exit status 1."""
+        reason = str(error) or type(error).__name__
+        if not self.has_failed:
+            self._tell(f"{what}: {reason}")
         self.has_failed = True
         trace = None if isinstance(error, DomainError) else error
-        log.critical("%s: %s", what, str(error) or type(error).__name__, exc_info=trace)
+        log.critical("%s: %s", what, reason, exc_info=trace)
         self.stop()
 
     async def close(self) -> None:
@@ -120,15 +132,25 @@ def run(
     end_exports = exports.start(
         config.otlp_endpoint, service, config.otlp_signals, config.http_addr
     )
+    tell = partial(_leave_reason, service, config.socket_path.parent)
     try:
         with asyncio.Runner(debug=False, loop_factory=_loop_factory(has_fast_loop)) as runner:
-            return runner.run(_supervise(main, config, grace_s))
+            return runner.run(_supervise(main, config, grace_s, tell))
     finally:
         # First, because other services may wait for it.
         if removal.is_marked(config.run_dir):
             _remove_state(config.state_dir)
         end_exports()
         faulthandler.cancel_dump_traceback_later()
+
+
+def _leave_reason(service: str, folder: Path, reason: str) -> None:
+    if reason:
+        cause = one_line(f"{service} has exited: {reason}")
+        remedy = f"Remove that cause, so that its next start succeeds. {read_log(service)}"
+        problem_file.write_exit(folder, Problem(service, "exited", Severity.ERROR, cause, remedy))
+    else:
+        problem_file.write(folder, [])
 
 
 def _loop_factory(is_fast: bool) -> Callable[[], asyncio.AbstractEventLoop] | None:
@@ -165,9 +187,12 @@ def _remove_state(state_dir: Path) -> None:
 
 
 async def _supervise(
-    main: Callable[[C, Supervisor], Coroutine[Any, Any, None]], config: C, grace_s: float
+    main: Callable[[C, Supervisor], Coroutine[Any, Any, None]],
+    config: C,
+    grace_s: float,
+    tell: Callable[[str], None],
 ) -> int:
-    supervisor = Supervisor()
+    supervisor = Supervisor(tell)
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(_log_lost_error)
     for number in (signal.SIGTERM, signal.SIGINT):
