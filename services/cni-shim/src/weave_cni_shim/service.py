@@ -17,6 +17,7 @@ from weave_cni_shim.counters import Counters
 from weave_cni_shim.errors import AlreadyAttached
 from weave_cni_shim.install import HostFiles
 from weave_cni_shim.migration import SwitchedConflist
+from weave_cni_shim.problems import problems
 from weave_cni_shim.readiness import Readiness
 from weave_cni_shim.spool import Spool
 from weave_model.attachment import why_never_an_interface
@@ -24,6 +25,7 @@ from weave_model.errors import DomainError, Invalid
 from weave_model.subnets import subnets_of
 from weave_runtime import retried
 from weave_runtime.messages import read_all, read_host, read_key, read_workload
+from weave_runtime.problem_list import write_problems
 from weave_runtime.store import unreadable
 
 
@@ -55,7 +57,7 @@ class CniService(cni_pb2_grpc.CniServicer):
     ) -> cni_pb2.GetStatusResponse:
         reasons = await self._readiness.reasons()
         conflist, executable = self._files.conflist, self._files.executable
-        return cni_pb2.GetStatusResponse(
+        status = cni_pb2.GetStatusResponse(
             ready=not reasons,
             reasons=reasons,
             conflist=str(conflist.path) if conflist.is_present else "",
@@ -70,6 +72,8 @@ class CniService(cni_pb2_grpc.CniServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir) + self._spool.unreadable(),
         )
+        status.problem_list.extend(write_problems(problems(status)))
+        return status
 
     async def Attach(self, request: cni_pb2.AttachRequest, context: Any) -> cni_pb2.AttachResponse:
         key = read_key(request.key)

@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
-from weave_gossip import watches
+from weave_gossip import problems, watches
 from weave_gossip.codec import rpc
 from weave_gossip.coordination.backend import Coordination
 from weave_gossip.core.errors import InvalidDocument, NoRoute, PeerReachable
+from weave_gossip.core.status import Connection
 from weave_gossip.driver import Driver
 from weave_gossip.greeting import MAX_PROTOCOL, MIN_PROTOCOL
 from weave_gossip.network import TcpNetwork
@@ -20,7 +21,7 @@ from weave_gossip.settings import Settings
 from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
-from weave_runtime import retried
+from weave_runtime import problem_list, retried
 from weave_runtime.gathering import gather_failures
 from weave_runtime.store import unreadable
 from weave_runtime.watch import Removed, Upsert
@@ -49,7 +50,9 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
         state_dir: Path | None = None,
         shared_address: Callable[[], str] = str,
         services: Sequence[tuple[str, str]] = (),
+        unreached_nodes: Callable[[], Iterable[str]] = tuple,
     ) -> None:
+        self._unreached_nodes = unreached_nodes
         self._others = [each for each in services if each[0] in _OTHERS]
         self._shared_address = shared_address
         self._state_dir = state_dir
@@ -175,10 +178,12 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
     async def GetStatus(
         self, request: gossip_pb2.GetStatusRequest, context: Context
     ) -> gossip_pb2.GetStatusResponse:
-        of_others = () if request.brief else await gather_failures(self._others)
+        of_others = await gather_failures(self._others)
         settings = self._settings
         status = self._driver.ask(lambda mesh: mesh.queries.status())
         offset_s = time.time() - self._driver.now()
+        quarantined = self._driver.ask(lambda mesh: mesh.queries.quarantined())
+        connections = self._driver.ask(lambda mesh: mesh.queries.connections())
         answer = gossip_pb2.GetStatusResponse(
             version=settings.version,
             name=str(settings.name),
@@ -189,8 +194,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             discovery=settings.discovery,
             port=settings.port,
             quarantined=[
-                rpc.quarantined_to_proto(item, unix_offset_s=offset_s)
-                for item in self._driver.ask(lambda mesh: mesh.queries.quarantined())
+                rpc.quarantined_to_proto(item, unix_offset_s=offset_s) for item in quarantined
             ],
             incarnation=self._driver.own_hello(0).incarnation,
             documents=status.documents,
@@ -199,17 +203,29 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             collision=self._driver.ask(lambda mesh: mesh.queries.collision()),
             shared_address=self._shared_address(),
             failing_work=retried.failures(),
-            failing_work_of_others=of_others,
+            failing_work_of_others=() if request.brief else of_others,
             unreadable_records=unreadable.files(self._state_dir),
         )
+        known = self._views.peers.items
+        found = [
+            *problems.of_node(answer.collision, answer.shared_address, self._driver.store_error),
+            *problems.of_documents(quarantined, known),
+            *problems.of_links(connections, known.values(), self._unreached_nodes(), settings.port),
+            *problem_list.failing(problems.SERVICE, answer.failing_work),
+            *problem_list.set_aside(problems.SERVICE, answer.unreadable_records),
+            *problems.of_others(of_others),
+        ]
+        answer.problem_list.extend(problem_list.write_problems(found))
         if not request.without_peers:
             peers = self._driver.ask(lambda mesh: mesh.queries.peer_links(is_brief=request.brief))
             answer.peers.extend(map(rpc.peer_links_to_proto, peers))
             answer.targets.extend(self._driver.ask(lambda mesh: mesh.queries.targets()))
-            answer.connections.extend(self._connections(offset_s))
+            answer.connections.extend(self._connections(connections, offset_s))
         return answer
 
-    def _connections(self, offset_s: float) -> list[gossip_pb2.Connection]:
+    def _connections(
+        self, known: Iterable[Connection], offset_s: float
+    ) -> list[gossip_pb2.Connection]:
         failures = self._network.failures
         connections = [
             rpc.connection_to_proto(
@@ -218,7 +234,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
                 unix_offset_s=offset_s,
                 lost="" if connection.peer is None else failures.of(connection.peer),
             )
-            for connection in self._driver.ask(lambda mesh: mesh.queries.connections())
+            for connection in known
         ]
         connections += [
             gossip_pb2.Connection(

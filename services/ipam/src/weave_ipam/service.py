@@ -12,6 +12,7 @@ from weave_ipam.audit import Finding
 from weave_ipam.codec import rpc
 from weave_ipam.core.results import Claimed, Left, Reclaimed, Released, Status
 from weave_ipam.driver import Owner
+from weave_ipam.problems import problems
 from weave_model.errors import Absent, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
@@ -19,6 +20,7 @@ from weave_model.ring import RingView
 from weave_runtime import retried
 from weave_runtime.client import time_left
 from weave_runtime.messages import read_all, read_host, read_key, read_workload, write_address
+from weave_runtime.problem_list import write_problems
 from weave_runtime.store import unreadable
 from weave_runtime.watch import Table
 from weave_runtime.watch_messages import event_encoder
@@ -224,7 +226,7 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
         status = self._node.status()
         exhausted = status.exhausted if status else ""
         reason = self._node.reason() or exhausted
-        return ipam_pb2.GetStatusResponse(
+        answer = ipam_pb2.GetStatusResponse(
             name=str(self._node.name or ""),
             families=[
                 rpc.family_to_proto(each, is_brief=request.brief)
@@ -237,3 +239,5 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
+        answer.problem_list.extend(write_problems(problems(answer)))
+        return answer

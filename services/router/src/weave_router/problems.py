@@ -23,6 +23,7 @@ Kind = Literal[
     "egress",
     "forward-blocked",
     "kernel-refused",
+    "leftover",
     "limit",
     "mesh-blocked",
     "migration",
@@ -32,6 +33,7 @@ Kind = Literal[
     "not-probed",
     "outside-blocked",
     "pod-outside-range",
+    "pod-without-network",
     "policies-missing",
     "port-blocked",
     "ports-not-tried",
@@ -57,6 +59,8 @@ class Problem:
     text: str
     # It affects packets of all pods of this node, so the node is not ready.
     stops_pods: bool = False
+    # What to do, with a capital letter. Empty: the remedy of the kind in problem_list.py.
+    remedy: str = ""
 
 
 class Problems:

@@ -12,7 +12,7 @@ from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_router import codec
+from weave_router import codec, problem_list
 from weave_router.answers.connection_tracer import ConnectionTracer
 from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.answers.translator import Translator
@@ -37,6 +37,7 @@ from weave_runtime.messages import (
     write_route,
     write_time,
 )
+from weave_runtime.problem_list import failing, set_aside, write_problems
 from weave_runtime.store import unreadable
 
 
@@ -213,7 +214,7 @@ class RouterService(RouterServicer):
         # The next answer will have newer counters.
         router.fast_path.refresh()
         paths, snapshot = {} if request.brief else node.peer_paths(), node.paths.snapshot()
-        return pb.GetStatusResponse(
+        status = pb.GetStatusResponse(
             ready=not reason,
             reason=reason,
             attach_reason=node.no_attach(),
@@ -253,6 +254,14 @@ class RouterService(RouterServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
+        found = [
+            *problem_list.of_node(node.problems, reason),
+            *problem_list.of_paths(node.peer_paths(), node.mesh),
+            *failing(problem_list.SERVICE, status.failing_work),
+            *set_aside(problem_list.SERVICE, status.unreadable_records),
+        ]
+        status.problem_list.extend(write_problems(found))
+        return status
 
 
 def _fast_path(found: Found) -> pb.GetStatusResponse.FastPath:

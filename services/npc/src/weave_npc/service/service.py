@@ -16,9 +16,11 @@ from weave_npc.core.verdicts.explain import flow_text
 from weave_npc.flows.flows import Flows, Question
 from weave_npc.service import codec, connection_ends
 from weave_npc.service.assembly import PolicyNode
+from weave_npc.service.problems import problems
 from weave_runtime import retried
 from weave_runtime.background import BackgroundWork
 from weave_runtime.messages import read_address, read_key, write_address
+from weave_runtime.problem_list import write_problems
 from weave_runtime.store import unreadable
 
 # The number of differences in a dry run if the caller sets no limit.
@@ -53,7 +55,7 @@ class NpcService(NpcServicer):
         node = self._node
         reason = node.not_ready()
         policies = node.enforcement.world.policies
-        problems = sorted(node.cluster.policies.problems.items())
+        faulty = sorted(node.cluster.policies.problems.items())
         source, source_reason = node.pods.source
         status = pb.GetStatusResponse(
             ready=not reason,
@@ -62,7 +64,7 @@ class NpcService(NpcServicer):
             attachments=len(node.pods.directory.own.interfaces.all),
             problems=[
                 pb.GetStatusResponse.Problem(policy=str(ref), texts=problem.texts)
-                for ref, problem in problems
+                for ref, problem in faulty
             ],
             repairs=node.writer.repairs,
             staged_policies=len(node.cluster.policies.staged),
@@ -77,6 +79,7 @@ class NpcService(NpcServicer):
             from weave_npc.domain_names.status import add_status
 
             add_status(status, node.names)
+        status.problem_list.extend(write_problems(problems(status)))
         return status
 
     async def Explain(self, request: pb.ExplainRequest, context: Any) -> pb.ExplainResponse:
