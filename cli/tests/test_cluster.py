@@ -90,7 +90,7 @@ def test_status_names_each_node_without_an_answer(cluster):
     assert status == 1
     assert ("a2", "--container=cni-shim", "report") in cluster.asked
     assert "n1: this command cannot read its report" in text
-    assert "n2: route 10.40.0.0/16 on br-x overlaps" in text
+    assert "n2: router: route 10.40.0.0/16 on br-x overlaps" in text
     assert "n3: the node is down" in text
     assert "n4: the node has no agent" in text
 

@@ -87,9 +87,6 @@ def test_range_of_a_linked_peer_is_the_first_problem(node, gossip, weave):
     gossip.quarantined.add(topic="ring", writer=N2, key="4", reason=OTHER_RANGE)
     node.answers["router", "GetStatus"].problems.add(text="open UDP 6785 and 6786")
 
-    problems = [line for line in weave("status").out.splitlines() if "Problem:" in line]
-
-    assert OTHER_RANGE in problems[0]
     assert OTHER_RANGE in weave("status", "connections").out.splitlines()[0]
     with pytest.raises(Failure, match="another address range"):
         report(node)

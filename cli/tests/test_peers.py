@@ -65,7 +65,8 @@ async def test_node_answers_one_question_at_a_time_and_takes_no_option(pods):
 
 
 async def test_agent_publishes_problems_of_gossip_without_a_list_of_all_peers(pods):
-    pods.answers["gossip", "GetStatus"] = pb.GetStatusResponse(collision="a twin has our name")
+    pods.answers["gossip", "GetStatus"] = status = pb.GetStatusResponse()
+    status.problem_list.add(service="gossip", cause="a twin has our name")
     published = []
 
     async def note(request, timeout):

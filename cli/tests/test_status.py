@@ -103,9 +103,9 @@ def test_status_of_ipam_says_why_it_gives_no_addresses(node: FakeNode, weave: We
 
 def test_status_removes_control_characters_of_other_peers(node: FakeNode, weave: Weave) -> None:
     answer = node.answers["gossip", "GetStatus"]
-    answer.quarantined.add(topic="ring", key="\x1b[2J\n", writer="w", reason="no ring document")
+    answer.problem_list.add(service="gossip", cause="document ring/\x1b[2J\n of w")
 
-    assert "Quarantined: ring/?[2J? of w: no ring document" in weave("status").out
+    assert "Problem: gossip: document ring/?[2J? of w" in weave("status").out
 
 
 def test_ps_shows_only_the_requested_container(weave: Weave) -> None:
@@ -245,19 +245,6 @@ def test_paths_show_the_nickname_of_a_relay() -> None:
     assert lists.paths(answers).endswith(" via=02:00:00:00:00:02(n2)")
 
 
-def test_status_limits_the_number_of_quarantined_documents() -> None:
-    item = gossip_pb2.GetStatusResponse.QuarantinedDocument(topic="ring", key="4", reason="no ring")
-    answers = Answers(
-        gossip=gossip_pb2.GetStatusResponse(quarantined=[item] * 1000),
-        problems=dict.fromkeys(("router", "ipam", "cni"), "does not answer"),
-    )
-
-    lines = [line for line in status.summary(answers).splitlines() if "Quarantined" in line]
-
-    assert len(lines) == 9
-    assert lines[-1].endswith("992 more; `weave report` lists all")
-
-
 def test_status_shows_policies_when_the_node_enforces_them(node: FakeNode, weave: Weave) -> None:
     node.answers["cni", "GetStatus"].enforces_policy = True
     answer = npc_pb2.GetStatusResponse(ready=True, policies=12, staged_policies=1)
@@ -269,21 +256,16 @@ def test_status_shows_policies_when_the_node_enforces_them(node: FakeNode, weave
 
     assert done.status == 0
     block = done.out.partition("Service: npc\n")[2].splitlines()
-    assert [line.strip() for line in block[:3]] == [
-        "Status: ready",
-        "Policies: 12 (1 only report)",
-        "Problem: NetworkPolicy shop/db-0: ingress rule 1: x",
-    ]
-    assert "2 more policies" in block[10]
+    assert [line.strip() for line in block[:2]] == ["Status: ready", "Policies: 12 (1 only report)"]
     assert len(json.loads(weave("report").out)["NPC"]["Problems"]) == 10
 
 
-def test_status_names_the_failing_work_that_gossip_has_gathered(
+def test_report_names_the_failing_work_that_gossip_has_gathered(
     node: FakeNode, weave: Weave
 ) -> None:
     node.answers["gossip", "GetStatus"].failing_work_of_others.append("host: cannot write: full")
 
-    assert "Problem: host: cannot write: full" in weave("status").out
+    assert json.loads(weave("report").out)["Failures"] == ["host: cannot write: full"]
 
 
 def test_status_names_a_stopped_npc_when_the_node_enforces_policies(
@@ -299,12 +281,9 @@ def test_status_names_a_stopped_npc_when_the_node_enforces_policies(
 
 
 @pytest.mark.parametrize("service", ["gossip", "ipam", "router", "cni", "npc"])
-def test_status_and_report_name_work_that_keeps_failing(
-    node: FakeNode, weave: Weave, service: str
-) -> None:
+def test_report_names_work_that_keeps_failing(node: FakeNode, weave: Weave, service: str) -> None:
     node.answers["cni", "GetStatus"].enforces_policy = True
     node.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)
     node.answers[service, "GetStatus"].failing_work.append("cannot write: full")
 
-    assert f"Problem: {service}: cannot write: full" in weave("status").out
     assert json.loads(weave("report").out)["Failures"] == [f"{service}: cannot write: full"]

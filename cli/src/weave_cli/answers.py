@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+import pathlib
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,6 +13,8 @@ from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_client import ANSWER_TIMEOUT_S, Node, Path, ServiceError, errors_of, read_path
+from weave_model.problem import Problem
+from weave_runtime import problem_file
 
 _REQUESTS: Mapping[str, Any] = {
     "gossip": gossip_pb2.GetStatusRequest,
@@ -33,6 +36,8 @@ class Answers:
     npc: npc_pb2.GetStatusResponse | None = None
     # For each service without an answer: the reason.
     problems: Mapping[str, str] = field(default_factory=dict)
+    # What these services have left in their problem files.
+    left: Mapping[str, Sequence[Problem]] = field(default_factory=dict)
 
 
 def failures_of(answers: Answers) -> list[tuple[str, str]]:
@@ -67,7 +72,20 @@ def ask(
         # Only a node that enforces policies has this service.
         if service == "cni" and service in answers and answers[service].enforces_policy:
             asked.append("npc")
-    return Answers(**answers, problems=problems)
+    left = left_by(problems, node.run_dir)
+    for service in left.keys() & problems.keys():
+        problems[service] = f"{service} does not answer: {left[service][0].cause}"
+    return Answers(**answers, problems=problems, left=left)
+
+
+def left_by(silent: Collection[str], run_dir: str | None) -> dict[str, Sequence[Problem]]:
+    """The problem files of these services. None for `run_dir`: they are on another machine."""
+    if run_dir is None:
+        return {}
+    # Only cni-shim knows whether the node has npc.
+    services = [*silent, "npc"] if "cni" in silent else silent
+    found = {service: problem_file.read(pathlib.Path(run_dir, service)) for service in services}
+    return {service: problems for service, problems in found.items() if problems}
 
 
 def paths_of(answers: Answers) -> tuple[Path, ...]:

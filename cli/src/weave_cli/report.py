@@ -1,7 +1,7 @@
 """`weave report`: the state of all services as JSON, with the field names of Weave Net's report.
 
-New fields are `Router.Paths`, `Router.DataPath`, `Egress`, `CNI`, `NPC`, `Failures` and `Problems`.
-The report holds no secret, because the services put none into their answers.
+New fields are `Router.Paths`, `Router.DataPath`, `Egress`, `CNI`, `NPC`, `Failures`, `Problems` and
+`ProblemList`. The report holds no secret, because the services put none into their answers.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli import egress, text
 from weave_cli.answers import Answers, failures_of, stale_policies
+from weave_cli.problem_list import as_entry, problem_list
 from weave_cli.states import LIVE, link_state, path_kind, path_state
 from weave_client import Path, read_path
 from weave_model.prefix import Prefix
@@ -45,6 +46,7 @@ def report(answers: Answers) -> Json:
     result["NPC"] = _npc(answers.npc)
     result["Failures"] = [": ".join(each) for each in failures_of(answers)] or None
     result["Problems"] = dict(answers.problems)
+    result["ProblemList"] = list(map(as_entry, problem_list(answers)))
     return {key: value for key, value in result.items() if value is not None}
 
 

@@ -1,14 +1,15 @@
 """`weave status`: one block for each part of a node, in the layout of Weave Net.
 
 The block `router` combines mesh links from gossip with packet paths from the router. In Weave Net
-one process does both. If a service does not answer, `problems` has the reason.
+one process does both. The list of problems comes before the blocks.
 """
 
 from __future__ import annotations
 
 from weave.router.v1 import documents_pb2
-from weave_cli import mismatches, text
-from weave_cli.answers import Answers, failures_of, paths_of, stale_policies
+from weave_cli import text
+from weave_cli.answers import Answers, paths_of, stale_policies
+from weave_cli.problem_list import problem_list
 from weave_cli.states import (
     PATH_LABELS,
     PATH_STATES,
@@ -18,16 +19,12 @@ from weave_cli.states import (
     takes_spare_port,
 )
 
-# A peer can write thousands of documents, so the list needs a limit.
-_MAX_QUARANTINED = 8
-_MAX_POLICY_PROBLEMS = 8
-_MAX_UNREADABLE = 8
-
 
 def summary(answers: Answers) -> str:
     """All blocks of `weave status`."""
     version = answers.gossip.version if answers.gossip else "unknown"
     blocks = [
+        _problems(answers),
         [text.field("Version", version)],
         [text.field("Service", "router"), *_mesh(answers), *_data_path(answers)],
         [text.field("Service", "ipam"), *_ipam(answers)],
@@ -35,20 +32,15 @@ def summary(answers: Answers) -> str:
     ]
     if answers.npc or "npc" in answers.problems:
         blocks.append([text.field("Service", "npc"), *_npc(answers)])
-    if failures := failures_of(answers):
-        blocks.append([text.field("Problem", ": ".join(each)) for each in failures])
-    if kept := _unreadable(answers):
-        blocks.append(kept)
-    return "\n\n".join("\n".join(block) for block in blocks)
+    return "\n\n".join("\n".join(block) for block in blocks if block)
 
 
-def _unreadable(answers: Answers) -> list[str]:
-    services = (answers.gossip, answers.router, answers.ipam, answers.cni, answers.npc)
-    files = [path for each in services if each for path in each.unreadable_records]
-    shown = [f"record kept in {path}" for path in files[:_MAX_UNREADABLE]]
-    if (more := len(files) - _MAX_UNREADABLE) > 0:
-        shown.append(f"{more} more records")
-    return [text.field("Unreadable", line) for line in shown]
+def _problems(answers: Answers) -> list[str]:
+    return [
+        text.field(name, value)
+        for each in problem_list(answers)
+        for name, value in (("Problem", each.headline), ("Remedy", each.remedy))
+    ]
 
 
 def _mesh(answers: Answers) -> list[str]:
@@ -70,20 +62,8 @@ def _mesh(answers: Answers) -> list[str]:
             "Peers", _with_detail(len(gossip.peers), by_link and f"with {by_link} connections")
         ),
     ]
-    # They come before the problems of the paths, which only follow from them.
-    if gossip.shared_address:
-        lines.append(text.field("Problem", gossip.shared_address))
-    outbound = (each for each in mismatches.of_links(answers) if not each.is_inbound)
-    unfit = [*mismatches.of_ranges(answers), *outbound][:_MAX_QUARANTINED]
-    lines += [text.field("Problem", each.text) for each in unfit]
     if answers.router and answers.router.trusted_subnets:
         lines.append(text.field("TrustedSubnets", " ".join(answers.router.trusted_subnets)))
-    lines += [
-        text.field("Quarantined", f"{item.topic}/{item.key} of {item.writer}: {item.reason}")
-        for item in gossip.quarantined[:_MAX_QUARANTINED]
-    ]
-    if (more := len(gossip.quarantined) - _MAX_QUARANTINED) > 0:
-        lines.append(text.field("Quarantined", f"{more} more; `weave report` lists all"))
     return lines
 
 
@@ -135,8 +115,6 @@ def _data_path(answers: Answers) -> list[str]:
     ]
     if router.blocked_by:
         lines.append(text.field("BlockedBy", router.blocked_by))
-    # The reason behind "not ready" is also a problem. It needs no second line.
-    lines += [text.field("Problem", p.text) for p in router.problems if p.text != router.reason]
     lines += [
         text.field("Drift", f"{drift.what} ({'repaired' if drift.repaired else 'not repaired'})")
         for drift in router.drift
@@ -155,7 +133,6 @@ def _ipam(answers: Answers) -> list[str]:
             text.field("Status", answers.ipam.reason if is_held_up else family.status),
             text.field("Range", family.universe),
             text.field("DefaultSubnet", family.default_subnet),
-            *([text.field("Warning", family.scarcity)] if family.scarcity else []),
         ]
     return lines or [text.field("Status", answers.ipam.reason)]
 
@@ -193,14 +170,6 @@ def _npc(answers: Answers) -> list[str]:
         counts += f", {names.over_limits} over a limit"
         lines.append(text.field("DomainNames", f"{names.names} open ({counts})"))
         lines.append(text.field("NameServers", ", ".join(names.name_servers) or "none"))
-    if stale := stale_policies(npc):
-        lines.append(text.field("Problem", stale))
-    lines += [
-        text.field("Problem", f"{problem.policy}: {'; '.join(problem.texts)}")
-        for problem in npc.problems[:_MAX_POLICY_PROBLEMS]
-    ]
-    if (more := len(npc.problems) - _MAX_POLICY_PROBLEMS) > 0:
-        lines.append(text.field("Problem", f"{more} more policies; `weave report` lists all"))
     return lines
 
 

@@ -10,12 +10,13 @@ from google.protobuf.message import Message
 
 from weave_cli.answers import Answers
 from weave_cli.host import ask_host
+from weave_cli.problem_list import as_entry, problem_list
 from weave_cli.why import group
 from weave_client import Node
 
 
 def as_json(node: Node, answers: Answers, part: str | None) -> str:
-    """One object for each service, with the fields of its gRPC interface, and `problems`."""
+    """One object for each service, with the fields of its gRPC interface, and the problems."""
     messages = {each.name: getattr(answers, each.name) for each in dataclasses.fields(answers)}
     if part == "multicast":
         messages[part] = group.read(node)[0]
@@ -28,4 +29,8 @@ def as_json(node: Node, answers: Answers, part: str | None) -> str:
         for name, message in messages.items()
         if isinstance(message, Message)
     }
-    return json.dumps({**found, "problems": answers.problems}, indent=4)
+    listed = [
+        {key.lower(): value for key, value in as_entry(each).items()}
+        for each in problem_list(answers)
+    ]
+    return json.dumps({**found, "problems": answers.problems, "problem_list": listed}, indent=4)

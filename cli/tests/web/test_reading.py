@@ -18,6 +18,7 @@ from weave_client.testing.answers import (
     ipam_status,
     router_status,
 )
+from weave_runtime.problem_list import read_log
 
 ANSWERS = Answers(
     gossip=gossip_status(), ipam=ipam_status(), router=router_status(), cni=cni_status()
@@ -97,37 +98,25 @@ def test_faulty_path_of_this_node_is_not_repeated_from_the_other_end() -> None:
 
     found = read(answers, Documents(paths={N2: paths(N1)})).problems
 
-    expected = Problem("n2", "path from n1: no answer through the tunnel")
-    assert [each for each in found if each.part == "n2"] == [expected]
+    assert [each for each in found if each.part == "n2"] == []
 
 
 def test_problems_name_their_service_or_node() -> None:
     ipam = ipam_status()
-    ipam.reason = "no free address is left"
+    ipam.problem_list.add(service="ipam", cause="few addresses are left", remedy="Widen it")
     answers = Answers(ipam=ipam, gossip=gossip_status(), problems={"router": "router: is down"})
 
     found = read(answers, Documents()).problems
 
     assert found == (
-        Problem("router", "is down"),
-        Problem("ipam", "no free address is left"),
+        Problem("router", "is down", read_log("router")),
+        Problem("ipam", "few addresses are left", "Widen it"),
         Problem("n3", "the node is unreachable"),
     )
-
-
-def test_reasons_of_other_services_are_not_repeated_for_cni() -> None:
-    cni, ipam = cni_status(), ipam_status()
-    ipam.reason = "awaiting consensus"
-    cni.reasons[:] = ["ipam: awaiting consensus", "/opt/cni/bin is read-only"]
-
-    found = read(Answers(ipam=ipam, cni=cni), Documents()).problems
-
-    expected = (Problem("ipam", "awaiting consensus"), Problem("cni", "/opt/cni/bin is read-only"))
-    assert found == expected
 
 
 def test_cluster_is_empty_before_any_service_answers() -> None:
     cluster = read(Answers(problems={"gossip": "gossip: is down"}), Documents())
 
     assert (cluster.nodes, cluster.rings) == ((), ())
-    assert cluster.problems == (Problem("gossip", "is down"),)
+    assert cluster.problems == (Problem("gossip", "is down", read_log("gossip")),)

@@ -18,6 +18,7 @@ from weave_cli.cluster.kubelets import Kubelets
 from weave_cli.cluster.questions import on_all
 from weave_cli.cluster.viewer import NoAccess
 from weave_cli.failure import Unusable
+from weave_cli.problem_list import read_entry
 from weave_cli.terminal import say, warn
 from weave_kubernetes.answers import Object
 
@@ -50,6 +51,8 @@ class Summary:
     attachments: int | None = None
     # For each service, the resource version of the ConfigMap with the chart values in force.
     settings_versions: Mapping[str, int] = field(default_factory=dict)
+    # As in the report. `problems` has them as sentences, and what only the API server knows.
+    problem_list: Sequence[Object] = ()
 
 
 def status(agents: Agents, options: argparse.Namespace) -> int:
@@ -169,7 +172,9 @@ def _with_kubelet(kubelets: Kubelets, node: str, own: Summary) -> Summary:
     found = kubelets.problems(node, own.ranges, is_ready=works, is_unused=own.attachments == 0)
     causes = list(map(text.printable, found))
     state = "not ready" if works and causes else own.state
-    return replace(own, problems=[*dict.fromkeys([*causes, *own.problems])], state=state)
+    # An agent that is not ready knows the root cause itself.
+    problems = [*causes, *own.problems] if works else [*own.problems, *causes]
+    return replace(own, problems=[*dict.fromkeys(problems)], state=state)
 
 
 def _of_api_server(agents: Agents, node: str) -> Summary:
@@ -189,7 +194,10 @@ def _summary(report: Object, pod: Object) -> Summary:
     paths = router.get("Paths", ())
     families = [report[each] for each in ("IPAM", "IPAM6") if each in report]
     conflicts = [line for each in families for line in each["Conflicts"]]
-    problems = [*dict.fromkeys(filter(None, _problems(report))), *conflicts]
+    if "ProblemList" in report:
+        problems = [text.printable(str(read_entry(each))) for each in report["ProblemList"]]
+    else:
+        problems = [*dict.fromkeys(filter(None, _former_problems(report))), *conflicts]
     works = report["Ready"] and is_ready(pod)
     if not works:
         problems.append(f"its agent is not ready ({obstacle(pod)})")
@@ -207,10 +215,12 @@ def _summary(report: Object, pod: Object) -> Summary:
         egress=report.get("Egress", []) if "DataPath" in router else None,
         attachments=router.get("DataPath", {}).get("Attachments"),
         settings_versions=report.get("SettingsVersions", {}),
+        problem_list=report.get("ProblemList", ()),
     )
 
 
-def _problems(report: Object) -> Iterator[str]:
+def _former_problems(report: Object) -> Iterator[str]:
+    """Those of an agent up to 0.3.0, which has no list."""
     router, cni, npc = (report.get(each, {}) for each in ("Router", "CNI", "NPC"))
     yield router.get("SharedAddress", "")
     yield from report["Problems"].values()

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from weave_cli.sidecar import peers
+from weave_cli.sidecar.events import Events
 from weave_cli.sidecar.migration import Migration
 from weave_cli.sidecar.observer import Observer
 from weave_cli.sidecar.scheduling import Scheduling
@@ -94,7 +95,7 @@ async def run(config: Config) -> int:
         async with HttpServer(config.http_addr, ready=lambda: observer.why_not_ready):
             supervisor.start("memory", memory.keep_trimmed())
             supervisor.start("readiness", observer.follow_readiness())
-            supervisor.start("story", observer.tell_story())
+            supervisor.start("story", observer.tell_story(Events(api, config.kube_node).tell))
             supervisor.start("taint", scheduling.run())
             supervisor.start("migration", migration.run())
             supervisor.start("peers", peers.serve(config.run_dir))

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from weave_cli.answers import ask
+from weave_cli.problem_list import problem_list
 from weave_cli.sidecar.story import Story
 from weave_client import Node
+from weave_model.problem import Problem
 from weave_runtime import removal
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.pulse import pulse, until_pulse_s
@@ -38,6 +40,7 @@ class Observer:
 
     def __init__(self, node: Node, run_dir: Path, keep_pods_away: Callable[[bool], None]) -> None:
         self.why_not_ready = "starting"
+        self._why_no_add = "starting"
         self._node = node
         self._run_dir = run_dir
         self._keep_pods_away = keep_pods_away
@@ -69,12 +72,14 @@ class Observer:
             reason = "; ".join(filter(None, [no_add, of_mesh]))
             if reason != self.why_not_ready and (not reason or now() - start > _START_S):
                 self._changed.set()
-            self.why_not_ready = reason
+            self.why_not_ready, self._why_no_add = reason, of_add
             await pulse(_NOT_READY_S if reason else _READY_S)
 
-    async def tell_story(self) -> None:
-        """Runs until cancelled."""
+    async def tell_story(self, tell: Callable[[Sequence[Problem], str], Awaitable[None]]) -> None:
+        """Runs until cancelled. `tell` gets the problems, and why an ADD would fail."""
         story, peers, brief = Story(), 0, ("gossip", "ipam")
+        now = asyncio.get_running_loop().time
+        quiet_until = now() + _START_S
         check = Retried("read the status of this node")
         while True:
             await asyncio.sleep(peers * _PER_PEER_S)
@@ -83,10 +88,16 @@ class Observer:
             await is_set_within(self._changed, until_pulse_s(periods * _STORY_S))
             self._changed.clear()
             with check.attempt():
-                answers = await asyncio.to_thread(ask, self._node, *brief, "router", brief=brief)
+                answers = await asyncio.to_thread(
+                    ask, self._node, *brief, "router", "cni", brief=brief
+                )
                 peers = len(answers.router.paths) if answers.router else 0
-                for line in story.news(answers, self.why_not_ready):
+                problems = problem_list(answers)
+                shown = problems if now() >= quiet_until else ()
+                for line in story.news(answers, self.why_not_ready, shown):
                     log.log(logging.WARNING if line.is_warning else logging.INFO, "%s", line.text)
+                if not self.is_uninstalled:
+                    await tell(problems, self._why_no_add)
 
 
 async def _readiness(service: str, port: int) -> tuple[str, str]:

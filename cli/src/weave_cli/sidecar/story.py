@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from weave.gossip.v1 import gossip_pb2
@@ -12,6 +12,7 @@ from weave_cli import text
 from weave_cli.answers import Answers, nicknames_of
 from weave_cli.states import LIVE, path_state, takes_spare_port
 from weave_client import read_path
+from weave_model.problem import Problem, Severity
 
 
 class Line(NamedTuple):
@@ -28,7 +29,9 @@ class Story:
         self._told: dict[str, set[Line]] = {}
         self._nicknames: Mapping[str, str] = {}
 
-    def news(self, answers: Answers, why_not_ready: str) -> list[Line]:
+    def news(
+        self, answers: Answers, why_not_ready: str, problems: Sequence[Problem] = ()
+    ) -> list[Line]:
         """The lines to log now."""
         self._nicknames = nicknames_of(answers) or self._nicknames
         parts: dict[str, list[Line]] = {}
@@ -38,6 +41,10 @@ class Story:
             parts["ranges"] = list(_ranges(answers.ipam))
         if answers.router is not None:
             parts["paths"] = list(_data_path(answers.router, self._nicknames))
+        parts["problems"] = [
+            Line(f"problem: {text.printable(str(each))}", each.severity is not Severity.WAITING)
+            for each in problems
+        ]
         verdict = f"not ready: {why_not_ready}" if why_not_ready else "ready: pods can be added"
         parts["verdict"] = [Line(verdict, bool(why_not_ready))]
         told = self._told
@@ -48,16 +55,11 @@ class Story:
 def _mesh(gossip: gossip_pb2.GetStatusResponse) -> Iterator[Line]:
     yield Line(f"Our name is {text.peer(gossip.name, gossip.nickname)}")
     yield Line(f"Links between peers are {'encrypted' if gossip.encrypted else 'unencrypted'}")
-    if gossip.shared_address:
-        yield Line(gossip.shared_address, is_warning=True)
     others = [peer for peer in gossip.peers if peer.name != gossip.name]
     yield Line(f"Other peers: {sum(peer.reachable for peer in others)} of {len(others)} reachable")
-    for peer in others:
-        if not peer.reachable:
-            yield Line(f"{text.peer(peer.name, peer.nickname)} is unreachable", is_warning=True)
     for link in gossip.connections:
         if link.state not in LIVE and link.last_error:
-            yield Line(f"->[{link.address}] no mesh link: {link.last_error}", is_warning=True)
+            yield Line(f"->[{link.address}] no mesh link: {link.last_error}")
 
 
 def _ranges(ipam: ipam_pb2.GetStatusResponse) -> Iterator[Line]:
@@ -80,9 +82,6 @@ def _data_path(
             f"MTU {path.mtu}" if path.mtu else "",
             f"via {text.peer(path.via, nicknames.get(path.via, ''))}" if path.via else "",
             f"port {path.udp_port}" if takes_spare_port(path) else "",
-            path.fault,
             path.not_encrypted_reason,
         ]
-        yield Line(", ".join(filter(None, words)), path.state == "failed")
-    for problem in router.problems:
-        yield Line(problem.text, is_warning=True)
+        yield Line(", ".join(filter(None, words)))

@@ -16,7 +16,7 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
-from weave_cli.answers import Answers
+from weave_cli.answers import Answers, left_by
 from weave_cli.failure import Failure
 from weave_cli.flows import NO_NPC
 from weave_cli.web.access import Access, Pace
@@ -67,7 +67,8 @@ class NodeSource:
         reasons = await asyncio.gather(*map(self._ask, services))
         await listing
         problems = {name: reason for name, reason in zip(services, reasons, strict=True) if reason}
-        answers = Answers(**self._answers, problems=problems)
+        left = left_by(problems, None if self._access.is_remote else self._access.address)
+        answers = Answers(**self._answers, problems=problems, left=left)
         documents = self._documents.documents()
         return read(answers, replace(documents, pods=self._own_count() | dict(documents.pods)))
 

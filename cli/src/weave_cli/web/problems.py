@@ -6,13 +6,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from weave_cli.answers import Answers, failures_of, stale_policies
+from weave_cli.answers import Answers
+from weave_cli.problem_list import problem_list
 from weave_cli.web.model import Cluster, Limit, Problem
 
 UNREACHABLE = "the node is unreachable"
 # A peer can write thousands of documents, and a cluster can have as many faulty policies.
 _MAX_EACH = 20
 _MAX_LETTERS = 500
+# Other documents tell these. If one node failed, all others would publish that to each other.
+_KNOWN_TO_ALL = ("peers-unreachable", "path")
 TOPIC = "problems-1"
 
 
@@ -29,7 +32,8 @@ def problems(
     answers: Answers, cluster: Cluster, published: Mapping[str, Published]
 ) -> Iterator[Problem]:
     """Those of this node first, then those of the others."""
-    yield from _own(answers)
+    for own in problem_list(answers):
+        yield Problem(own.service, own.cause, own.remedy)
     yield from _others(cluster)
     gossip = answers.gossip
     # Services that are started by hand publish none.
@@ -43,98 +47,27 @@ def problems(
             yield Problem(name, "the node does not report its problems: it starts, or is older")
             continue
         for each in told.problems[:_MAX_EACH]:
-            yield Problem(name, f"{each.part}: {each.text}"[:_MAX_LETTERS])
+            text = f"{each.part}: {each.text}"
+            yield Problem(name, text[:_MAX_LETTERS], each.remedy[:_MAX_LETTERS])
 
 
 def to_publish(answers: Answers) -> tuple[Problem, ...]:
     """The first problems of this node's services."""
-    return tuple(Problem(p.part, p.text[:_MAX_LETTERS]) for p in _own(answers))[:_MAX_EACH]
-
-
-def _own(answers: Answers) -> Iterator[Problem]:
-    own = [
-        *(
-            Problem(service, reason.removeprefix(f"{service}: "))
-            for service, reason in sorted(answers.problems.items())
-        ),
-        *_mesh(answers),
-        *_data_path(answers),
-        *_addresses(answers),
-        *_policies(answers),
-        *(Problem(*each) for each in failures_of(answers)),
-    ]
-    yield from own
-    for reason in _new_pods(answers):
-        # cni-shim also repeats the reasons of the services that it needs.
-        if not any(problem.text in reason for problem in own):
-            yield Problem("cni", reason)
-
-
-def _mesh(answers: Answers) -> Iterator[Problem]:
-    if answers.gossip is None:
-        return
-    if answers.gossip.collision:
-        yield Problem("gossip", answers.gossip.collision)
-    if answers.gossip.shared_address:
-        yield Problem("gossip", answers.gossip.shared_address)
-    for item in answers.gossip.quarantined[:_MAX_EACH]:
-        yield Problem("gossip", f"document {item.topic} of {item.writer}: {item.reason}")
-
-
-def _data_path(answers: Answers) -> Iterator[Problem]:
-    if answers.router is None:
-        return
-    texts = [problem.text for problem in answers.router.problems]
-    if answers.router.reason and answers.router.reason not in texts:
-        yield Problem("router", answers.router.reason)
-    for text in texts:
-        yield Problem("router", text)
-
-
-def _addresses(answers: Answers) -> Iterator[Problem]:
-    if answers.ipam is None:
-        return
-    if answers.ipam.reason:
-        yield Problem("ipam", answers.ipam.reason)
-    for family in answers.ipam.families:
-        for conflict in family.conflicts:
-            yield Problem("ipam", conflict)
-        if family.scarcity:
-            yield Problem("ipam", family.scarcity)
-
-
-def _policies(answers: Answers) -> Iterator[Problem]:
-    if answers.npc is None:
-        return
-    if answers.npc.reason:
-        yield Problem("npc", answers.npc.reason)
-    if stale := stale_policies(answers.npc):
-        yield Problem("npc", stale)
-    for problem in answers.npc.problems[:_MAX_EACH]:
-        yield Problem("npc", f"{problem.policy}: {'; '.join(problem.texts)}")
-
-
-def _new_pods(answers: Answers) -> Iterator[str]:
-    """The reasons why new pods get no network."""
-    if answers.cni:
-        yield from answers.cni.reasons
-        if answers.cni.shortage:
-            yield answers.cni.shortage
+    own = [each for each in problem_list(answers) if each.kind not in _KNOWN_TO_ALL]
+    return tuple(
+        Problem(each.service, each.cause[:_MAX_LETTERS], each.remedy[:_MAX_LETTERS])
+        for each in own[:_MAX_EACH]
+    )
 
 
 def _others(cluster: Cluster) -> Iterator[Problem]:
-    names = {node.peer: node.name for node in cluster.nodes}
-    away = {node.peer for node in cluster.nodes if not node.is_reachable}
+    """What stands for the lists of unreachable nodes, and for the entries that none publishes."""
     for node in cluster.nodes:
-        if node.peer in away:
+        if not node.is_reachable:
             yield Problem(node.name, UNREACHABLE)
-    own = next((node for node in cluster.nodes if node.is_self), None)
-    # The router knows the reasons for the paths of this node.
-    known = set()
-    for path in cluster.paths:
-        if own and path.fault and path.peer not in away:
-            known.add(frozenset((own.peer, path.peer)))
-            yield Problem(names.get(path.peer, path.peer), f"path from {own.name}: {path.fault}")
+    # The list of this node has the reasons for its own paths.
+    own = next((node.peer for node in cluster.nodes if node.is_self), "")
+    known = {frozenset((own, path.peer)) for path in cluster.paths if path.fault}
     # Both ends publish most of them, one after the other.
     for ends, limits in _by_ends(cluster.limits).items():
         if ends in known:

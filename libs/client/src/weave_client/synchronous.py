@@ -53,6 +53,8 @@ class Node:
         *,
         timeout_s: float = ANSWER_TIMEOUT_S,
     ) -> None:
+        # The folder with the sockets. None for a node on another machine.
+        self.run_dir = None if certificates else os.fspath(address)
         self._timeout_s = timeout_s
         self._channels: Channels[grpc.Channel] = (
             RemoteChannels(address, certificates, grpc.secure_channel)

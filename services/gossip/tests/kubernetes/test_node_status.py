@@ -12,12 +12,12 @@ import pytest
 
 from weave_gossip.core.status import Connection, ConnectionState, PeerView
 from weave_gossip.kubernetes import events, node_status
-from weave_gossip.kubernetes.events import EVENTS, EventWriter, Observer
+from weave_gossip.kubernetes.events import Observer
 from weave_gossip.kubernetes.node_status import NodeStatus, why_not_ready
-from weave_gossip.kubernetes.notices import Notice
 from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.answers import Object
+from weave_kubernetes.node_events import EVENTS, EventWriter, Notice
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
 from weave_runtime.http import HttpServer
@@ -99,13 +99,6 @@ async def test_why_not_ready_gives_the_reason_of_the_service() -> None:
     assert "cni-shim does not answer" in await why_not_ready(port)
 
 
-async def test_warnings_of_a_service_are_read_also_if_it_is_not_ready() -> None:
-    async with HttpServer("127.0.0.1:0", ready=lambda: "no", warnings=lambda: ["a", "b"]) as http:
-        port = http.port
-        assert await node_status.warnings_of(port) == ["a", "b"]
-    assert await node_status.warnings_of(port) == []
-
-
 async def test_event_writer_writes_a_notice_as_an_event(server: FakeApiServer) -> None:
     writer = EventWriter(server.client(), "a", lambda: "uid-a")
 
@@ -151,15 +144,13 @@ async def test_observer_reports_an_unreachable_node_with_the_error_of_the_link(
     clock = iter(range(0, 100000, 20))
     driver = SimpleNamespace(ask=lambda _: [failed], now=lambda: float(next(clock)))
     lost = NodeFacts("b", "uid-b", ("10.0.0.2",))
-    membership = SimpleNamespace(
-        unreached=lambda _: [lost], shared_address=lambda _: "", departures={}
-    )
+    membership = SimpleNamespace(unreached=lambda _: [lost], departures={})
     writer = EventWriter(server.client(), "a", lambda: "uid-a")
-    async with HttpServer("127.0.0.1:0", ready=lambda: "") as http:
-        observer = Observer(cast("Any", membership), writer, http.port)
-        task = asyncio.ensure_future(observer.run(views, cast("Any", driver)))
-        await eventually(lambda: len([p for p in server.objects if p.startswith(EVENTS)]) == 2)
-        task.cancel()
+    task = asyncio.ensure_future(
+        Observer(cast("Any", membership), writer).run(views, cast("Any", driver))
+    )
+    await eventually(lambda: any(path.startswith(EVENTS) for path in server.objects))
+    task.cancel()
 
     texts = [item["message"] for path, item in server.objects.items() if path.startswith(EVENTS)]
     assert "No mesh link leads to b: 10.0.0.2:6783: no route" in texts

@@ -1,11 +1,8 @@
-"""Notices report readiness and lasting faults, each once."""
+"""Notices report lasting faults of the mesh, each once."""
 
 from __future__ import annotations
 
 from weave_gossip.kubernetes.notices import (
-    NOT_READY_FOR_S,
-    PROBLEM_FOR_S,
-    PROBLEM_PAUSE_S,
     UNREACHED_FOR_S,
     Notices,
     Sight,
@@ -14,78 +11,27 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
 PEER = PeerName(bytes([0, 0, 0, 0, 0, 9]))
-WELL = Sight("")
+WELL = Sight()
 
 
 def reasons(notices: Notices, sight: Sight, now: float) -> list[str]:
     return [notice.reason for notice in notices.look(sight, now)]
 
 
-def test_notices_report_readiness_once() -> None:
-    notices = Notices()
-
-    assert reasons(notices, WELL, 0) == ["WeaveReady"]
-    assert reasons(notices, WELL, 1) == []
-
-
 def test_notices_name_the_trusted_subnets_once() -> None:
     notices = Notices([Prefix.parse("10.0.1.0/24")])
 
-    _, told = notices.look(WELL, 0)
+    (told,) = notices.look(WELL, 0)
 
     assert (told.reason, told.is_warning) == ("WeaveTrustedSubnets", False)
     assert "NOT encrypted between nodes in the trusted subnets 10.0.1.0/24" in told.message
     assert reasons(notices, WELL, 1) == []
 
 
-def test_notices_report_each_lasting_problem_of_the_router_once() -> None:
-    notices = Notices()
-    notices.look(WELL, 0)
-    notices.look(Sight("", problems=["no encrypted packets pass to n2", "short"]), 1)
-    lasting = Sight("", problems=["no encrypted packets pass to n2"])
-
-    assert reasons(notices, lasting, PROBLEM_FOR_S) == []
-    (told,) = notices.look(lasting, 1 + PROBLEM_FOR_S)
-
-    assert (told.reason, told.is_warning) == ("WeaveDataPathProblem", True)
-    assert told.message.endswith("no encrypted packets pass to n2")
-    assert reasons(notices, lasting, 900) == []
-
-
-def test_notices_pause_while_the_text_of_a_problem_keeps_changing() -> None:
-    notices = Notices()
-    notices.look(WELL, 0)
-
-    told = [now for now in range(0, 1000, 10) if notices.look(Sight("", problems=[f"{now}"]), now)]
-
-    assert told == [PROBLEM_FOR_S, PROBLEM_FOR_S + PROBLEM_PAUSE_S]
-
-
-def test_notices_ignore_a_short_restart_of_a_service() -> None:
-    notices = Notices()
-    notices.look(WELL, 0)
-
-    assert reasons(notices, Sight("gossip is down"), 10) == []
-    assert reasons(notices, WELL, 10 + NOT_READY_FOR_S / 2) == []
-
-
-def test_notices_report_an_unready_node_and_its_recovery() -> None:
-    notices = Notices()
-    notices.look(WELL, 0)
-    notices.look(Sight("no space"), 1)
-
-    (told,) = notices.look(Sight("no space left"), 1 + NOT_READY_FOR_S)
-
-    assert (told.reason, told.is_warning) == ("WeaveNotReady", True)
-    assert told.message.endswith("no space left")
-    assert reasons(notices, Sight("no space left"), 500) == []
-    assert reasons(notices, WELL, 501) == ["WeaveReady"]
-
-
 def test_notices_report_unreachable_nodes_together_after_a_while() -> None:
     notices = Notices()
     notices.look(WELL, 0)
-    lost = Sight("", unreached={f"n{i}": "" for i in range(7)})
+    lost = Sight(unreached={f"n{i}": "" for i in range(7)})
     notices.look(lost, 1)
 
     assert reasons(notices, lost, UNREACHED_FOR_S) == []
@@ -98,7 +44,7 @@ def test_notices_report_unreachable_nodes_together_after_a_while() -> None:
 def test_notices_report_a_node_again_when_it_is_unreachable_again() -> None:
     notices = Notices()
     notices.look(WELL, 0)
-    lost = Sight("", unreached={"b": "connection refused"})
+    lost = Sight(unreached={"b": "connection refused"})
     for start in (100.0, 300.0):
         notices.look(lost, start)
         (told,) = notices.look(lost, start + UNREACHED_FOR_S)
@@ -107,7 +53,7 @@ def test_notices_report_a_node_again_when_it_is_unreachable_again() -> None:
 
 
 def test_notices_use_the_same_key_on_all_agents_for_a_departed_node() -> None:
-    gone = Sight("", departed={PEER: "node3"})
+    gone = Sight(departed={PEER: "node3"})
     told = []
     for _ in range(2):
         notices = Notices()
@@ -122,4 +68,4 @@ def test_notices_use_the_same_key_on_all_agents_for_a_departed_node() -> None:
 
 
 def test_notices_ignore_peers_that_departed_before_the_start() -> None:
-    assert reasons(Notices(), Sight("", departed={PEER: "node3"}), 0) == ["WeaveReady"]
+    assert reasons(Notices(), Sight(departed={PEER: "node3"}), 0) == []

@@ -188,6 +188,15 @@ def router_status() -> router_pb2.GetStatusResponse:
                 kind="route-overlap", text="route 10.40.0.0/16 on br-x overlaps 10.32.0.0/12"
             )
         ],
+        problem_list=[
+            types_pb2.Problem(
+                service="router",
+                kind="route-overlap",
+                severity=types_pb2.SEVERITY_WARNING,
+                cause="route 10.40.0.0/16 on br-x overlaps 10.32.0.0/12",
+                remedy="Remove that route",
+            )
+        ],
     )
 
 

@@ -8,13 +8,14 @@ from dataclasses import replace
 
 from weave_gossip.config import Config
 from weave_gossip.driver import Driver
-from weave_gossip.kubernetes.events import EventWriter, Observer
+from weave_gossip.kubernetes.events import Observer
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.joining import Joining
 from weave_gossip.kubernetes.membership import Membership, Start, check_entry
 from weave_gossip.kubernetes.node_status import READY_PORT, NodeStatus
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiClient
+from weave_kubernetes.node_events import EventWriter
 from weave_runtime.process import Supervisor
 from weave_runtime.store import Store, unreadable
 
@@ -51,7 +52,7 @@ class Cluster:
         taint = config.kube_startup_taint
         status = NodeStatus(api, config.kube_node, membership.own_uid, taint, READY_PORT)
         writer = EventWriter(api, config.kube_node, membership.own_uid)
-        observer = Observer(membership, writer, READY_PORT, config.kube_trusted_subnets)
+        observer = Observer(membership, writer, config.kube_trusted_subnets)
         identity = Identity(api, store)
         start, _ = await asyncio.gather(membership.start(), identity.start(_IDENTITY_S))
         return cls(membership, status, observer, start, config.underlay_address, identity)
@@ -79,6 +80,11 @@ class Cluster:
         peers = list(views.peers.items.values())
         unreached = [node.name for node in self._membership.unreached(peers)]
         return self._joining.why_not(max(1, sum(peer.reachable for peer in peers)), unreached)
+
+    def unreached(self, views: Views) -> list[str]:
+        """The names of the Nodes with a working network that the mesh does not reach."""
+        peers = views.peers.items.values()
+        return [node.name for node in self._membership.unreached(peers) if views.is_complete]
 
     def shared_address(self, views: Views) -> str:
         """See `Membership.shared_address`."""

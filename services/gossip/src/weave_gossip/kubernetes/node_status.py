@@ -11,7 +11,6 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import remove_taint
-from weave_model.footprint import FOOTPRINT
 from weave_runtime.http_client import HttpError, fetch
 from weave_runtime.logs import once_per
 from weave_runtime.retried import Retried
@@ -21,15 +20,11 @@ log.addFilter(once_per(60))
 
 # cni-shim of this node answers 200 here when an ADD would succeed.
 READY_HOST, READY_PORT, READY_PATH = "127.0.0.1", 6788, "/readyz"
-# The router names its problems at the same path.
-ROUTER_PORT = FOOTPRINT.router_http_port
-_WARNING = "warning: "
 # Short, because operators wait for a new node to become ready.
 ASK_S = 1.0
 RETRY_S = 2.0
 _TIMEOUT_S = 5.0
 _MAX_REASON_BYTES = 4096
-_MAX_WARNINGS_BYTES = 65536
 
 MESSAGE = "Weave pod has set this"
 
@@ -108,14 +103,3 @@ async def why_not_ready(port: int) -> str:
             return reason.decode(errors="replace").strip() or f"HTTP status {response.status}"
     except (OSError, TimeoutError, HttpError) as error:
         return f"cni-shim does not answer: {str(error) or 'no answer in time'}"
-
-
-async def warnings_of(port: int) -> list[str]:
-    """The problems of a service that do not stop all pods. Empty if it does not answer."""
-    try:
-        async with asyncio.timeout(_TIMEOUT_S), fetch(READY_HOST, port, READY_PATH) as response:
-            page = await response.read_all(_MAX_WARNINGS_BYTES)
-    except (OSError, TimeoutError, HttpError):
-        return []
-    lines = page.decode(errors="replace").splitlines()
-    return [line.removeprefix(_WARNING) for line in lines if line.startswith(_WARNING)]

@@ -8,42 +8,27 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from weave_kubernetes.node_events import Notice
 from weave_model.footprint import FOOTPRINT
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 
 # Longer than a rolling update of a node takes.
-NOT_READY_FOR_S = 30.0
 UNREACHED_FOR_S = 60.0
-PROBLEM_FOR_S = 30.0
-PROBLEM_PAUSE_S = 600.0
 # How many names one text contains.
 _NAMES = 5
-
-
-@dataclass(frozen=True, slots=True)
-class Notice:
-    """The content of an Event. All agents use the same `key` for what all of them see."""
-
-    reason: str
-    message: str
-    is_warning: bool = False
-    key: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Sight:
     """The current state.
 
-    `why_not_ready`: why an ADD would fail here, or empty. `unreached`: Nodes with a working network
-    that no mesh link leads to, each with the last error. `departed`: peers and the names of their
-    Nodes. `problems`: those of the router that do not stop all pods.
+    `unreached`: Nodes with a working network that no mesh link leads to, each with the last error.
+    `departed`: peers and the names of their Nodes.
     """
 
-    why_not_ready: str
     unreached: Mapping[str, str] = field(default_factory=dict)
     departed: Mapping[PeerName, str] = field(default_factory=dict)
-    problems: Sequence[str] = ()
 
 
 class Notices:
@@ -51,41 +36,18 @@ class Notices:
 
     def __init__(self, trusted_subnets: Sequence[Prefix] = ()) -> None:
         self._untold_subnets = trusted_subnets
-        self._was_ready = False
-        self._not_ready_since: float | None = None
-        self._told_not_ready = False
         self._unreached_since: dict[str, float] = {}
         self._told_unreached: frozenset[str] = frozenset()
-        self._problems_due: float | None = None
-        self._quiet_until = 0.0
-        self._told_problems: frozenset[str] = frozenset()
         # None until the first look. Other agents have reported what was before that.
         self._told_departed: frozenset[PeerName] | None = None
 
     def look(self, sight: Sight, now: float) -> list[Notice]:
         """The notices to report now."""
         return [
-            *self._readiness(sight.why_not_ready, now),
             *self._reach(sight.unreached, now),
             *self._departures(sight.departed),
-            *self._problems(sight.problems, now),
             *self._trust(),
         ]
-
-    def _problems(self, problems: Sequence[str], now: float) -> list[Notice]:
-        """The text of a problem may name peers, and change with each of them on all nodes. So there
-        is a pause after each notice."""
-        if not problems:
-            self._told_problems, self._problems_due = frozenset(), None
-            return []
-        if self._problems_due is None:
-            self._problems_due = max(now + PROBLEM_FOR_S, self._quiet_until)
-        if now < self._problems_due or self._told_problems.issuperset(problems):
-            return []
-        self._told_problems = frozenset(problems)
-        self._problems_due = self._quiet_until = now + PROBLEM_PAUSE_S
-        text = f"The router reports: {'. '.join(problems[:_NAMES])}"
-        return [Notice("WeaveDataPathProblem", text, is_warning=True)]
 
     def _trust(self) -> list[Notice]:
         subnets, self._untold_subnets = self._untold_subnets, ()
@@ -94,20 +56,6 @@ class Notices:
             f"{', '.join(map(str, subnets))}. `weave encryption status` names these nodes"
         )
         return [Notice("WeaveTrustedSubnets", text)] if subnets else []
-
-    def _readiness(self, why_not: str, now: float) -> list[Notice]:
-        if not why_not:
-            is_news = not self._was_ready or self._told_not_ready
-            self._was_ready, self._told_not_ready, self._not_ready_since = True, False, None
-            text = "The pod network of this node works"
-            return [Notice("WeaveReady", text)] if is_news else []
-        if self._not_ready_since is None:
-            self._not_ready_since = now
-        if self._told_not_ready or now - self._not_ready_since < NOT_READY_FOR_S:
-            return []
-        self._told_not_ready = True
-        text = f"New pods of this node get no network: {why_not}"
-        return [Notice("WeaveNotReady", text, is_warning=True)]
 
     def _reach(self, unreached: Mapping[str, str], now: float) -> list[Notice]:
         self._unreached_since = {name: self._unreached_since.get(name, now) for name in unreached}
