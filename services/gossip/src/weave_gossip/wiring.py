@@ -185,7 +185,15 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         deleted = cluster.deleted if cluster else _no_nodes
         shared = partial(cluster.shared_address, views) if cluster else str
         gossip = GossipService(
-            driver, views, settings, network, deleted, config.state_dir, shared, config.metrics_of
+            driver,
+            views,
+            settings,
+            network,
+            deleted,
+            config.state_dir,
+            shared,
+            config.metrics_of,
+            partial(cluster.unreached, views) if cluster else tuple,
         )
         if config.metrics_addr:
             metrics_port = MetricsPort(config.metrics_addr, config.metrics_of)
