@@ -31,11 +31,13 @@ evictionHard:
 # All folders outside of /run that kubelet, containerd and agents write to. Each node has its own.
 FOLDERS = {
     "/etc/cni/net.d": "cni-conf",
+    "/etc/rancher": "rancher-settings",
     "/opt/cni/bin": "cni-bin",
     "/usr/libexec/kubernetes": "volume-plugins",
     "/var/lib/cni": "cni-cache",
     "/var/lib/containerd": "containerd",
     "/var/lib/kubelet": "kubelet",
+    "/var/lib/rancher": "rancher",
     "/var/lib/weave": "weave",
     "/var/log/pods": "pods",
     "/var/log/containers": "containers",
@@ -105,6 +107,7 @@ for name in {" ".join(_SET_BY_KUBELET)}; do
 done
 sysctl -qw net.ipv4.ip_forward=1
 PATH={runtime}:$PATH containerd -c {folder}/containerd.toml >{folder}/containerd.log 2>&1 &
+echo $! >/run/containerd.pid
 for try in $(seq 100); do [ -S /run/containerd/containerd.sock ] && break; sleep 0.1; done
 {imports}
 """
@@ -115,7 +118,9 @@ def kubelet(name: str, address: str, folder: Path) -> str:
     return f"""
 while :; do
   {find("kubelet")} --config={folder}/kubelet.yaml --kubeconfig={folder.parent}/{KUBECONFIG} \\
-    --hostname-override={name} --node-ip={address} >>{folder}/kubelet.log 2>&1 || true
+    --hostname-override={name} --node-ip={address} >>{folder}/kubelet.log 2>&1 &
+  echo $! >/run/kubelet.pid
+  wait $! || true
   sleep 1
 done
 """

@@ -7,6 +7,8 @@ standard library, bash, iproute2, iptables, and the CNI plugins bridge, host-loc
 Unlike Weave Net it does not encrypt, and its policy rules allow the whole range without asking the
 API. Its `vxlan-6784` is a port of the bridge, and `datapath` is an idle device, because many
 kernels lack Open vSwitch. With `--sleeve` this process carries the packets, as the router does.
+
+The kind `k3s` is the flannel inside k3s. It has no socket, and leaves the CNI files to k3s.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ import sys
 from multiprocessing.connection import wait
 from pathlib import Path
 
-RANGES = {"weave": "10.32.0.0/12", "flannel": "10.244.0.0/16"}
+RANGES = {"weave": "10.32.0.0/12", "flannel": "10.244.0.0/16", "k3s": "10.42.0.0/16"}
 _NETLINK_NETFILTER = 12
 _NESTED, _BIG_ENDIAN = 0x8000, 0x4000
 _KNOWN = "-m state --state RELATED,ESTABLISHED"
@@ -133,6 +135,7 @@ def main() -> None:
     parser.add_argument("kind", choices=RANGES)
     parser.add_argument("--index", type=int, required=True, help="place in --peers, from 1")
     parser.add_argument("--peers", type=lambda text: text.split(","), required=True)
+    parser.add_argument("--subnets", type=lambda text: text.split(","), help="k3s: of each peer")
     parser.add_argument("--iptables", default="iptables")
     parser.add_argument("--sleeve", action="store_true", help="Weave Net without fastdp")
     parser.add_argument("--cni-dir", default="/run/stand-in", help="flannel's /var/lib/cni")
@@ -150,6 +153,10 @@ def main() -> None:
     for setting in ("ipv4/ip_forward", "bridge/bridge-nf-call-iptables"):
         if (path := Path("/proc/sys/net", setting)).read_text() != "1\n":
             path.write_text("1")
+    if node.kind == "k3s":
+        _flannel_network(node, node.subnets)
+        print("ready", flush=True)
+        signal.pause()
     sockets = _weave_sockets() if node.kind == "weave" else [socket.create_server(("", 8081))]
     (_weave if node.kind == "weave" else _flannel)(node)
     wire = _capture() if node.sleeve else None
@@ -188,7 +195,7 @@ def _weave(node: argparse.Namespace) -> None:
     whole = ipaddress.ip_network(RANGES["weave"])
     start = whole.broadcast_address + 1 - (whole.num_addresses >> (node.index - 1))
     own, bridge = f"{start}/{whole.prefixlen + node.index}", f"10.32.{node.index}.1"
-    _device("weave", f"address {_mac(node.index)} mtu 1376 type bridge")
+    _device("weave", f"address {mac(node.index)} mtu 1376 type bridge")
     far_end = "vethwe-pcap" if node.sleeve else "vethwe-datapath"
     _device("vethwe-bridge", f"mtu 1376 master weave type veth peer name {far_end}")
     if node.sleeve:
@@ -239,18 +246,28 @@ def _weave_sockets() -> list[socket.socket]:
     return [sleeve, log, *map(socket.create_server, places)]
 
 
+def _flannel_network(node: argparse.Namespace, subnets: list[str]) -> None:
+    own = ipaddress.ip_network(subnets[node.index - 1])
+    underlay = f"local {node.peers[node.index - 1]} dev eth0" if node.kind == "k3s" else ""
+    tunnel = f"type vxlan id 1 {underlay} dstport 8472 nolearning"
+    _device("flannel.1", f"address {mac(node.index)} mtu 1450 {tunnel}")
+    if node.kind == "k3s":
+        Path("/proc/sys/net/ipv6/conf/flannel.1/accept_ra").write_text("0")
+    _run(f"ip address replace {own[0]}/32 dev flannel.1")
+    for i, peer in node.others.items():
+        theirs = ipaddress.ip_network(subnets[i - 1])
+        _run(f"bridge fdb replace {mac(i)} dev flannel.1 dst {peer}")
+        _run(f"ip neighbour replace {theirs[0]} lladdr {mac(i)} dev flannel.1")
+        _run(f"ip route replace {theirs} via {theirs[0]} dev flannel.1 onlink")
+    _rules(node, _FLANNEL_RULES, own=str(own))
+    lease = {"NETWORK": RANGES[node.kind], "SUBNET": f"{own[1]}/24", "MTU": 1450, "IPMASQ": "true"}
+    lines = (f"FLANNEL_{name}={value}\n" for name, value in lease.items())
+    _write(node.run_dir / "flannel/subnet.env", "".join(lines))
+
+
 def _flannel(node: argparse.Namespace) -> None:
     net = f"10.244.{node.index}"
-    tunnel = "type vxlan id 1 dstport 8472 nolearning"
-    _device("flannel.1", f"address {_mac(node.index)} mtu 1450 {tunnel}")
-    _run(f"ip address replace {net}.0/32 dev flannel.1")
-    for i, peer in node.others.items():
-        _run(f"bridge fdb replace {_mac(i)} dev flannel.1 dst {peer}")
-        _run(f"ip neighbour replace 10.244.{i}.0 lladdr {_mac(i)} dev flannel.1")
-        _run(f"ip route replace 10.244.{i}.0/24 via 10.244.{i}.0 dev flannel.1 onlink")
-    _rules(node, _FLANNEL_RULES, own=f"{net}.0/24")
-    lease = f"FLANNEL_NETWORK={RANGES['flannel']}\nFLANNEL_SUBNET={net}.1/24\nFLANNEL_MTU=1450\n"
-    _write(node.run_dir / "flannel/subnet.env", lease)
+    _flannel_network(node, [f"10.244.{i}.0/24" for i, _ in enumerate(node.peers, 1)])
     _plugins(node, "flannel", _KEEP_FILE)
     ipam = {"type": "host-local", "dataDir": f"{node.cni_dir}/networks", "subnet": f"{net}.0/24"}
     # The plugin creates cni0 for the first pod.
@@ -327,7 +344,7 @@ def _device(name: str, properties: str) -> None:
         _run(f"ip link add {name} up {properties}")
 
 
-def _mac(index: int) -> str:
+def mac(index: int) -> str:
     return f"02:00:00:00:00:{index:02x}"
 
 

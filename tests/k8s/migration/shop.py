@@ -13,7 +13,7 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise, permutations
 from pathlib import Path
 
@@ -57,6 +57,7 @@ class Call:
     server: Pod
     address: str
     port: int
+    may_be_rejected: bool = field(default=False, compare=False)
 
     @property
     def is_allowed(self):
@@ -89,6 +90,7 @@ class Call:
             # A blocked SYN leaves a conntrack entry. A later call from the same port follows its
             # DNAT, also to a pod that is gone.
             is_blocked = isinstance(error, TimeoutError) or error.errno == errno.EHOSTUNREACH
+            is_blocked |= self.may_be_rejected and error.errno == errno.ECONNREFUSED
             if self.is_allowed or not is_blocked:
                 return f"{self}: {error}"
         return ""
@@ -149,6 +151,8 @@ class Traffic:
         ]
         # The stand-ins enforce no policy, so forbidden calls begin with our agents.
         self.has_policies = False
+        # It rejects what we drop.
+        self.has_kube_router = False
         self.counts = Counter()
         self.faults = []
         self.longest_s = 0.0
@@ -188,7 +192,7 @@ class Traffic:
 
     def _calls(self, pods):
         calls = [
-            Call(client, server, *target)
+            Call(client, server, *target, self.has_kube_router)
             for client, server in permutations(pods, 2)
             for target in ((server.service, PORTS[0]), *((server.address, p) for p in PORTS))
         ]

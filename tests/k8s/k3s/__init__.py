@@ -1,0 +1,1 @@
+"""A stand-in for a default k3s on the test cluster."""
