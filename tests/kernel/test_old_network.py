@@ -152,3 +152,56 @@ def test_legacy_rules_stay_unless_a_migration_ends(host: Netns, tmp_path: Path) 
     old.sh("ip link delete vethwepl1234567")
 
     assert old.state() == before
+
+
+# The last rule is where some releases of kube-router have it.
+K3S_POLICIES = """
+    ipset create KUBE-SRC-AAAA hash:ip
+    ipset create inet6:KUBE-DST-AAAA hash:ip family inet6
+    for chain in ROUTER-FORWARD POD-FW-AAAA NWPLCY-AAAA; do {0} -N KUBE-$chain; done
+    {0} -I FORWARD -j KUBE-ROUTER-FORWARD
+    {0} -A KUBE-ROUTER-FORWARD -d 10.40.0.2 -j KUBE-POD-FW-AAAA
+    {0} -A KUBE-POD-FW-AAAA -j KUBE-NWPLCY-AAAA
+    {0} -A KUBE-NWPLCY-AAAA -m set --match-set KUBE-SRC-AAAA src -j RETURN
+    {0} -A FORWARD -m mark --mark 0x20000/0x20000 -j ACCEPT -m comment \\
+        --comment "KUBE-ROUTER rule to explicitly ACCEPT traffic that comply to network policies"
+"""
+
+
+def test_policy_rules_of_k3s_go_and_flannel_stays(host: Netns, tmp_path: Path) -> None:
+    old = OldHost(host, "flannel", tmp_path)
+    old.install()
+    old.sh("ipset create KUBE-CLUSTER-IP hash:ip")
+    before = old.state()
+    old.sh(K3S_POLICIES.format("iptables"))
+
+    assert old.remove_k3s_policies() == ""
+
+    assert old.state() == before
+    assert old.sh("ipset list -name").split() == ["KUBE-CLUSTER-IP"]
+
+
+@pytest.mark.parametrize("iptables", ["iptables", "iptables-legacy"])
+def test_finish_alone_leaves_kube_router(host: Netns, tmp_path: Path, iptables: str) -> None:
+    old = OldHost(host, "flannel", tmp_path)
+    old.sh(K3S_POLICIES.format(iptables))
+    before = old.state()
+    old.install(iptables)
+    old.store_ranges()
+
+    old.remove_legacy_rules()
+
+    assert (old.remove(), old.state()) == ("", before)
+
+
+def test_legacy_policy_rules_of_k3s_need_the_init_container(host: Netns, tmp_path: Path) -> None:
+    old = OldHost(host, "flannel", tmp_path)
+    before = old.state()
+    old.sh(K3S_POLICIES.format("iptables-legacy"))
+    old.store_ranges()
+    assert "iptables-legacy" in old.remove_k3s_policies()
+
+    old.remove_legacy_rules("K3S_POLICIES=true")
+
+    assert (old.remove_k3s_policies(), old.state()) == ("", before)
+    assert old.sh("ipset list -name").split() == []

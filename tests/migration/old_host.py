@@ -17,6 +17,10 @@ from weave_model.prefix import Prefix
 from weave_router.migration.removal import remove
 print(*remove([Prefix.parse(sys.argv[1])], [Prefix.parse("192.0.2.2")])[1], sep="\\n", end="")
 """
+_REMOVE_K3S_POLICIES = """
+from weave_router.migration.removal import remove_k3s_policies
+print(*remove_k3s_policies()[1], sep="\\n", end="")
+"""
 
 
 class OldHost:
@@ -56,6 +60,11 @@ class OldHost:
             self._host.command(*argv), capture_output=True, text=True, check=False
         )
         return done.stdout + done.stderr
+
+    def remove_k3s_policies(self) -> str:
+        """What is left."""
+        rights = "setpriv", "--bounding-set=-net_raw"
+        return self._host.run(*rights, *self._python, "-c", _REMOVE_K3S_POLICIES)
 
     def remove_legacy_rules(self, *variables: str) -> None:
         self._host.run("env", *variables, *self._python, "-m", "weave_router.legacy_rules")

@@ -3,6 +3,8 @@
 The router cannot, because that needs CAP_NET_RAW and the host's lock. This program acts only at the
 end of a migration: the router has stored ranges, the option is unset, and no old pod is here. It
 always succeeds, since the router must start after it. FinishMigration reports what is left.
+
+With K3S_POLICIES=true it also removes the rules of the policy controller inside k3s.
 """
 
 from __future__ import annotations
@@ -19,15 +21,16 @@ from weave_router.config import Config
 from weave_router.kernel.firewall import old_rules
 from weave_router.migration import devices, ranges
 
-_CHAIN = f"(?:{'|'.join(old_rules.ALL)})"
-_RULE = rf'-[Ajg] {_CHAIN}|--comment "(?:{"|".join(old_rules.COMMENTS)})'
 _OF_WEAVE = r"|^-A FORWARD( .*[^!])? -[io] weave |^-A OUTPUT .*--pol none .*--mark 0x20000/0x20000 "
 
 
-def removals(listing: str) -> list[str]:
+def removals(listing: str, *, k3s_policies: bool = False) -> list[str]:
     """The commands that remove the old network from a table, for the output of `iptables -S`."""
-    chains = re.findall(rf"(?m)^-N ({_CHAIN}\S*)", listing)
-    is_old = re.compile(_RULE + (_OF_WEAVE if f"-N {old_rules.WEAVE}" in listing else "")).search
+    chain = "|".join([*old_rules.ALL, *(old_rules.KUBE_ROUTER if k3s_policies else ())])
+    rule = rf'-[Ajg] (?:{chain})|--comment "(?:{"|".join(old_rules.COMMENTS)})'
+    rule += f"|{old_rules.KUBE_ROUTER_COMMENT}" if k3s_policies else ""
+    chains = re.findall(rf"(?m)^-N ((?:{chain})\S*)", listing)
+    is_old = re.compile(rule + (_OF_WEAVE if f"-N {old_rules.WEAVE}" in listing else "")).search
     rules = [
         f"-D{line[2:]}"
         for line in listing.splitlines()
@@ -56,7 +59,8 @@ def _clean(program: str, table: str) -> None:
     def run(*argv: str, stdin: str = "") -> str:
         return subprocess.check_output([*argv, "--wait=30"], input=stdin, text=True)
 
-    if commands := removals(run(program, "-t", table, "-S")):
+    k3s_policies = os.environ.get("K3S_POLICIES") == "true"
+    if commands := removals(run(program, "-t", table, "-S"), k3s_policies=k3s_policies):
         script = "\n".join([f"*{table}", *commands, "COMMIT\n"])
         run(f"{program}-restore", "--noflush", stdin=script)
         sys.stdout.write(f"removed the old network from the table {table} of {program}\n")

@@ -46,6 +46,8 @@ class Migration:
         # It is needed once, and its modules need memory.
         from weave_router.migration.removal import remove
 
+        if only_k3s_policies:
+            return await self._remove_k3s_policies()
         if self._config.migration_from:
             raise Conflict("the option migration-from is still set: unset it first")
         if not (old := self._node.host.old_ranges):
@@ -64,3 +66,13 @@ class Migration:
         except OSError as error:
             raise NotReady(f"cannot remove the old network: {error}") from error
         return removed, left
+
+    async def _remove_k3s_policies(self) -> tuple[list[str], list[str]]:
+        from weave_router.migration.removal import remove_k3s_policies
+
+        if not self._node.host.old_ranges:
+            return [], []
+        try:
+            return await run_in(self._executor, remove_k3s_policies)
+        except OSError as error:
+            raise NotReady(f"cannot remove the policy rules of k3s: {error}") from error

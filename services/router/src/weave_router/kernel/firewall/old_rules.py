@@ -16,6 +16,13 @@ from weave_router.kernel.firewall.objects import Chain, Rule
 # The prefixes of all their chains, and the comments of their rules in other chains.
 WEAVE, FLANNEL = ALL = ("WEAVE", "FLANNEL-")
 COMMENTS = ("Block non-local access to Weave Net", "flanneld ")
+# The chains of kube-router's policy controller, which k3s contains, and the comment of a rule that
+# some releases put into the built-in chains. They are not in ALL: kube-router also runs on its own.
+KUBE_ROUTER = (
+    *("KUBE-ROUTER-INPUT", "KUBE-ROUTER-FORWARD", "KUBE-ROUTER-OUTPUT"),
+    *("KUBE-POD-FW-", "KUBE-NWPLCY-"),
+)
+KUBE_ROUTER_COMMENT = "rule to explicitly ACCEPT traffic that comply to network policies"
 # Weave Net marks the packets that IPsec must encrypt.
 IPSEC_MARK = struct.pack("=I", 0x20000)
 _FAMILIES = {"ip", "ip6"}
@@ -45,7 +52,8 @@ def remove(kernel: TransactionSocket, prefixes: tuple[str, ...] = (WEAVE,)) -> l
     if FLANNEL in prefixes:
         # Its older releases have no chains.
         tables |= {(family, table) for family in _FAMILIES for table in ("filter", "nat")}
-    comments = [COMMENTS[ALL.index(prefix)].encode() for prefix in prefixes]
+    known = dict(zip(ALL, COMMENTS, strict=True)) | {KUBE_ROUTER[0]: KUBE_ROUTER_COMMENT}
+    comments = [known[prefix].encode() for prefix in prefixes if prefix in known]
     requests = [
         objects.rule_removal(*table, rule)
         for table in tables
