@@ -103,6 +103,12 @@ class Config(CommonOptions):
         parse=parse_range,
         help="pod CIDRs of an old network; new pods get that one until the node is switched",
     )
+    migration_k3s: bool = option(
+        False,
+        chart="migration.k3s",
+        harmless=True,
+        help="the old network is the flannel inside k3s",
+    )
     chain: tuple[str, ...] = option(
         (AUTO,),
         parse=parse_chained,

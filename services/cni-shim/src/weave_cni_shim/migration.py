@@ -23,6 +23,7 @@ from pathlib import Path
 from weave_cni_shim import old_network, shared_file
 from weave_cni_shim.core import other_entries
 from weave_cni_shim.install import Conflist
+from weave_cni_shim.k3s import K3sFolders
 from weave_model.attachment import NETWORK
 from weave_model.errors import Conflict, NotReady
 from weave_runtime import host_files
@@ -38,6 +39,7 @@ class SwitchedConflist(Conflist):
     """A conflist that, during a migration, is published only after `switch`.
 
     `begins`: starts a migration, unless one runs. `chain` gives the plugins after ours.
+    With `k3s` the old conflist is there, and ours is copied there with its plugins in `bin_dir`.
     The steps of a migration are idempotent, and raise DomainError or OSError.
     """
 
@@ -50,7 +52,12 @@ class SwitchedConflist(Conflist):
         *,
         chain: Callable[[], Collection[str]],
         begins: bool,
+        k3s: K3sFolders | None = None,
+        bin_dir: Path = Path("/opt/cni/bin"),
     ) -> None:
+        self._k3s = k3s
+        self._bin_dir = bin_dir
+        self._old_dir = k3s.conf_dir if k3s else conf_dir
         self._old_plugin = state_dir / OLD_PLUGIN
         self.is_migrating = begins or self._old_plugin.exists()
         present = next(iter(host_files.our_conflists(conf_dir)), None)
@@ -59,7 +66,6 @@ class SwitchedConflist(Conflist):
         self.is_wanted = present is not None or not self.is_migrating
         has_migrated = present and present.name == host_files.EARLY_CONFLIST
         self._network = (has_migrated and old_network.read(self.path).network) or NETWORK
-        self.k3s_runs_flannel = False
         self._plain = text
         self._chain = chain
         self._has_left = False
@@ -69,7 +75,12 @@ class SwitchedConflist(Conflist):
     @property
     def has_old_network(self) -> bool:
         """Whether the host has the configuration of an old network."""
-        return old_network.old_configuration(self.path.parent) is not None
+        return self._usable_old() is not None
+
+    @property
+    def k3s_runs_flannel(self) -> bool:
+        """Whether this is a move from k3s, which was last started with its flannel."""
+        return self._k3s is not None and self._k3s.runs_flannel
 
     def rewrite(self, text: str) -> None:
         """See Conflist."""
@@ -87,11 +98,15 @@ class SwitchedConflist(Conflist):
                 body["disableCheck"] = True
             super().rewrite(json.dumps(body, indent=2) + "\n")
             super().publish()
+            if self._k3s and self.is_migrating:
+                self._k3s.mirror(self.path, self._bin_dir)
 
     def leave(self) -> None:
         """See Conflist."""
         with self._lock:
             self._has_left, self.is_wanted = True, False
+            if self._k3s:
+                self._k3s.remove_mirror()
             super().leave()
 
     def switch(self) -> None:
@@ -99,13 +114,18 @@ class SwitchedConflist(Conflist):
         with self._lock:
             if self.is_wanted or self._has_left:
                 return
-            if reason := old_network.why_not_replaceable(self.path, self._chain()):
+            if reason := self._why_not_replaceable():
                 raise Conflict(reason)
-            if old := old_network.old_configuration(self.path.parent):
+            if old := old_network.old_configuration(self._old_dir):
                 self._network = old.network or NETWORK
             self.is_wanted = True
             try:
                 self.publish()
+            except NotReady:
+                # Without its copy, the conflist would only pretend that the node is switched.
+                if self.k3s_runs_flannel:
+                    self.path.unlink(missing_ok=True)
+                raise
             finally:
                 self.is_wanted = self.is_present
             sync_folder(self.path.parent)
@@ -114,7 +134,10 @@ class SwitchedConflist(Conflist):
         """New pods get the old network, if the host has it."""
         with self._lock:
             if self.is_wanted and self.has_old_network:
-                self._give_entries_back()
+                if self._k3s:
+                    self._k3s.remove_mirror()
+                else:
+                    self._give_entries_back()
                 self.path.unlink(missing_ok=True)
                 self.is_wanted = False
 
@@ -122,6 +145,10 @@ class SwitchedConflist(Conflist):
         """Afterwards there is no way back."""
         with self._lock:
             self._require_switch()
+            if self.k3s_runs_flannel:
+                raise Conflict("k3s still runs flannel on this node")
+            if self._k3s:
+                self._k3s.remove_flannel()
             state_root = self._old_plugin.parents[1]
             for path in old_network.remove_files(self.path.parent, bin_dir, state_root):
                 log.info("removed a file of the old network", extra={"file": str(path)})
@@ -138,6 +165,19 @@ class SwitchedConflist(Conflist):
             self._require_switch()
             self._old_plugin.unlink(missing_ok=True)
             self.is_migrating = False
+
+    def _usable_old(self) -> old_network.Foreign | None:
+        """k3s leaves the conflist of a flannel that is off."""
+        if self._k3s and not self._k3s.runs_flannel:
+            return None
+        return old_network.old_configuration(self._old_dir)
+
+    def _why_not_replaceable(self) -> str:
+        reason = old_network.why_not_replaceable(self.path, self._chain())
+        if reason or not self._k3s:
+            return reason
+        copy = self._old_dir / host_files.EARLY_CONFLIST
+        return self._k3s.why_not_usable() or old_network.why_not_replaceable(copy, self._chain())
 
     def _predecessor(self) -> shared_file.Found | None:
         old = old_network.old_configuration(self.path.parent) if self.is_migrating else None
@@ -158,7 +198,7 @@ class SwitchedConflist(Conflist):
     def _note_old_plugin(self) -> None:
         if not self.is_migrating:
             return
-        old = old_network.old_configuration(self.path.parent)
+        old = self._usable_old()
         content = b""
         # With one name for both, the executable could call itself.
         if old and old.types[0] not in host_files.EXECUTABLES:

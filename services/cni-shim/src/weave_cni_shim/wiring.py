@@ -21,6 +21,7 @@ from weave_cni_shim.counters import Counters
 from weave_cni_shim.delegations import Delegations
 from weave_cni_shim.exec_server import ExecServer
 from weave_cni_shim.install import HostFiles, install_executable
+from weave_cni_shim.k3s import K3sFolders
 from weave_cni_shim.lifecycle import Lifecycle
 from weave_cni_shim.migration import SwitchedConflist
 from weave_cni_shim.needs import Needs
@@ -61,6 +62,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         install,
         chain=lambda: chain.names,
         begins=bool(config.migration_from),
+        k3s=K3sFolders() if config.migration_k3s else None,
+        bin_dir=config.bin_dir,
     )
     chain: Chain = Chain(
         config.chain,
