@@ -77,7 +77,7 @@ def _check(kubectl: Kubectl, options: argparse.Namespace, node: str) -> str:
         cluster = Cluster([], pods, [agents.daemonset])
         old = cluster.pods_in(prefixes(cluster.own("WEAVE_MIGRATION_FROM")))
         if any((pod in old) != options.back for pod in pods if _node(pod) == node):
-            raise Failure("a test pod got the other network: look at /etc/cni/net.d of the node")
+            raise Failure("a test pod got the other network: look at the CNI folder of the node")
         probes = [_probes(pod, pods, node, service) for pod in pods]
         answers = agents.each(lambda at: _ask(agents, pods[at], probes[at]), range(len(pods)))
         faults = [str(fault) for _, fault in answers if fault]

@@ -10,10 +10,10 @@ import yaml
 
 from weave_cli.failure import Unusable
 from weave_cli.kubectl import Kubectl
-from weave_cli.migration import old
+from weave_cli.migration import k3s, old
 from weave_cli.migration.objects import Cluster
 from weave_cli.migration.status import status
-from weave_cli.migration.traps import Level, find_traps
+from weave_cli.migration.traps import Level, find_traps, why_k3s_cannot_move
 from weave_cli.migration.values import chart_values, new_ranges
 from weave_cli.text import printable
 from weave_kubernetes.answers import Object
@@ -43,11 +43,9 @@ def _check(
     kubectl: Kubectl, previous: tuple[Prefix, ...], wanted: tuple[Prefix, ...]
 ) -> tuple[str, int]:
     cluster = _read_cluster(kubectl)
-    daemonset = old.find(cluster)
-    lookup = functools.cache(
-        functools.partial(_lookup, kubectl, daemonset["metadata"]["namespace"])
-    )
-    network = old.read(daemonset, lookup, cluster.nodes, previous)
+    network = _read_network(kubectl, cluster, previous)
+    if network.kind == old.K3S and (stop := why_k3s_cannot_move(cluster)):
+        return _comment(f"{Level.STOP.name}: {stop}"), 1
     proxy = kubectl.objects("configmaps", "kube-system", "kube-proxy")
     survey = _read_survey(kubectl, cluster, proxy)
     policies = [
@@ -56,12 +54,27 @@ def _check(
     ]
     ranges = new_ranges(network.ranges, wanted or prefixes(cluster.own("IPALLOC_RANGE")), survey)
     traps = find_traps(network, ranges, cluster, survey, policies, proxy)
+    source = f"DaemonSet {network.name}" if network.name else "its flannel; see docs/k3s.md"
     parts = [
-        _comment(f"Chart values for the move from {network.kind} (DaemonSet {network.name})."),
+        _comment(f"Chart values for the move from {network.kind} ({source})."),
         yaml.safe_dump(chart_values(network, ranges), sort_keys=False),
         "\n#\n".join(_comment(f"{level.name}: {text}") for level, text in traps),
     ]
     return "\n".join(parts), int(any(level is Level.STOP for level, _ in traps))
+
+
+def _read_network(
+    kubectl: Kubectl, cluster: Cluster, previous: tuple[Prefix, ...]
+) -> old.OldNetwork:
+    if not cluster.old_daemonsets and k3s.runs_flannel(cluster.nodes):
+        return old.of_k3s(cluster.nodes, previous)
+    if cluster.moves_from_k3s:
+        raise Unusable("the flannel of k3s is already off: see `kubectl weave migration status`")
+    daemonset = old.find(cluster)
+    lookup = functools.cache(
+        functools.partial(_lookup, kubectl, daemonset["metadata"]["namespace"])
+    )
+    return old.read(daemonset, lookup, cluster.nodes, previous)
 
 
 def _read_cluster(kubectl: Kubectl) -> Cluster:

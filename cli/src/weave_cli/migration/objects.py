@@ -35,6 +35,11 @@ class Cluster:
         """Those of Weave Net and flannel."""
         return list(filter(old_network, self.daemonsets))
 
+    @property
+    def moves_from_k3s(self) -> bool:
+        """Whether the agents have migration.k3s."""
+        return self.own("WEAVE_MIGRATION_K3S") == "true"
+
     def own(self, variable: str) -> str:
         """A variable of weave-net's agents. Empty if it is not set."""
         agents = self.agents

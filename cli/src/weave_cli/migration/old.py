@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from weave_cli.failure import Unusable
+from weave_cli.migration import k3s
 from weave_cli.migration.nodes import addresses
 from weave_cli.migration.objects import Cluster, containers, full_name, names, pod_spec
 from weave_cli.migration.references import Lookup, flags, started
@@ -16,7 +17,7 @@ from weave_kubernetes.migration import old_network
 from weave_kubernetes.survey import prefixes
 from weave_model.prefix import Prefix
 
-WEAVE_NET = "Weave Net"
+WEAVE_NET, K3S = "Weave Net", "k3s"
 _WEAVE_RANGE, _WEAVE_MTU = "10.32.0.0/12", "1376"
 _SETTINGS = {
     *("WEAVE_PASSWORD", "IPALLOC_RANGE", "WEAVE_MTU", "EXTRA_ARGS", "EXPECT_NPC"),
@@ -54,8 +55,10 @@ def find(cluster: Cluster) -> Object:
     found = cluster.old_daemonsets
     if not found:
         raise Unusable(
-            "no DaemonSet has the image weave-kube or flannel. "
-            "Other networks, and the flannel inside of k3s, cannot be moved while they run"
+            "no DaemonSet has the image weave-kube or flannel, and no k3s runs its flannel. "
+            "Other networks cannot be moved while they run. In a maintenance window, uninstall "
+            "the old network, delete its file in /etc/cni/net.d of each node, install weave-net, "
+            "and reboot each node. Or create a new cluster, and move the workloads"
         )
     if len(set(map(old_network, found))) > 1:
         raise Unusable(f"there are two old networks: {names(found)}. Delete the unused one")
@@ -72,6 +75,17 @@ def read(
     if not ranges and not found.ranges:
         raise Unusable(f"cannot read the pod CIDR of {found.name}: give it with --from")
     return replace(found, ranges=ranges or found.ranges)
+
+
+def of_k3s(nodes: Sequence[Object], ranges: tuple[Prefix, ...]) -> OldNetwork:
+    """The flannel inside k3s. `k3s.untested` names the settings that this leaves out."""
+    return OldNetwork(
+        K3S,
+        "",
+        ranges or k3s.pod_cidrs(nodes),
+        enforces_policies=True,
+        own_underlay=_flannel_underlay({}, nodes),
+    )
 
 
 def _weave_net(daemonset: Object, lookup: Lookup, nodes: Sequence[Object]) -> OldNetwork:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from weave_cli.migration import k3s
 from weave_cli.migration.objects import (
     Cluster,
     full_name,
@@ -12,8 +13,10 @@ from weave_cli.migration.objects import (
     names,
     state,
 )
+from weave_cli.migration.traps import why_k3s_cannot_move
+from weave_cli.migration.values import covering, new_ranges
 from weave_cli.text import Columns, printable
-from weave_kubernetes.survey import prefixes
+from weave_kubernetes.survey import Survey, prefixes
 
 _FROM = "WEAVE_MIGRATION_FROM"
 _SOME = 5
@@ -23,7 +26,7 @@ _SWITCH = "kubectl weave migration switch"
 def status(cluster: Cluster) -> str:
     """A table of the nodes with their old pods, and the next step."""
     if cluster.agents is None:
-        return "weave-net is not installed.\nNext: weave migration check"
+        return f"weave-net is not installed.\nNext: {printable(_first_step(cluster))}"
     if not cluster.own(_FROM) and not any(map(state, cluster.nodes)):
         return "No migration is in progress, and no node reports anything of an old network."
     old = cluster.pods_in(prefixes(cluster.own(_FROM)))
@@ -68,9 +71,11 @@ def next_step(cluster: Cluster) -> str:
             "wait for all agents: "
             f"kubectl -n {metadata['namespace']} rollout status daemonset/{metadata['name']}"
         )
+    if cluster.moves_from_k3s and (step := _proxy_step(cluster)):
+        return step
     switched = {full_name(node) for node in nodes if state(node) == "switched"}
     wanted = {full_name(node) for node in nodes if is_labelled(node)}
-    if not cluster.old_daemonsets:
+    if not cluster.old_daemonsets and not k3s.runs_flannel(cluster.nodes):
         # Then there is no way back, and a node that joins needs no label.
         wanted |= switched
     differing = switched ^ wanted
@@ -88,4 +93,26 @@ def next_step(cluster: Cluster) -> str:
         return f"move the old pods off nodes without an agent: {names(old, _SOME)}"
     if cluster.old_daemonsets:
         return f"delete the old manifest, with the DaemonSet {names(cluster.old_daemonsets)}"
+    if cluster.moves_from_k3s and (step := k3s.restart_step(cluster)):
+        return step
     return "finish with a helm upgrade that has --reuse-values --set migration.from="
+
+
+def _first_step(cluster: Cluster) -> str:
+    check = "weave migration check"
+    if cluster.old_daemonsets or not k3s.runs_flannel(cluster.nodes):
+        return check
+    if why_k3s_cannot_move(cluster):
+        return k3s.SHORT_WAY
+    step = _proxy_step(cluster)
+    return f"{step}. Then run {check}" if step else check
+
+
+def _proxy_step(cluster: Cluster) -> str:
+    """Before the install, it assumes the range that `check` proposes."""
+    survey = Survey()
+    for node in cluster.nodes:
+        survey.add_node(node)
+    old = prefixes(cluster.own(_FROM)) or k3s.pod_cidrs(cluster.nodes)
+    both = [*old, *(prefixes(cluster.own("IPALLOC_RANGE")) or new_ranges(old, (), survey))]
+    return k3s.proxy_step(cluster.nodes, both, covering(both, survey))

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 from weave_cli.failure import Failure, Unusable
 from weave_cli.kubectl import Kubectl
-from weave_cli.migration import drain
+from weave_cli.migration import drain, k3s
 from weave_cli.migration.objects import (
     SWITCHING,
     Cluster,
@@ -75,7 +75,10 @@ class Switch:
             raise Unusable("give the names of nodes, or --all")
         if not cluster.own("WEAVE_MIGRATION_FROM"):
             raise Unusable("no migration is in progress: see `kubectl weave migration status`")
-        if self._is_back and not cluster.old_daemonsets:
+        if self._is_back and cluster.moves_from_k3s:
+            if not k3s.runs_flannel(cluster.nodes):
+                raise Unusable("--back: the server of k3s has flannel-backend: none")
+        elif self._is_back and not cluster.old_daemonsets:
             raise Unusable("--back: the DaemonSet of the old network is gone")
         known = {full_name(node): node for node in cluster.nodes}
         if unknown := [name for name in wanted if name not in known]:

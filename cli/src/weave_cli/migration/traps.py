@@ -6,9 +6,9 @@ import enum
 import re
 from collections.abc import Iterator, Sequence
 
-from weave_cli.migration import nodes, policies
+from weave_cli.migration import k3s, nodes, policies
 from weave_cli.migration.objects import Cluster, containers, full_name, joined, names, variables
-from weave_cli.migration.old import WEAVE_NET, OldNetwork
+from weave_cli.migration.old import K3S, WEAVE_NET, OldNetwork
 from weave_cli.migration.values import PORT, covering, new_mtu
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import Survey, prefixes
@@ -20,6 +20,7 @@ _GUARDED_PORTS = (0, 4789, 8472)
 _IPVS = re.compile(r"""(--proxy-mode[= ]|(?<!\w)mode["']?: *)["']?ipvs""")
 _OTHER_PLUGINS = r"multus|calico|cilium/cilium"
 _MESH_PLUGINS = r"istio.*/install-cni|linkerd/cni-plugin"
+_PROXY_HARM = "new pods lose their source address at Services, and policies misjudge them"
 _SOME = 10
 
 
@@ -52,7 +53,7 @@ def find_traps(
     has_multicast = old.kind == WEAVE_NET
     both = [*old.ranges, *ranges]
     found = [
-        *_kube_proxy(both, survey),
+        *(_proxy_of_k3s(both, cluster, survey) if old.kind == K3S else _kube_proxy(both, survey)),
         *((Level.STOP, text) for text in _obstacles(old, both, cluster)),
         *((Level.STOP, text) for text in nodes.obstacles(cluster.nodes)),
         *_underlay(old),
@@ -68,8 +69,24 @@ def find_traps(
     return sorted(found, key=lambda trap: trap[0])
 
 
+def why_k3s_cannot_move(cluster: Cluster) -> str:
+    """Empty if its layout is one that the tests move without an outage."""
+    found = list(k3s.untested(cluster.nodes))
+    if others := _with_image(cluster, f"{_OTHER_PLUGINS}|{_MESH_PLUGINS}|kube-router"):
+        found.append(f"the DaemonSet {names(others)}")
+    text = f"The move without an outage is not tested for k3s with {'; '.join(found)}."
+    return f"{text} {k3s.SHORT_WAY}" if found else ""
+
+
+def _proxy_of_k3s(both: Sequence[Prefix], cluster: Cluster, survey: Survey) -> Iterator[Trap]:
+    if survey.masquerades_all:
+        yield Level.REVIEW, f"kube-proxy has masquerade-all, so old and {_PROXY_HARM}."
+    if step := k3s.proxy_step(cluster.nodes, both, covering(both, survey)):
+        yield Level.STOP, f"kube-proxy knows only the old range, so {_PROXY_HARM}. First {step}."
+
+
 def _kube_proxy(both: Sequence[Prefix], survey: Survey) -> Iterator[Trap]:
-    harm = "new pods lose their source address at Services, and policies misjudge them"
+    harm = _PROXY_HARM
     cidr = joined(covering(both, survey)) or '"" (no safe CIDR contains both ranges)'
     remedy = f"clusterCIDR to {cidr}, and restart kube-proxy."
     theirs, mode = survey.proxy_cidrs, survey.detect_local_mode

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from weave_cli.failure import Unusable
 from weave_cli.migration.objects import joined
-from weave_cli.migration.old import WEAVE_NET, OldNetwork
+from weave_cli.migration.old import K3S, WEAVE_NET, OldNetwork
 from weave_kubernetes.survey import Survey, prefixes
 from weave_model.prefix import Prefix, intersect, overlap
 
@@ -25,6 +25,10 @@ def chart_values(old: OldNetwork, ranges: Sequence[Prefix]) -> dict[str, object]
     }
     if old.kind == WEAVE_NET:
         values |= {"name": NAME, "port": PORT}
+    if old.kind == K3S:
+        values["migration"] = {"from": joined(old.ranges), "k3s": True}
+        # The conflist of k3s chains this plugin.
+        values["cni"] = {"bandwidth": True}
     values |= {"mtu": new_mtu(old), "encryption": "on" if _encrypts(old) else "off"}
     if old.encrypts and old.trusted_subnets:
         values["trustedSubnets"] = list(map(str, old.trusted_subnets))

@@ -51,6 +51,12 @@ class Config:
     migration_from: tuple[Prefix, ...] = option(
         (), parse=parse_range, help="pod CIDRs of an old network; empty: a migration may finish"
     )
+    migration_k3s: bool = option(
+        False,
+        chart="migration.k3s",
+        harmless=True,
+        help="the old network is the flannel inside k3s",
+    )
     preflight: bool = option(
         False,
         chart="",
@@ -90,6 +96,7 @@ async def run(config: Config) -> int:
             scheduling.daemon_set,
             may_finish=not config.migration_from,
             is_uninstalled=lambda: observer.is_uninstalled,
+            from_k3s=config.migration_k3s,
         )
         async with HttpServer(config.http_addr, ready=lambda: observer.why_not_ready):
             supervisor.start("memory", memory.keep_trimmed())

@@ -14,7 +14,17 @@ from weave.router.v1 import router_pb2
 from weave_client import Node
 from weave_client.errors import ServiceError, errors_of
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
-from weave_kubernetes.migration import ANNOTATION, LABEL, old_network, old_pods
+from weave_kubernetes.k3s import start_of
+from weave_kubernetes.migration import (
+    ANNOTATION,
+    K3S_ANNOTATION,
+    K3S_FLANNEL,
+    K3S_POLICIES,
+    LABEL,
+    k3s_parts,
+    old_network,
+    old_pods,
+)
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
 from weave_runtime.cancelling import cancel_until_done
@@ -26,6 +36,7 @@ PERIOD_S = 3.0
 PAUSE_PER_POD_S = 0.05
 _CALL_S = 60.0
 _NODES = "/api/v1/nodes"
+_SERVERS = f"{_NODES}?labelSelector=node-role.kubernetes.io%2Fcontrol-plane"
 
 log = logging.getLogger(__name__)
 
@@ -34,17 +45,19 @@ class _Marks(NamedTuple):
     name: str
     is_labelled: bool
     annotation: str
+    k3s: frozenset[str]
 
 
 def _marks(node: Object) -> _Marks:
     metadata = node["metadata"]
     labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
-    return _Marks(metadata["name"], labels.get(LABEL) == "true", annotations.get(ANNOTATION) or "")
+    is_labelled, annotation = labels.get(LABEL) == "true", annotations.get(ANNOTATION) or ""
+    return _Marks(metadata["name"], is_labelled, annotation, k3s_parts(node))
 
 
 def uses_old_network(node: Object, *, is_migrating: bool) -> bool:
     """Whether new pods of a Node do without us. It needs no service, because they may be down."""
-    _, is_labelled, annotation = _marks(node)
+    _, is_labelled, annotation, _ = _marks(node)
     if annotation.startswith("finishing"):
         return not is_labelled
     return annotation != "switched" if annotation else is_migrating
@@ -62,7 +75,10 @@ class Migration:
         *,
         may_finish: bool,
         is_uninstalled: Callable[[], bool],
+        from_k3s: bool = False,
     ) -> None:
+        self._from_k3s = from_k3s
+        self._k3s_left = ""
         self._api = api
         self._services = services
         self._node = node
@@ -110,13 +126,15 @@ class Migration:
         self._changed.set()
 
     async def _advance(self, own: _Marks, state: cni_pb2.MigrateResponse) -> None:
+        if self._from_k3s:
+            own = await self._follow_k3s(own, state)
         # A node that joins after the old network has gone needs no label.
         is_alone = not state.switched and not state.has_old_network
-        in_use = await self._why_in_use() if self._may_finish or is_alone else None
+        in_use = await self._why_in_use(own) if self._may_finish or is_alone else None
         is_gone = in_use == ""
         reason = ""
         if not own.is_labelled and not is_gone:
-            if not state.switched or await self._has_old_agents():
+            if not state.switched or K3S_FLANNEL in own.k3s or await self._has_old_agents():
                 state = await self._step(cni_pb2.MIGRATION_STEP_SWITCH_BACK)
         elif not state.switched:
             reason = "" if is_gone else await self._why_agents_lack()
@@ -128,12 +146,45 @@ class Migration:
         elif not self._may_finish:
             if state.switched or state.ready or own.annotation:
                 await self._annotate(own, "switched" if state.switched else "beside")
-        elif reason := in_use or await self._finish():
+        elif reason := in_use or self._k3s_left or await self._finish():
             await self._annotate(own, f"finishing: {reason}")
         else:
             # In this order a restart between the two repeats both.
             await self._annotate(own, "")
             await self._step(cni_pb2.MIGRATION_STEP_END)
+
+    async def _follow_k3s(self, own: _Marks, state: cni_pb2.MigrateResponse) -> _Marks:
+        """Notes what k3s still has here, and removes the rules of its stopped policy controller.
+
+        They would judge each new pod as the former owner of its address. Only a node on which k3s
+        was seen with that controller loses them, because others may be of another kube-router.
+        """
+        found, _ = await self._api.list_as(_SERVERS, start_of)
+        servers = [each for each in found if each and each.is_server]
+        parts = set(own.k3s - {K3S_FLANNEL})
+        if state.k3s_runs_flannel or any(each.has_flannel for each in servers):
+            parts.add(K3S_FLANNEL)
+        self._k3s_left = ""
+        if not servers or any(each.has_policies for each in servers):
+            parts |= {K3S_POLICIES} if servers else set()
+            self._k3s_left = "no server of k3s is seen with disable-network-policy"
+        elif parts == {K3S_POLICIES}:
+            self._k3s_left = await self._remove_k3s_policies()
+            parts = parts if self._k3s_left else set()
+        if parts != own.k3s:
+            await self._patch(K3S_ANNOTATION, ",".join(sorted(parts)))
+        return own._replace(k3s=frozenset(parts))
+
+    async def _remove_k3s_policies(self) -> str:
+        """Returns what is left."""
+        here = f"/api/v1/pods?fieldSelector=spec.nodeName%3D{self._node}"
+        if any((await self._api.list_as(here, _runs_kube_router))[0]):
+            return ""
+        request = router_pb2.FinishMigrationRequest(only_k3s_policies=True)
+        done = await self._call("router", "FinishMigration", request)
+        if done.removed:
+            log.info("migration: removed %d policy chains and ipsets of k3s", len(done.removed))
+        return "; ".join(done.left)
 
     async def _why_agents_lack(self) -> str:
         """Old pods on a node without an agent cannot reach new ones."""
@@ -141,8 +192,12 @@ class Migration:
         ready, wanted = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
         return "" if 0 < wanted <= ready else f"only {ready} of {wanted} nodes have a ready agent"
 
-    async def _why_in_use(self) -> str:
-        """Names a pod that runs the old network, or one that uses it."""
+    async def _why_in_use(self, own: _Marks) -> str:
+        """Names what runs the old network, or a pod that uses it."""
+        if K3S_FLANNEL in own.k3s:
+            if not self._from_k3s:
+                return "k3s may still run flannel: set migration.k3s and migration.cleanUp"
+            return "k3s still runs flannel: restart it with flannel-backend: none"
         status = await self._call("router", "GetStatus", router_pb2.GetStatusRequest())
         return await self._first_user([ip_network(each) for each in status.migration_from])
 
@@ -158,7 +213,7 @@ class Migration:
     async def _finish(self) -> str:
         """Removes the old network. Returns what is left, or why it must stay."""
         nodes, _ = await self._api.list_as(_NODES, _marks)
-        for name, _, annotation in nodes:
+        for name, _, annotation, _ in nodes:
             if name != self._node and annotation.startswith(("beside", "waiting")):
                 return f"node {name} is not switched"
         try:
@@ -174,10 +229,14 @@ class Migration:
 
     async def _annotate(self, own: _Marks, text: str) -> None:
         if text != own.annotation and not self._is_uninstalled():
-            patch = {"metadata": {"annotations": {ANNOTATION: text or None}}}
+            await self._patch(ANNOTATION, text)
+            log.info("migration: %s", text or "finished")
+
+    async def _patch(self, annotation: str, text: str) -> None:
+        if not self._is_uninstalled():
+            patch = {"metadata": {"annotations": {annotation: text or None}}}
             kind = "application/merge-patch+json"
             await self._api.request("PATCH", f"{_NODES}/{self._node}", patch, kind=kind)
-            log.info("migration: %s", text or "finished")
 
     async def _step(self, step: cni_pb2.MigrationStep.ValueType) -> cni_pb2.MigrateResponse:
         state: cni_pb2.MigrateResponse
@@ -192,6 +251,11 @@ class Migration:
             finally:
                 # Otherwise the thread would delay the end of the process.
                 call.cancel()
+
+
+def _runs_kube_router(pod: Object) -> bool:
+    containers = pod.get("spec", {}).get("containers", ())
+    return any("kube-router" in each.get("image", "") for each in containers)
 
 
 def _use(pod: Object, ranges: Sequence[IPv4Network | IPv6Network]) -> str:
