@@ -9,6 +9,8 @@ port: 6783
 migration:
   # Pod CIDR of a running Weave Net or flannel, or two with a comma. The agents then run beside it. Empty it to finish. See docs/migration.md.
   from: ""
+  # The old network is the flannel inside k3s. The agents then mount its CNI folders until the finish. See docs/k3s.md.
+  k3s: false
   # Adds the last cleanup of a migration where Helm sees no cluster, as in `helm template`. Set it only in the change that empties `from`.
   cleanUp: false
 

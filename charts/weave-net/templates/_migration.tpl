@@ -56,6 +56,33 @@
 {{- end }}
 {{- end }}
 
+{{/* Not empty if the old network is the flannel inside k3s. The upgrade that finishes may have dropped the value. */}}
+{{- define "weave-net.fromK3s" -}}
+{{- if .Values.migration.k3s }}true
+{{- else if not .Values.migration.from }}
+{{- include "weave-net.variableOf" (list (lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name) "WEAVE_MIGRATION_K3S") }}
+{{- end }}
+{{- end }}
+
+{{/* The Nodes whose agent reports the part of k3s in the argument (weave_kubernetes.migration). */}}
+{{- define "weave-net.nodesWithK3s" -}}
+{{- $names := list }}
+{{- range dig "items" list (lookup "v1" "Node" "" "") }}
+{{- if has $ (dig "metadata" "annotations" "weave-net.io/k3s" "" . | splitList ",") }}{{ $names = append $names .metadata.name }}{{ end }}
+{{- end }}
+{{- join ", " $names }}
+{{- end }}
+
+{{/* A server of k3s whose arguments do not match the pattern in the argument (weave_kubernetes.k3s). */}}
+{{- define "weave-net.k3sServerWithout" -}}
+{{- $found := "" }}
+{{- range dig "items" list (lookup "v1" "Node" "" "") }}
+{{- $words := dig "metadata" "annotations" "k3s.io/node-args" "" . | nospace }}
+{{- if and (hasPrefix "[\"server\"" $words) (not (regexMatch $ $words)) }}{{ $found = .metadata.name }}{{ end }}
+{{- end }}
+{{- $found }}
+{{- end }}
+
 {{/* Stops the rendering if the port is unusable (weave_model.footprint), or if an upgrade changes name or port. */}}
 {{- define "weave-net.validateFootprint" -}}
 {{- $port := int .Values.port }}
@@ -94,6 +121,15 @@
 {{- end }}
 {{- if .Values.cni.exclusive }}
 {{- fail "cni.exclusive=true with migration.from: the old network needs its CNI configuration; set cni.exclusive=false." }}
+{{- end }}
+{{- $hasUsualFolders := and (eq .Values.cni.confDir "/etc/cni/net.d") (eq .Values.cni.binDir "/opt/cni/bin") }}
+{{- if and .Values.migration.k3s (not $hasUsualFolders) }}
+{{- fail "migration.k3s=true with cni.confDir or cni.binDir: without flannel, k3s uses the default folders; remove both values." }}
+{{- end }}
+{{- if and (not .Values.migration.k3s) $hasUsualFolders }}
+{{- with include "weave-net.k3sServerWithout" `"--flannel-backend","none"` }}
+{{- fail (printf "migration.from=%s: k3s on %s runs its own flannel; use the values of `kubectl weave migration check`, which have migration.k3s=true." $from .) }}
+{{- end }}
 {{- end }}
 {{- /* Without a cluster, only its default range shows Weave Net. */}}
 {{- $isWeaveNet := and (eq $from "10.32.0.0/12") (not (include "weave-net.seesCluster" .)) }}
@@ -142,6 +178,14 @@
 {{- end }}
 {{- with $names }}
 {{- fail (printf "migration.from is empty, but old pods still use %s, such as %s; keep migration.from=%s until `weave migration status` lists none." $from (first .) $from) }}
+{{- end }}
+{{- if include "weave-net.fromK3s" . }}
+{{- with include "weave-net.k3sServerWithout" `"--flannel-backend","none"` | default (include "weave-net.k3sServerWithout" `"--disable-network-policy"(\]|,"(-|true"))`) }}
+{{- fail (printf "migration.from is empty, but k3s on %s still runs flannel or its policy controller; set flannel-backend: none and disable-network-policy: true there, and restart k3s on each node, the server first." .) }}
+{{- end }}
+{{- with include "weave-net.nodesWithK3s" "flannel" }}
+{{- fail (printf "migration.from is empty, but k3s still runs flannel on %s; restart k3s there." .) }}
+{{- end }}
 {{- end }}
 {{- /* An old agent that is still ending would restore its rules. */}}
 {{- range $pod := $pods }}

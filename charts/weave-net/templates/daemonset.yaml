@@ -2,6 +2,7 @@
 {{- include "weave-net.validate" . }}
 {{- $encrypts := ne "" (include "weave-net.encrypts" .) }}
 {{- $finishes := or (include "weave-net.finishes" .) (and .Values.migration.cleanUp (not .Values.migration.from)) }}
+{{- $k3s := and (or .Values.migration.from $finishes) (include "weave-net.fromK3s" .) }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -143,6 +144,9 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/usr/libexec/weave/finish-migration]
           env:
+            {{- if and $k3s (include "weave-net.nodesWithK3s" "policies") }}
+            - {name: K3S_POLICIES, value: "true"}
+            {{- end }}
             {{- include "weave-net.commonEnv" . | nindent 12 }}
           resources: {requests: {cpu: 10m, memory: 32Mi}}
           # NET_ADMIN and NET_RAW: iptables-legacy. DAC_OVERRIDE: reads the old ranges in the router's folder.
@@ -348,6 +352,9 @@ spec:
             - {name: EXPECT_NPC, value: "true"}
             {{- end }}
             - {name: WEAVE_CHAIN, value: {{ join "," $chained | default "none" | quote }}}
+            {{- if $k3s }}
+            - {name: WEAVE_MIGRATION_K3S, value: "true"}
+            {{- end }}
             {{- if .Values.cni.exclusive }}
             - {name: WEAVE_EXCLUSIVE, value: "true"}
             {{- end }}
@@ -362,6 +369,11 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: cni-conf, mountPath: /etc/cni/net.d}
             - {name: cni-bin, mountPath: /opt/cni/bin}
+            {{- if $k3s }}
+            - {name: k3s-cni-conf, mountPath: /var/lib/rancher/k3s/agent/etc/cni/net.d}
+            - {name: k3s-cni-bin, mountPath: /var/lib/rancher/k3s/data/cni}
+            - {name: k3s-containerd, mountPath: /var/lib/rancher/k3s/agent/etc/containerd, readOnly: true}
+            {{- end }}
         # Logs the story of the node, and keeps new pods away while none can be added.
         - name: weave
           image: {{ include "weave-net.image" . | quote }}
@@ -372,6 +384,9 @@ spec:
             - {name: WEAVE_KUBE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             {{- include "weave-net.options.weave" . }}
             - {name: WEAVE_PREFLIGHT, value: "true"}
+            {{- if $k3s }}
+            - {name: WEAVE_MIGRATION_K3S, value: "true"}
+            {{- end }}
             {{- if ne .Values.name "weave-net" }}
             - {name: WEAVE_KUBE_DAEMON_SET, value: {{ .Values.name }}}
             {{- end }}
@@ -404,6 +419,12 @@ spec:
         - {name: cni-conf, hostPath: {path: {{ .Values.cni.confDir | quote }}, type: DirectoryOrCreate}}
         # Holds the host executable.
         - {name: cni-bin, hostPath: {path: {{ .Values.cni.binDir | quote }}, type: DirectoryOrCreate}}
+        {{- if $k3s }}
+        # While k3s runs flannel, its containerd uses the first two. The third shows whether it does.
+        - {name: k3s-cni-conf, hostPath: {path: /var/lib/rancher/k3s/agent/etc/cni/net.d, type: DirectoryOrCreate}}
+        - {name: k3s-cni-bin, hostPath: {path: /var/lib/rancher/k3s/data/cni, type: DirectoryOrCreate}}
+        - {name: k3s-containerd, hostPath: {path: /var/lib/rancher/k3s/agent/etc/containerd, type: DirectoryOrCreate}}
+        {{- end }}
         {{- include "weave-net.tokenVolume" . | nindent 8 }}
         {{- if .Values.api.remote.enabled }}
         # Optional, so that the network does not wait for this Secret. Until it is there, clients are refused.

@@ -110,3 +110,29 @@ def test_cleanup_is_rendered_without_a_cluster(old, is_rendered):
     items = render(BESIDE | {"migration": {"from": old, "cleanUp": True}})
 
     assert ("/usr/libexec/weave/finish-migration" in str(items)) is is_rendered
+
+
+@pytest.mark.parametrize(
+    ("migration", "is_mounted"),
+    [
+        ({"from": "10.42.0.0/16", "k3s": True}, True),
+        ({"from": "", "k3s": True, "cleanUp": True}, True),
+        ({"from": "", "k3s": True}, False),
+        ({"from": "10.42.0.0/16"}, False),
+    ],
+)
+def test_folders_of_k3s_are_mounted_only_during_its_move(migration, is_mounted):
+    items = render({"migration": migration, "ipam": {"ranges": ["10.40.0.0/16"]}})
+    containers = one(items, "DaemonSet")["spec"]["template"]["spec"]["containers"]
+
+    mounting = [each["name"] for each in containers if "/rancher/" in json.dumps(each)]
+    told = [each["name"] for each in containers if "WEAVE_MIGRATION_K3S" in environment(each)]
+
+    assert (mounting, told) == ((["cni-shim"], ["cni-shim", "weave"]) if is_mounted else ([], []))
+
+
+def test_move_from_k3s_needs_the_default_cni_folders():
+    values = {"migration": {"from": "10.42.0.0/16", "k3s": True}, "cni": {"binDir": "/other"}}
+
+    with pytest.raises(Refused, match="remove both values"):
+        render(BESIDE | values)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import json
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -298,6 +299,45 @@ async def test_finished_migration_does_not_begin_again(server, present, tmp_path
 
     run_old_network(server, "flannel/flannel:v0.26.0")
     assert await upgraded(server, tmp_path, MIGRATING)
+
+
+FROM_K3S = FINISHED | {"migration": {"from": "10.42.0.0/16", "k3s": True}}
+
+
+def run_k3s(server, *flags, parts=""):
+    server.objects["/api/v1/nodes"]["items"][0]["metadata"]["annotations"] = {
+        "k3s.io/node-args": json.dumps(["server", *flags]),
+        "weave-net.io/k3s": parts,
+    }
+
+
+async def test_move_from_k3s_needs_its_value(server, present, tmp_path):
+    run_k3s(server)
+
+    with pytest.raises(Refused, match=r"migration\.k3s=true"):
+        await upgraded(server, tmp_path, MIGRATING)
+    assert await upgraded(server, tmp_path, FROM_K3S)
+    run_k3s(server, "--flannel-backend", "none")
+    assert await upgraded(server, tmp_path, MIGRATING)
+
+
+async def test_finish_waits_for_k3s_on_each_node(server, present, tmp_path):
+    off = "--flannel-backend", "none", "--disable-network-policy"
+    server.objects["/api/v1"]["resources"] += kinds("v1", "pods", "Pod")["resources"]
+    run_release(server, FROM_K3S)
+
+    for flags in ((), off[:2], (*off, "false")):
+        run_k3s(server, *flags)
+        with pytest.raises(Refused, match="k3s on n1 still runs flannel or"):
+            await upgraded(server, tmp_path, FINISHED)
+    run_k3s(server, *off, parts="flannel,policies")
+    with pytest.raises(Refused, match="still runs flannel on n1"):
+        await upgraded(server, tmp_path, FINISHED)
+    run_k3s(server, *off, "true", parts="policies")
+
+    text = json.dumps(await upgraded(server, tmp_path, FINISHED))
+    assert "K3S_POLICIES" in text
+    assert "/var/lib/rancher/k3s/data/cni" in text
 
 
 RETRIES = {"install": {"remediation": {"retries": 3}}}
