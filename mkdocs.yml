@@ -14,6 +14,7 @@ nav:
       - The chart: chart.md
       - plain-host.md
       - migration.md
+      - k3s.md
       - from-weave-net.md
       - upgrade.md
   - Operate:

@@ -1,4 +1,4 @@
-"""Runs the shell blocks of docs/migration.md."""
+"""Runs the shell blocks of a page in docs."""
 
 import os
 import re
@@ -14,9 +14,9 @@ from tests.k8s.cluster import ROOT
 class Page:
     """A block has the name of its heading. `unused` are those that never succeeded."""
 
-    def __init__(self, cluster, folder, **variables):
+    def __init__(self, cluster, folder, name="migration.md", **variables):
         self._blocks = {}
-        for section in (ROOT / "docs/migration.md").read_text().split("\n## "):
+        for section in (ROOT / "docs" / name).read_text().split("\n## "):
             if blocks := re.findall(r"```sh\n(.*?)```", section, re.DOTALL):
                 self._blocks[section.partition("\n")[0].lstrip("0123456789. ")] = "".join(blocks)
         self.unused = set(self._blocks)
@@ -28,6 +28,12 @@ class Page:
             "KUBECONFIG": str(cluster.kubeconfig),
             **variables,
         }
+
+    def take(self, heading):
+        """The commands, for a caller that runs them elsewhere."""
+        print(f"\n== {time.strftime('%T')} {heading}")
+        self.unused.discard(heading)
+        return self._blocks[heading]
 
     def run(self, heading, status=0, **variables):
         print(f"\n== {time.strftime('%T')} {heading} {variables}")
