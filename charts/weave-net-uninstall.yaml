@@ -131,13 +131,13 @@ spec:
             fsGroup: 56780
           containers:
             - name: uninstall
-              image: "weave-net:0.4.0-dev"
+              image: "docker.io/library/weave-net:0.4.0-dev"
               imagePullPolicy: IfNotPresent
               command: [python3, -m, weave_gossip.kubernetes.uninstall]
               args: [kube-system, weave-net, "name=weave-net"]
               env:
                 - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
-                - {name: IMAGE, value: "weave-net:0.4.0-dev"}
+                - {name: IMAGE, value: "docker.io/library/weave-net:0.4.0-dev"}
                 - {name: CLEANUP_COMMAND, value: "kubectl weave cleanup --image=$(IMAGE)"}
               resources: {requests: {cpu: 10m, memory: 32Mi}}
               securityContext:
