@@ -19,6 +19,7 @@ __all__ = ["server"]
 
 NODE = "/api/v1/nodes/n1"
 OTHER, OURS = {"key": "other", "effect": "NoExecute"}, {"key": NOT_READY, "effect": "NoSchedule"}
+AGENTS = {"spec": {"template": {"spec": {"containers": [{"name": "weave"}]}}}}
 
 FIRST, SECOND = (
     {"key": f"example.com/{name}", "value": "weave-net.io", "effect": "NoSchedule"}
@@ -156,3 +157,30 @@ async def test_node_on_the_old_network_gets_no_taint(server, is_migrating, label
     await scheduling.hand_over(is_uninstalled=False)
 
     assert server.objects[NODE]["spec"]["taints"] == left
+
+
+@pytest.mark.parametrize(("owns_node", "taints"), [(False, [OTHER]), (None, [OTHER, OURS])])
+async def test_node_of_another_network_loses_the_taint_and_an_undecided_one_keeps_it(
+    server, owns_node, taints
+):
+    await server.put(NODE, {"spec": {"taints": [OTHER, OURS]}})
+    scheduling = Scheduling(server.client(), "n1", "ns", owns_node=lambda: owns_node)
+    await server.put(scheduling.daemon_set, AGENTS)
+
+    await scheduling.hand_over(is_uninstalled=False)
+
+    assert server.objects[NODE]["spec"]["taints"] == taints
+
+
+@pytest.mark.parametrize(
+    ("status", "year", "taints"), [("True", 2000, []), ("False", 2999, []), ("False", 2000, [OURS])]
+)
+async def test_no_taint_is_added_after_an_uninstall_has_begun(server, status, year, taints):
+    await server.put(NODE, {"spec": {"taints": []}})
+    scheduling = Scheduling(server.client(), "n1", "ns")
+    sign = {"type": "WeaveUninstall", "status": status, "lastTransitionTime": f"{year}-01-01"}
+    await server.put(scheduling.daemon_set, AGENTS | {"status": {"conditions": [sign]}})
+
+    await scheduling.hand_over(is_uninstalled=False)
+
+    assert server.objects[NODE]["spec"]["taints"] == taints

@@ -15,7 +15,7 @@ from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.kubernetes.ranges import keeper
+from weave_gossip.kubernetes.ranges import keeper, objections
 from weave_ipam import fence_book
 from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.api_server import FakeApiServer
@@ -29,7 +29,7 @@ from weave_npc.pods import marks_file, pod_space
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
 from weave_router.migration import ranges
-from weave_runtime import cluster_ranges, live_settings
+from weave_runtime import cluster_ranges, conflists, live_settings, problem_file
 from weave_runtime.testing.store import FakeStore
 
 of_each_release = each_sample("small")
@@ -171,3 +171,23 @@ async def test_uid_of_the_cluster_is_read(sample, tmp_path):
         await identity.start(30)
 
     assert identity.uid == ("uid-system" if stored else "")
+
+
+@of_each_release
+def test_files_of_the_preflight_are_read(sample, tmp_path):
+    stored = sample["small"].get("preflight", {})
+    (tmp_path / "gossip").mkdir()
+    for name, text in stored.items():
+        (tmp_path / name).write_text(text)
+    listed = conflists.read(tmp_path) or conflists.Conflists()
+
+    found = [
+        *(each.file for each in listed.others),
+        *(each.kind for each in problem_file.read(tmp_path)),
+        *(name for name, _ in cluster_ranges.read(tmp_path).old_pods),
+        *objections.Objections.decode(stored.get(objections.KEY, "").encode()).routed,
+    ]
+
+    assert found == (
+        ["10-a.conflist", "other-network", "shop/web", "10.48.0.0/12"] if stored else []
+    )

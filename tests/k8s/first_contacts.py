@@ -10,8 +10,7 @@ from tests.k8s.plugin import SYSTEM
 _HOST = """
 ip -br link | cut -d' ' -f1; ip route show table all; ip rule; ip -6 rule
 nft --stateless list ruleset 2>/dev/null | sed 's/counter packets [0-9]* bytes [0-9]*//'
-find /etc/cni/net.d /opt/cni/bin /var/lib/rancher /var/lib/weave -mindepth 1 -path '/var/lib/weave/*' \
-  -prune -o -print
+find /etc/cni/net.d /opt/cni/bin /var/lib/rancher
 """
 
 

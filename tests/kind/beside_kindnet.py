@@ -146,7 +146,8 @@ def laptop():
 
 
 def test_manifest_harms_nothing_and_its_log_leads_to_a_working_network(laptop):
-    old = wait_until(laptop.pods_talk, 180) and laptop.pods_talk()
+    wait_until(laptop.pods_talk, 180)
+    old = laptop.pods_talk()
     laptop.sh("kubectl rollout status -n kube-system deployment/coredns --timeout=120s")
     before = laptop.state()
 

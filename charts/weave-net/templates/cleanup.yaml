@@ -2,6 +2,8 @@
 {{- /* Only for Helm itself: kubectl would create the DaemonSet at once, and it would clean each node whose agent restarts. */}}
 {{- if and (include "weave-net.seesCluster" .) (not (include "weave-net.reinstaller" .)) }}
 {{- $name := print .Values.name "-cleanup" }}
+{{- $k3s := dict }}
+{{- if .Values.migration.k3s }}{{ $k3s = dict "k3s-cni-conf" "agent/etc/cni/net.d" "k3s-cni-bin" "data/cni" }}{{ end }}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 # Cleans each node after its agent has ended, whatever state that was in. `kubectl weave cleanup` creates the same pods.
 apiVersion: apps/v1
@@ -41,6 +43,9 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: cni-conf, mountPath: /etc/cni/net.d}
             - {name: cni-bin, mountPath: /opt/cni/bin}
+            {{- range $volume, $folder := $k3s }}
+            - {name: {{ $volume }}, mountPath: /var/lib/rancher/k3s/{{ $folder }}}
+            {{- end }}
       containers:
         - name: done
           image: {{ include "weave-net.image" . | quote }}
@@ -55,6 +60,9 @@ spec:
         - {name: state, hostPath: {path: /var/lib/weave, type: DirectoryOrCreate}}
         - {name: cni-conf, hostPath: {path: {{ .Values.cni.confDir | quote }}, type: DirectoryOrCreate}}
         - {name: cni-bin, hostPath: {path: {{ .Values.cni.binDir | quote }}, type: DirectoryOrCreate}}
+        {{- range $volume, $folder := $k3s }}
+        - {name: {{ $volume }}, hostPath: {path: /var/lib/rancher/k3s/{{ $folder }}, type: DirectoryOrCreate}}
+        {{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -155,6 +163,7 @@ kubectl weave cleanup --image=$(IMAGE)
 {{- if ne .Release.Namespace "kube-system" }} --weave-namespace={{ .Release.Namespace }}{{ end }}
 {{- if ne .Values.name "weave-net" }} --name={{ .Values.name }}{{ end }}
 {{- if ne (int .Values.port) 6783 }} --port={{ .Values.port }}{{ end }}
+{{- if .Values.migration.k3s }} --k3s{{ end }}
 {{- if ne .Values.cni.confDir "/etc/cni/net.d" }} --conf-dir={{ .Values.cni.confDir }}{{ end }}
 {{- if ne .Values.cni.binDir "/opt/cni/bin" }} --bin-dir={{ .Values.cni.binDir }}{{ end }}
 {{- end }}

@@ -6,12 +6,12 @@ It has a cluster of its own, so it runs alone. The tests follow each other.
 import os
 
 import pytest
-from tests.k8s.k3s.stand_in import PODS, SERVICES, WITHOUT_NETWORK, K3s
 
 from tests.k8s.agents import CHART, agents, tainted_nodes, wait_ready
 from tests.k8s.cluster import ROOT, Cluster, wait
 from tests.k8s.conftest import ARCHIVE
 from tests.k8s.first_contacts import restarts, snapshot, wait_until_logs_say
+from tests.k8s.k3s.stand_in import PODS, SERVICES, WITHOUT_NETWORK, K3s
 from tests.k8s.plugin import plugin, wait_until_healthy
 from tests.k8s.workload import address, deploy, failures, is_ready, remove, running
 

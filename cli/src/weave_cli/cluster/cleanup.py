@@ -35,6 +35,7 @@ def add_cleanup(verbs: Any, common: argparse.ArgumentParser) -> None:
     add("--port", type=_port, default=DEFAULT_PORT, help="the chart value port")
     add("--conf-dir", type=_folder, default="/etc/cni/net.d", help="the chart value cni.confDir")
     add("--bin-dir", type=_folder, default="/opt/cni/bin", help="the chart value cni.binDir")
+    add("--k3s", action="store_true", help="the chart value migration.k3s")
 
 
 def run(kubectl: Kubectl, options: argparse.Namespace) -> int:
@@ -70,6 +71,9 @@ def daemon_set(namespace: str, options: argparse.Namespace) -> Object:
         "cni-conf": (options.conf_dir, "/etc/cni/net.d"),
         "cni-bin": (options.bin_dir, "/opt/cni/bin"),
     }
+    if options.k3s:
+        for key, path in ("k3s-cni-bin", "data/cni"), ("k3s-cni-conf", "agent/etc/cni/net.d"):
+            folders[key] = (f"/var/lib/rancher/k3s/{path}",) * 2
     limited = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True}
     rights = {"drop": ["ALL"], "add": ["NET_ADMIN", "SYS_ADMIN", "DAC_OVERRIDE"]}
     clean = {

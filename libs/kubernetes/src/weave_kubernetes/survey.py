@@ -26,8 +26,6 @@ UNINSTALL_CONDITION = "WeaveUninstall"
 SYSTEM = "/api/v1/namespaces/kube-system"
 # The label of the Nodes of the control plane.
 SERVERS = "node-role.kubernetes.io/control-plane"
-# On each Node of k3s: its arguments, with those of its configuration file.
-K3S_ARGUMENTS = "k3s.io/node-args"
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
 _FORBIDDEN, _NOT_FOUND = 403, 404
 # Servers have the same settings, so a few of them are enough.
@@ -66,7 +64,7 @@ class Survey:
         self.has_run |= is_served(item)
         if _at(item, "metadata", "labels", "microk8s.io/cluster") and not self.slices:
             self.pod_cidrs = self.pod_cidrs or prefixes(_MICROK8S_PODS)
-        for name in (K3S_ARGUMENTS, "rke2.io/node-args"):
+        for name in ("k3s.io/node-args", "rke2.io/node-args"):
             with suppress(ValueError, TypeError):
                 words = json.loads(_at(item, "metadata", "annotations", name))
                 self.masquerades_all |= _is_set(words, "masquerade-all")
@@ -161,16 +159,6 @@ async def read_agent_ranges(api: ApiClient, namespace: str, name: str) -> tuple[
 def is_served(node: Object) -> bool:
     """Whether a Node says that weave-net works there, or once did."""
     return any(_at(each, "reason") == WORKS for each in _at(node, "status", "conditions") or ())
-
-
-def runs_k3s_flannel(node: Object) -> bool:
-    """Whether a Node is a server of k3s that tells all nodes to run flannel."""
-    try:
-        words = json.loads(_at(node, "metadata", "annotations", K3S_ARGUMENTS))
-        # A later flag replaces an earlier one.
-        return "server" in words and _flag(words, "flannel-backend").split(",")[-1] != "none"
-    except (ValueError, TypeError):
-        return False
 
 
 def condition(item: Object, kind: str) -> Object:

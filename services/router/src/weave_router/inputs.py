@@ -78,8 +78,7 @@ def _without_network(node: Node, old_pods: Iterable[tuple[str, Prefix]]) -> list
         "pods have addresses of the range from a former network, and weave-net does not connect "
         f"them: {', '.join(names[:_NAMES])}{more}"
     )
-    remedy = "Delete these pods. Until then, no new pod gets their addresses"
-    return [Problem("pod-without-network", text, remedy=remedy)] if names else []
+    return [Problem("pod-without-network", text)] if names else []
 
 
 async def follow_peers(

@@ -29,6 +29,7 @@ REMEDIES: Mapping[problems.Kind, str] = {
     "mesh-blocked": "Open that port between all nodes",
     "migration": "Run `kubectl weave migration status`, which names the next step",
     "multicast": "Run `weave status multicast`, and remove the cause in the message",
+    "name-server-hidden": "Give the node another name server, or install with other ipam.ranges",
     "network-manager": "Tell that program to leave the devices and routes of weave-net alone",
     "not-encrypted": "Run `weave encryption status`, which gives the reason for each peer",
     "not-probed": read_log(SERVICE),

@@ -28,6 +28,7 @@ Kind = Literal[
     "mesh-blocked",
     "migration",
     "multicast",
+    "name-server-hidden",
     "network-manager",
     "not-encrypted",
     "not-probed",

@@ -9,9 +9,10 @@ from collections.abc import Awaitable, Callable
 from weave_gossip.config import Config
 from weave_gossip.kubernetes.preflight import other_network
 from weave_gossip.kubernetes.ranges import clashes, host_network
+from weave_kubernetes import k3s
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import K3S_ARGUMENTS, NODES, SERVERS, SYSTEM, is_served
+from weave_kubernetes.survey import NODES, SERVERS, SYSTEM, is_served
 from weave_model.prefix import Prefix
 from weave_model.problem import Problem, Severity
 from weave_runtime import conflists, former_state, preflight, problem_file
@@ -84,7 +85,7 @@ class Preflight:
             return _no_answer(error)
 
     async def _see(self, node: Object, found: conflists.Conflists) -> other_network.Sight:
-        is_k3s = K3S_ARGUMENTS in (node["metadata"].get("annotations") or {})
+        is_k3s = k3s.start_of(node)
         here = f"spec.nodeName={self._config.kube_node}"
         return other_network.Sight(
             node,

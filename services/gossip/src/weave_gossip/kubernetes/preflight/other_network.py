@@ -6,9 +6,10 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from weave_kubernetes import k3s
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import old_network
-from weave_kubernetes.survey import K3S_ARGUMENTS, condition, has_running_sandbox, runs_k3s_flannel
+from weave_kubernetes.survey import condition, has_running_sandbox
 from weave_model.problem import Problem, Severity
 from weave_runtime.conflists import Conflist, Conflists, Rank
 from weave_runtime.preflight import OTHER_NETWORK
@@ -51,7 +52,7 @@ class Sight:
 
 def find(sight: Sight) -> Problem | None:
     """The network that serves this node. None: weave-net may take the node over."""
-    if any(map(runs_k3s_flannel, sight.servers)):
+    if any(each.is_server and each.has_flannel for each in k3s.starts(sight.servers)):
         return _problem(
             "the flannel inside k3s serves this node",
             f"{_LIVE_MOVE}. Or add `flannel-backend: none` and `disable-network-policy: true` to "
@@ -65,7 +66,7 @@ def find(sight: Sight) -> Problem | None:
     if others or sight.conflists.has_ours or condition(sight.node, "Ready").get("status") != "True":
         return None
     # A kubelet is ready only while its runtime has a conflist.
-    if K3S_ARGUMENTS in (sight.node["metadata"].get("annotations") or {}):
+    if k3s.start_of(sight.node):
         return _problem(
             "k3s on this node still uses its flannel",
             "Reboot this node, after the servers have got `flannel-backend: none`",
