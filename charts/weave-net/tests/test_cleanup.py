@@ -3,11 +3,12 @@
 import shlex
 
 import pytest
-from test_upgrade import present, server, upgraded
 
 from tests.k8s.rendering import environment, one, render
+from tests.k8s.seen_cluster import present, upgraded
 from weave_cli.cluster.cleanup import daemon_set
 from weave_cli.cluster.parser import make_parser
+from weave_kubernetes.testing.fixtures import server
 
 __all__ = ["present", "server"]
 
