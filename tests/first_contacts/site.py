@@ -183,6 +183,8 @@ class Site:
             parts = dump(node)
             own = str(node.layout.state_dir)
             parts["files"] = {k: v for k, v in parts["files"].items() if not k.startswith(own)}
+            # The details of a bridge have timers.
+            parts["links"] = sh(node, "ip -oneline link")
             parts["nftables"] = sh(node, "nft --stateless list ruleset 2>/dev/null")
             token = "Authorization: Bearer a-token"
             item = json.loads(sh(node, f"curl -sk -H '{token}' {API}/api/v1/nodes/{node.name}"))

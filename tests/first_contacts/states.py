@@ -242,7 +242,7 @@ STATES = {
     "closed-mesh-port": State(
         closed("tcp dport 6783 drop"), "TCP 6783", takes_over=True, remedy=remove_firewall
     ),
-    "closed-vxlan-port": State(closed("udp dport 6784 drop")),
+    "closed-vxlan-port": State(closed("udp dport 6784 drop"), "UDP 6784", takes_over=True),
     "kernel-without-ipv6": State(
         lambda site: site.pod_cidr(DUAL_STACK), "no IPv6", takes_over=True, host="no-ipv6"
     ),
