@@ -15,6 +15,7 @@ import pytest
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Page
 from weave_kubernetes.follower import LONGEST_RETRY_S, Follower
 from weave_kubernetes.mirror import Mirror
+from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import in_virtual_time
 
 HOUR_S = 3600.0
@@ -155,3 +156,50 @@ async def test_second_list_of_a_node_goes_back_only_if_etcd_has(cache, etcd, ori
     await follower.read_list()
 
     assert [each.args[0] for each in listener.listed.call_args_list] == [["cache"], [origin]]
+
+
+class Returning(Misbehaving):
+    """Is away until `back_s`. Then it accepts each watch, which fails after `lasts_s`."""
+
+    def __init__(self, back_s: float, lasts_s: float) -> None:
+        super().__init__(fail, lasts_s)
+        self.opened: dict[str, float] = {}
+        self._back_s = asyncio.get_running_loop().time() + back_s
+
+    async def watch(self, path: str, version: str, *_: int, **given: Any) -> AsyncIterator[bytes]:
+        now = asyncio.get_running_loop().time()
+        if now < self._back_s:
+            raise ApiAway("connection refused")
+        self.opened.setdefault(path, now)
+        given["on_open"]()
+        async for line in super().watch(path, version):
+            yield line
+
+
+async def follow_kinds(api: ApiClient, count: int) -> None:
+    mirrors = [
+        Mirror[Any](api, f"/kind{n}", lambda item: item, lambda _: None, random.Random(n))
+        for n in range(count)
+    ]
+    tasks = [asyncio.ensure_future(each.run()) for each in mirrors]
+    await asyncio.sleep(HOUR_S)
+    await cancel_until_done(*tasks)
+
+
+@in_virtual_time
+async def test_first_watch_after_an_outage_wakes_the_others() -> None:
+    api = Returning(back_s=300, lasts_s=HOUR_S)
+
+    await follow_kinds(api, 6)
+
+    assert len(api.opened) == 6
+    assert max(api.opened.values()) - min(api.opened.values()) < 1
+
+
+@in_virtual_time
+async def test_watches_that_break_at_once_do_not_keep_waking_each_other() -> None:
+    api = Returning(back_s=0, lasts_s=0.1)
+
+    await follow_kinds(api, 3)
+
+    assert api.watches < 3 * 1.5 * HOUR_S / LONGEST_RETRY_S

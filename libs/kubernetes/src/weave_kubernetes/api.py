@@ -69,6 +69,8 @@ class ApiClient:
         self._rng = random.Random()
         # By path: the end of `Retry-After`. It also holds for a caller that gives up and retries.
         self._not_before: dict[str, float] = {}
+        # Is set at the next end of an outage, and then replaced.
+        self.returned = asyncio.Event()
 
     @classmethod
     def in_cluster(cls, environ: Mapping[str, str], account_dir: Path = ACCOUNT_DIR) -> ApiClient:
@@ -193,6 +195,11 @@ class ApiClient:
                     yield line
         except (OSError, TimeoutError, HttpError) as error:
             raise self.away(error) from error
+
+    def tell_returned(self) -> None:
+        """Wakes those who wait for `returned`: a request has worked after an outage."""
+        self.returned.set()
+        self.returned = asyncio.Event()
 
     def close(self) -> None:
         """Closes the idle connection. A later request opens a new one."""

@@ -18,6 +18,7 @@ from weave_kubernetes.api import ApiClient
 from weave_kubernetes.pauses import Pauses
 from weave_runtime.http_client import HttpError
 from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
 
 # After an outage of the API server all agents reconnect. Random waits spread them over this time.
 FIRST_RETRY_S = 1.0
@@ -79,6 +80,8 @@ class Follower(Generic[T]):
         self._backoff = Pauses(FIRST_RETRY_S, LONGEST_RETRY_S, rng)
         self._must_list = True
         self._was_away = False
+        # Once for each outage. Watches that open and break at once must not wake each other.
+        self._may_wake = True
         self._following = Retried("follow the API server")
 
     @property
@@ -147,6 +150,7 @@ class Follower(Generic[T]):
             finally:
                 if is_steady := loop.time() - begun >= STEADY_S:
                     self._backoff.reset()
+                    self._may_wake = True
             if not is_steady:
                 await self._pause()
 
@@ -169,8 +173,12 @@ class Follower(Generic[T]):
         return self._open()
 
     def _open(self, lasts_s: int = 0) -> AsyncIterator[bytes]:
-        opened = self._following.succeeded
-        return self._api.watch(self._path, self._version, lasts_s, on_open=opened)
+        return self._api.watch(self._path, self._version, lasts_s, on_open=self._opened)
+
+    def _opened(self) -> None:
+        if self._following.failure:
+            self._api.tell_returned()
+        self._following.succeeded()
 
     def _failed(self, error: ApiAway | ApiRefused) -> None:
         """A request has failed, and will be repeated."""
@@ -183,4 +191,9 @@ class Follower(Generic[T]):
         return (len(version), version) < (len(self._version), self._version)
 
     async def _pause(self) -> None:
-        await asyncio.sleep(self._backoff.next_s())
+        """After an outage it ends early when another watch of this client works again."""
+        pause_s = self._backoff.next_s()
+        if self._was_away and self._may_wake:
+            self._may_wake = not await is_set_within(self._api.returned, pause_s)
+        else:
+            await asyncio.sleep(pause_s)
