@@ -287,3 +287,35 @@ def test_report_names_work_that_keeps_failing(node: FakeNode, weave: Weave, serv
     node.answers[service, "GetStatus"].failing_work.append("cannot write: full")
 
     assert json.loads(weave("report").out)["Failures"] == [f"{service}: cannot write: full"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "line"),
+    [
+        ({"sent": 5}, "FastPath: in use"),
+        ({"reason": "the kernel refuses it"}, "FastPath: not in use: the kernel refuses it"),
+        (
+            {"left_alone": [{"name": "eth0", "reason": "it has a filter"}]},
+            "FastPath: no packet has taken it yet; it leaves out eth0",
+        ),
+    ],
+)
+def test_status_has_a_line_for_the_fast_path(node: FakeNode, weave: Weave, fields, line) -> None:
+    found = router_pb2.GetStatusResponse.FastPath(**fields)
+    node.answers["router", "GetStatus"].fast_path.CopyFrom(found)
+
+    assert line in weave("status").out
+
+
+def test_status_has_no_such_line_while_the_option_is_off(node: FakeNode, weave: Weave) -> None:
+    node.answers["router", "GetStatus"].fast_path.reason = "the option --fast-path is off (x)"
+
+    assert "FastPath" not in weave("status").out
+
+
+def test_fast_path_is_not_called_used_if_no_packet_took_it(node: FakeNode, weave: Weave) -> None:
+    node.answers["router", "GetStatus"].fast_path.left_alone.add(name="eth0", reason="a filter")
+
+    first = weave("status", "fastpath").out.splitlines()[0]
+
+    assert first.startswith("No packet has taken the fast path yet. It leaves out eth0.")

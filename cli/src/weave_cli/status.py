@@ -7,7 +7,7 @@ one process does both. The list of problems comes before the blocks.
 from __future__ import annotations
 
 from weave.router.v1 import documents_pb2
-from weave_cli import text
+from weave_cli import fast_path, text
 from weave_cli.answers import Answers, paths_of, stale_policies
 from weave_cli.problem_list import problem_list
 from weave_cli.states import (
@@ -104,6 +104,8 @@ def _data_path(answers: Answers) -> list[str]:
         text.field("Paths", _with_detail(len(words), by_word)),
         text.field("Attachments", router.attachments),
     ]
+    if state := fast_path.summary(router.fast_path):
+        lines.append(text.field("FastPath", state))
     if router.migration_from:
         lines.append(text.field("Migration", f"from {' '.join(router.migration_from)}"))
     if spare := sum(map(takes_spare_port, paths)):
