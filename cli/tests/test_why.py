@@ -339,3 +339,23 @@ def test_why_says_that_a_plain_host_is_closed_to_other_networks(pods, weave) -> 
     assert "only through a published port" in weave("why", "192.0.2.7", "shop/web").out
     assert "published port" not in weave("why", "198.18.0.7", "shop/web").out
     assert "published port" not in weave("why", "shop/web", "192.0.2.7").out
+
+
+def test_why_says_that_the_pod_cidr_hides_a_machine(pods: FakeNode, weave: Weave) -> None:
+    done = weave("why", "shop/web", "10.32.7.7")
+
+    assert "If a machine has this address, the pod CIDR 10.32.0.0/12 hides it" in done.out
+
+
+def test_why_names_the_address_to_allow_behind_a_service(pods: FakeNode, weave: Weave) -> None:
+    pods.answers["cni", "GetStatus"].enforces_policy = True
+    pods.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)
+    pods.answers["router", "Translate"] = pb.TranslateResponse(address="192.0.2.9", port=6443)
+    told = npc_pb2.ExplainResponse(source_address=WEB, destination_address=SERVICE)
+    told.directions.add(name="egress", text="egress denied", nearest=f"it allows {SERVICE}/32")
+    pods.answers["npc", "Explain"] = told
+
+    done = weave("why", "shop/web", SERVICE, "443")
+
+    assert f"an ipBlock with {SERVICE} matches nothing. Allow TCP 6443 to 192.0.2.9" in done.out
+    assert "nearest" not in done.out

@@ -383,3 +383,18 @@ async def test_dry_run_says_that_it_knows_no_lookups_before_the_first_policy(sce
     answer = await scene.dry_run(*USUAL, running=[alike(JOB, SERVER, 443)])
 
     assert "stage the policy first" in answer.notes[0]
+
+
+@pytest.mark.parametrize(("rules", "is_noted"), [((), True), ((TO_DNS,), False)])
+async def test_allowed_connection_has_a_note_if_its_source_may_ask_no_resolver(rules, is_noted):
+    scene = Scene()
+    scene.names = None
+    to_app = {"action": "Accept", "to": [{"namespaces": {"matchLabels": {"team": "ci"}}}]}
+    to_app["protocols"] = HTTPS
+    scene.apply(*rules, to_app, deny())
+
+    told = await scene.explain("ci/other")
+
+    assert told.allowed
+    assert ["ci/job may ask no resolver" in each.text for each in told.notes] == [True] * is_noted
+    assert not any(each.stops for each in told.notes)

@@ -8,10 +8,10 @@ from weave_cli import text
 from weave_cli.states import takes_spare_port
 from weave_cli.why import masquerade, offline, remedies
 from weave_cli.why.connection import far_router
-from weave_cli.why.facts import Case, Place, nickname, path_to
+from weave_cli.why.facts import Case, End, Place, nickname, path_to
 from weave_cli.why.steps import Result, Step, passes, stops, stops_some, unclear
 from weave_client import Cause, Path, read_path
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 
 # The share of the table of tracked connections that is in use at its limit.
 _FULL = 0.99
@@ -29,12 +29,25 @@ def addresses(case: Case) -> Iterator[Step]:
             advice = (
                 "The pod is gone, or it has another address now. `weave ps` lists the addresses"
             )
+            advice += _hidden(case, end)
             yield stops("address", f"no pod has the address {end.bare}", advice)
         elif end.place is Place.UNOWNED:
-            advice = "See `weave status ipam`"
+            advice = f"See `weave status ipam`{_hidden(case, end)}"
             yield stops(
                 "address", f"{end.bare} is in the range of pods, but no node has it", advice
             )
+
+
+def _hidden(case: Case, end: End) -> str:
+    """The sentence for a user who means a machine outside of the cluster."""
+    ranges = (each.universe for each in case.answers.ipam.families) if case.answers.ipam else ()
+    cidr = next((each for each in ranges if Prefix.parse(each).contains(end.address)), "")
+    if not cidr:
+        return ""
+    return (
+        f". If a machine has this address, the pod CIDR {cidr} hides it from nodes and pods:"
+        " use a pod CIDR without it"
+    )
 
 
 def policies(case: Case) -> Iterator[Step]:
@@ -55,7 +68,23 @@ def policies(case: Case) -> Iterator[Step]:
         else:
             nearest = f"The nearest rule is {each.nearest}" if each.nearest else ""
             advice = nearest or "Add a policy that allows the connection"
+            if each.name == "egress":
+                advice = _behind_service(case, nearest) or advice
             yield stops("policies", each.text, remedies.of_policy(each.text, advice))
+
+
+def _behind_service(case: Case, nearest: str) -> str:
+    """What an egress rule must allow. Empty: the destination is not translated."""
+    asked = case.translation
+    if asked is None or asked.end.address == case.destination.address:
+        return ""
+    advice = (
+        "Policies judge the address behind a Service, so an ipBlock with "
+        f"{asked.end.bare} matches nothing. Allow {case.traffic} to {case.destination}"
+    )
+    # For an address outside, the nearest rule is often the one with the ClusterIP.
+    is_pod = case.destination.place in (Place.POD, Place.REMOTE_POD)
+    return f"{advice}. {nearest}" if nearest and is_pod else advice
 
 
 def _unenforced(case: Case, direction: str) -> str:

@@ -16,7 +16,14 @@ from weave_npc.cluster.objects import Metadata, ObjectCodec, hosts
 from weave_npc.cluster.service_names import SERVICES
 from weave_npc.core.verdicts.by_name import Judged, Note, judge_name, lookup_notes
 from weave_npc.core.verdicts.explain import flow_text
-from weave_npc.core.verdicts.resolvers import DNS_PORT, Service, resolver_notes, trust_notes
+from weave_npc.core.verdicts.resolvers import (
+    DNS_PORT,
+    Service,
+    dns_refusal,
+    likely_resolvers,
+    resolver_notes,
+    trust_notes,
+)
 from weave_npc.core.verdicts.verdict import Flow, decide
 from weave_npc.domain_names import pod_resolvers
 from weave_npc.domain_names.closed_notes import closed_notes
@@ -83,6 +90,23 @@ async def address_notes(node: PolicyNode, flow: Flow) -> list[pb.ExplainResponse
         # The address may belong to no name at all.
         notes += (each._replace(stops=False) for each in found)
     return _messages(notes)
+
+
+async def dns_notes(node: PolicyNode, flow: Flow) -> list[pb.ExplainResponse.Note]:
+    """Warns if a pod may open a connection, but cannot look up the name of its destination."""
+    world = node.enforcement.world
+    pod = next(iter(world.pods_at(flow.source)), None)
+    if pod is None or not (
+        refusal := dns_refusal(world, flow.source, likely_resolvers(world, pod))
+    ):
+        return []
+    # The pod may have resolvers of its own, or ask a cache on its node.
+    own = await _own_resolvers(node, [flow.source])
+    has_another = not dns_refusal(world, flow.source, own) if own else pod_resolvers.caches()
+    if has_another:
+        return []
+    text = f"{pod.key} may ask no resolver, so it cannot look up names: {refusal}"
+    return _messages([Note(text, "Allow UDP and TCP 53 to the DNS pods of the cluster")])
 
 
 def _messages(notes: Iterable[Note]) -> list[pb.ExplainResponse.Note]:

@@ -106,6 +106,10 @@ class NpcService(NpcServicer):
             from weave_npc.service.domain_questions import address_notes
 
             response.notes.extend(await address_notes(self._node, flow))
+        elif response.allowed and world.policies:
+            from weave_npc.service.domain_questions import dns_notes
+
+            response.notes.extend(await dns_notes(self._node, flow))
         return response
 
     async def Verify(self, request: pb.VerifyRequest, context: Any) -> pb.VerifyResponse:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import islice
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Labels, Pod, Protocol
+from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.by_name import Note
 from weave_npc.core.verdicts.explain import judgement_text
 from weave_npc.core.verdicts.verdict import Flow, decide
@@ -15,6 +17,9 @@ from weave_npc.core.verdicts.verdict import Flow, decide
 DNS_PORT = 53
 # Such an address is that of a cache on the node, if the node has one.
 _LINK_LOCAL = Prefix.parse("169.254.0.0/16")
+# The label of the cluster's DNS pods, also with CoreDNS.
+_DNS_LABEL = ("k8s-app", "kube-dns")
+_MAX_CANDIDATES = 500
 _ADVICE = "Accept UDP and TCP 53 to it, before the rule that denies"
 
 
@@ -73,6 +78,25 @@ def resolver_notes(
     for title in dict.fromkeys(unknown):
         cause = "Services cannot be read" if services is None else "no pod is known behind it"
         yield Note(f"it was not checked whether {pod.key} may ask {title}: {cause}")
+
+
+def likely_resolvers(world: World, asker: Pod) -> list[Prefix]:
+    """The addresses of the cluster's DNS pods. If none is known, any other pod may be one."""
+    labelled = [pod for pod in world.pods.values() if _DNS_LABEL in pod.labels.items()]
+    others = (pod for pod in world.pods.values() if pod.key != asker.key)
+    return [each for pod in labelled or islice(others, _MAX_CANDIDATES) for each in pod.addresses]
+
+
+def dns_refusal(world: World, source: Prefix, resolvers: Iterable[Prefix]) -> str:
+    """Why the egress rules of a pod let it ask none of these. Empty: it may ask one."""
+    refusal = ""
+    for address in (each for each in resolvers if each.family is source.family):
+        judgements = decide(world, Flow(source, address, Protocol.UDP, DNS_PORT)).judgements
+        denials = [j for j in judgements if j.direction is Direction.EGRESS and not j.allowed]
+        if not denials:
+            return ""
+        refusal = refusal or judgement_text(denials[0])
+    return refusal
 
 
 def _behind(world: World, source: Prefix, service: Service) -> Iterator[Flow]:
