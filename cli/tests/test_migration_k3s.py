@@ -1,12 +1,15 @@
 """`weave migration` for k3s, with prepared Nodes. tests/k8s/migration moves a stand-in."""
 
 import json
+from argparse import Namespace
 
 import pytest
 import yaml
 
 from weave_cli.__main__ import main
+from weave_cli.failure import Unusable
 from weave_cli.kubectl import Kubectl
+from weave_cli.migration.switch import Switch
 from weave_kubernetes.k3s import start_of
 from weave_kubernetes.migration import ANNOTATION, K3S_ANNOTATION, LABEL
 
@@ -132,6 +135,15 @@ def test_status_names_each_step(migration, server, state, parts, words):
     )
 
     assert words in migration("status", *nodes, daemonsets=[AGENTS])[1]
+
+
+def test_switch_back_is_refused_once_flannel_is_off(monkeypatch):
+    objects = {"nodes": [node("a", "server", *OFF)], "daemonsets": [AGENTS]}
+    monkeypatch.setattr(Kubectl, "objects", lambda _, kind: objects.get(kind, []))
+    switch = Switch(Kubectl("", ""), Namespace(back=True, nodes=["a"], all=False), str)
+
+    with pytest.raises(Unusable, match="flannel-backend: none"):
+        switch.run()
 
 
 @pytest.mark.parametrize(

@@ -324,6 +324,7 @@ async def test_move_from_k3s_needs_its_value(server, present, tmp_path):
 async def test_finish_waits_for_k3s_on_each_node(server, present, tmp_path):
     off = "--flannel-backend", "none", "--disable-network-policy"
     server.objects["/api/v1"]["resources"] += kinds("v1", "pods", "Pod")["resources"]
+    listed(server, "/api/v1/pods")
     run_release(server, FROM_K3S)
 
     for flags in ((), off[:2], (*off, "false")):

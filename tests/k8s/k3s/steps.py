@@ -29,6 +29,10 @@ class K3sMove(Move):
     def start_old_network(self) -> None:
         self.k3s.start()
         shop.create(self.cluster)
+        # A kubelet that restarts reports a pod with a readiness probe as not ready for a moment.
+        for name in (f"{role}-{node.name}" for role in shop.ROLES for node in self.cluster.nodes):
+            path = f"/api/v1/namespaces/default/services/{name}"
+            self.cluster.patch(path, {"spec": {"publishNotReadyAddresses": True}})
         for node in self.cluster.nodes:
             self.take_pods(node, self.old_range)
 
