@@ -2,6 +2,8 @@
 # Kubernetes 1.29 has no ValidatingAdmissionPolicy. Without it, root on one node can taint,
 # label and cordon all Nodes (docs/security.md). Only there, first take it out of this file:
 #   sed -i.bak '/^# Source: .*admission.yaml/,/^---/d' weave-net.yaml
+# Weave Net has objects with the same names, and this file would replace them. If the cluster
+# runs Weave Net, follow docs/migration.md instead.
 # Install or update with:
 #   kubectl apply -f weave-net.yaml
 # To uninstall, see weave-net-uninstall.yaml.
@@ -314,7 +316,7 @@ spec:
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [/usr/libexec/weave/make-folders]
           resources: {requests: {cpu: 10m, memory: 16Mi}}
@@ -334,7 +336,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
       containers:
         - name: gossip
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip]
           args:
@@ -392,7 +394,7 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: mesh-secret, mountPath: /etc/weave/mesh, readOnly: true}
         - name: ipam
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_ipam]
           env:
@@ -435,7 +437,7 @@ spec:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
         - name: router
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts the router with ambient capabilities, which a pod specification cannot request. It cannot gain more.
           command: [/usr/libexec/weave/start-router]
@@ -497,7 +499,7 @@ spec:
             # Network namespaces of pods, including those created later.
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
         - name: npc
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts npc with one ambient capability. It cannot gain more.
           command: [/usr/libexec/weave/start-npc]
@@ -548,7 +550,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         - name: cni-shim
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cni_shim]
           env:
@@ -600,7 +602,7 @@ spec:
             - {name: cni-bin, mountPath: /opt/cni/bin}
         # Logs the story of the node, and keeps new pods away while none can be added.
         - name: weave
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cli.sidecar]
           env:
@@ -667,7 +669,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-39861767
+  name: weave-secret-db27657b
   namespace: kube-system
   labels:
     name: weave-net
@@ -704,7 +706,7 @@ spec:
       securityContext: {fsGroup: 56780, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: secret
-          image: "weave-net:0.4.0-dev"
+          image: "docker.io/library/weave-net:0.4.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip.kubernetes.first_secret]
           args: ["kube-system", weave-net-mesh]

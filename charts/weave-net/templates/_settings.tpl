@@ -8,7 +8,7 @@ leave with their node's address. An image that stays while the agents get this c
 {{- range dig "spec" "template" "spec" "containers" list $agents }}
 {{- $names := list }}
 {{- range .env }}{{ $names = append $names .name }}{{ end }}
-{{- $staysTheSame := and (eq .name "router") (eq (print .image) (include "weave-net.image" $)) }}
+{{- $staysTheSame := and (eq .name "router") (has (include "weave-net.image" $) (list (print .image) (print "docker.io/library/" .image))) }}
 {{- if and $staysTheSame (not (has "WEAVE_LIVE_SETTINGS" $names)) }}true{{ end }}
 {{- end }}
 {{- end }}

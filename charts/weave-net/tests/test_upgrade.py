@@ -445,7 +445,7 @@ async def test_image_that_stays_from_a_former_chart_keeps_its_variables(
 ):
     agents = one(render({"image": {"tag": "0.2.0"}}), "DaemonSet")
     for container in agents["spec"]["template"]["spec"]["containers"]:
-        container["image"] = container["image"].replace("0.2.0", "old")
+        container["image"] = "weave-net:old"
     server.objects["/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"] = agents
 
     found = one(await upgraded(server, tmp_path, {"image": {"tag": tag}}), "DaemonSet")

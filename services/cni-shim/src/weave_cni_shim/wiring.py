@@ -73,6 +73,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         ),
         bundled=config.plugin_dir,
         others=conflist.other_plugins,
+        conf_dir=config.conf_dir,
     )
     async with AsyncExitStack() as stack:
         needed: dict[str, grpc.aio.Channel] = {}

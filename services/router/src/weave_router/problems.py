@@ -23,15 +23,18 @@ Kind = Literal[
     "egress",
     "forward-blocked",
     "kernel-refused",
+    "leftover",
     "limit",
     "mesh-blocked",
     "migration",
     "multicast",
+    "name-server-hidden",
     "network-manager",
     "not-encrypted",
     "not-probed",
     "outside-blocked",
     "pod-outside-range",
+    "pod-without-network",
     "policies-missing",
     "port-blocked",
     "ports-not-tried",
@@ -57,6 +60,7 @@ class Problem:
     text: str
     # It affects packets of all pods of this node, so the node is not ready.
     stops_pods: bool = False
+    # What to do, with a capital letter. Empty: the remedy of the kind in problem_list.py.
     remedy: str = ""
 
 
