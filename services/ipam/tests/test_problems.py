@@ -37,3 +37,9 @@ def test_each_field_with_a_fault_gives_one_entry() -> None:
         "failing-work",
         "unreadable-record",
     ]
+
+
+def test_range_is_not_called_full_while_its_owners_are_unreachable() -> None:
+    status = GetStatusResponse(reason=NEVER_REACHED, exhausted="no free address is left")
+
+    assert [each.kind for each in problems(status)] == ["owners-unreachable"]

@@ -30,7 +30,8 @@ def problems(status: ipam_pb2.GetStatusResponse) -> Iterator[Problem]:
     """All that the other fields of the status report."""
     if status.reason and status.reason != status.exhausted:
         yield _not_ready(status.reason)
-    if status.exhausted:
+    # A node that reaches no owner has no address either, but that is not for lack of them.
+    elif status.exhausted:
         yield Problem(SERVICE, "range-full", Severity.ERROR, status.exhausted, _WIDEN)
     for family in status.families:
         for conflict in family.conflicts:
