@@ -6,6 +6,7 @@ these tests on a kernel that has it.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -30,6 +31,7 @@ from weave_lab.pods import Pod
 from weave_lab.traffic import flowing
 from weave_router.core import naming
 from weave_router.core.rules.closed_ports import SPARE_PORT, wireguard_port
+from weave_runtime import retried
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(2 * PATIENCE_S)]
 
@@ -112,6 +114,16 @@ def test_no_packet_is_lost_while_the_mode_of_a_running_cluster_changes(lab: Lab)
 def test_no_packet_is_lost_while_the_keys_of_the_nodes_change(lab: Lab) -> None:
     with no_clear_packet(lab), no_packet_lost(lab):
         rotate_keys(lab)
+
+
+def test_change_of_the_keys_leaves_no_problem(lab: Lab) -> None:
+    """The process of the former device ends with it."""
+    rotate_keys(lab)
+    wait(lab, lambda status: not status.changes_keys)
+    time.sleep(2 * retried.PATIENCE_S)
+
+    for node in lab.nodes():
+        assert "Problem" not in node.exec(["weave", "status"]).stdout
 
 
 def test_no_unencrypted_packet_passes_when_the_device_vanishes(lab: Lab) -> None:

@@ -261,6 +261,8 @@ class Sleeves:
                 self._take(link, caller, line)
         except (OSError, ValueError):
             self._forget(link)
+            # A process also ends because its device was deleted, as after a change of the keys.
+            self._free_ports()
         self._hand_out()
         self._report()
 
