@@ -67,7 +67,7 @@ def of_node(found: Iterable[problems.Problem], reason: str) -> Iterator[Problem]
     if reason.startswith(_WAITS):
         yield Problem(SERVICE, "waiting", Severity.WAITING, reason, WAIT)
     elif reason and all(each.text != reason for each in found):
-        remedy = "Correct the addresses, MTU or option that the message names"
+        remedy = "Do what the message says, or correct the address, MTU or option that it names"
         yield Problem(SERVICE, "not-ready", Severity.ERROR, reason, remedy)
     for each in found:
         stops = each.stops_pods or each.text == reason
