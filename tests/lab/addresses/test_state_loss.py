@@ -91,8 +91,8 @@ def test_pods_behind_unreadable_records_stay_connected(n1, pods):
     assert flow.lost == 0
     assert here.address in n1.exec(["weave", "ps"]).stdout
     for service in damaged:
-        assert f"Unreadable: record kept in /var/lib/weave/{service}/unreadable/" in status
-    assert "Unreadable" not in n1.exec(["weave", "status"]).stdout
+        assert f"unreadable record kept in /var/lib/weave/{service}/unreadable/" in status
+    assert "unreadable" not in n1.exec(["weave", "status"]).stdout
 
 
 def test_node_without_state_works_while_a_silent_peer_delays_its_claim(

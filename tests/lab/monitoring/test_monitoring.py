@@ -144,7 +144,10 @@ def test_write_that_keeps_failing_is_in_the_status_and_an_alert(
     def reports() -> tuple[bool, bool]:
         alerts = {(each["alertname"], each.get("service")) for each in server.alerts()}
         status = node.exec(["weave", "status"]).stdout
-        return "Problem: cni: cannot remove" in status, ("WeaveServiceFails", "cni-shim") in alerts
+        return "Problem: cni-shim: cannot remove" in status, (
+            "WeaveServiceFails",
+            "cni-shim",
+        ) in alerts
 
     assert not any(reports())
     in_the_way = node.layout.run_dir / "cni" / "spool"

@@ -30,7 +30,7 @@ def test_status_names_both_nodes_until_each_has_its_own_address(shared):
         wait_until(lambda: any("unreachable peers" in status(each) for each in lab.nodes()), 60)
 
         for said in map(status, lab.nodes()):
-            assert f"Problem: the Nodes n1, n2 share the address {shared}" in said
+            assert f"Problem: gossip: the Nodes n1, n2 share the address {shared}" in said
             assert "--node-ip" in said
             assert "rmpeer" not in said
 
