@@ -12,9 +12,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from weave_kubernetes.answers import Object
-from weave_kubernetes.survey import K3S_ARGUMENTS
 
-_VARIABLES = "k3s.io/node-env"
+_ARGUMENTS, _VARIABLES = "k3s.io/node-args", "k3s.io/node-env"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +61,7 @@ def start_of(node: Object) -> Start | None:
     """None if the Node has no readable annotation of k3s."""
     annotations = node["metadata"].get("annotations") or {}
     try:
-        words = [str(word) for word in json.loads(annotations[K3S_ARGUMENTS])]
+        words = [str(word) for word in json.loads(annotations[_ARGUMENTS])]
         folder = json.loads(annotations.get(_VARIABLES, "{}")).get("K3S_DATA_DIR", "")
     except (KeyError, ValueError, TypeError, AttributeError):
         return None
