@@ -3,7 +3,7 @@
 import re
 
 from tests.k8s.agents import agents
-from tests.k8s.cluster import wait
+from tests.k8s.cluster import ClusterError, wait
 from tests.k8s.plugin import SYSTEM
 
 # Counters and the lifetimes of addresses change by themselves.
@@ -41,7 +41,11 @@ def wait_until_logs_say(cluster, pattern):
     def is_said():
         return sum(bool(re.search(pattern, each)) for each in logs()) == len(cluster.nodes)
 
-    wait(f"each agent logs {pattern}", is_said, 60)
+    try:
+        wait(f"each agent logs {pattern}", is_said, 60)
+    except ClusterError:
+        print(*logs(), cluster.kubectl("get", "pods", *SYSTEM, "--output=wide"), sep="\n")
+        raise
 
 
 def restarts(cluster):
