@@ -176,6 +176,11 @@ def name_server(address, pod_cidr=""):
     return prepare
 
 
+def spare_name_server(site):
+    site.pod_cidr(DUAL_STACK)
+    site.on_all("printf 'nameserver %s\\n' 192.0.2.53 10.244.0.53 >/run/resolv.conf")
+
+
 _CLOSED = "table inet closed { chain in { type filter hook input priority 0; %s; }; }"
 
 
@@ -235,6 +240,7 @@ STATES = {
         remedy=lambda site: site.on_all("ip route del fd00:244:0:7::/64"),
     ),
     "name-server-of-second-node": State(name_server("10.40.7.7"), ranges="10.48.0.0/12"),
+    "spare-name-server-in-pod-cidr": State(spare_name_server, warning="10.244.0.53, a name server"),
     "name-server-in-pod-cidr": State(
         name_server("fd00:244::53", DUAL_STACK), "fd00:244::53, a name server.*ipam.ranges"
     ),

@@ -98,6 +98,35 @@ async def test_node_that_we_serve_passes_at_a_boot(server, tmp_path, is_away):
     assert not gate.is_new
 
 
+async def test_node_that_was_never_switched_passes_at_the_end_of_a_migration(server, tmp_path):
+    beside = node(READY)
+    beside["metadata"]["annotations"]["weave-net.io/migration"] = "beside"
+    await server.put("/api/v1/nodes/n1", beside)
+    gate = gate_of(server, tmp_path, Conflists(others=(FLANNEL,)))
+
+    async with asyncio.timeout(10):
+        await gate.await_free_node()
+
+    assert not gate.is_new
+
+
+@pytest.mark.parametrize("metadata", [{}, {"deletionTimestamp": "2027"}])
+def test_deleted_pod_of_weave_net_holds_no_node_back(metadata):
+    old = {"metadata": metadata, "spec": {"containers": [{"image": "weaveworks/weave-kube:2.8.1"}]}}
+
+    assert bool(find(Sight(node(), Conflists(), labelled=[old]))) == (not metadata)
+
+
+@pytest.mark.parametrize(
+    ("servers", "waits"), [("10.42.0.53,fd42::53", True), ("192.168.1.1,10.42.0.53", False)]
+)
+def test_node_waits_only_if_it_would_lose_all_name_servers(servers, waits):
+    host = clashes.HostNetwork(name_servers=prefixes(servers))
+
+    assert bool(clashes.find_blocking(RANGES, host, ())) == waits
+    assert clashes.find(RANGES, host)
+
+
 @pytest.mark.parametrize(
     ("found", "kind"),
     [(Conflists(has_ours=True, others=(FLANNEL,)), "other-network"), (Conflists(), "api-server")],

@@ -11,6 +11,7 @@ from weave_gossip.kubernetes.preflight import other_network
 from weave_gossip.kubernetes.ranges import clashes, host_network
 from weave_kubernetes import k3s
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.migration import ANNOTATION
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, SERVERS, SYSTEM, is_served
 from weave_model.prefix import Prefix
@@ -49,7 +50,7 @@ class Preflight:
         """Returns when the ranges hide nothing that the host needs. Raises OSError."""
 
         async def clash() -> Problem | None:
-            return clashes.find(ranges, await host_network.read(), services)
+            return clashes.find_blocking(ranges, await host_network.read(), services)
 
         await self._await(clash)
 
@@ -78,7 +79,10 @@ class Preflight:
             self.is_new = not found.has_ours
             return _no_answer(error) if self.is_new else None
         # Our conflist alone may be a leftover from the former cluster of this machine.
-        self.is_new = not (found.has_ours and is_served(node))
+        was_served = found.has_ours and is_served(node)
+        # The end of a migration also switches the nodes that had no pods.
+        was_migrating = ANNOTATION in (node["metadata"].get("annotations") or ())
+        self.is_new = not (was_served or was_migrating)
         try:
             return other_network.find(await self._see(node, found)) if self.is_new else None
         except (ApiAway, ApiRefused) as error:

@@ -83,6 +83,8 @@ def _weave_net(sight: Sight) -> Problem | None:
         pod
         for pod in (*sight.pods, *sight.labelled)
         if old_network({"spec": {"template": pod}}) == _WEAVE_NET
+        # On a node that is down, a deleted pod stays.
+        if "deletionTimestamp" not in pod["metadata"]
     ]
     if not (agents or sight.has_weave_net_links):
         return None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_model.prefix import Prefix, format_address, overlap
 from weave_model.problem import Problem, Severity
@@ -33,6 +33,14 @@ def find(
     """The first clash. A wider route is none, because pods only take a part of it."""
     found = (problem for each in ranges for problem in _clashes(each, host, services))
     return next(found, None)
+
+
+def find_blocking(
+    ranges: Collection[Prefix], host: HostNetwork, services: Collection[Prefix]
+) -> Problem | None:
+    """The first clash that a node cannot live with. One reachable name server is enough."""
+    hidden = (find(ranges, HostNetwork(name_servers=(n,)), services) for n in host.name_servers)
+    return find(ranges, host if all(hidden) else replace(host, name_servers=()), services)
 
 
 def is_routed(cidr: Prefix, host: HostNetwork) -> bool:
