@@ -3,6 +3,7 @@ before still works, and a cleanup without the agents leaves nothing of ours."""
 
 import os
 import re
+import sys
 from ipaddress import ip_address, ip_network
 
 import pytest
@@ -30,6 +31,18 @@ def test_first_contact(name):
 @pytest.mark.parametrize("name", cases(name for name in STATES if name not in EACH_PUSH))
 def test_other_first_contact(name):
     judge(STATES[name])
+
+
+def test_cleanup_with_the_wrong_port_spares_weave_net():
+    with site(f"t-contact-{os.getpid()}", {}, STATES["weave-net"].host) as made:
+        STATES["weave-net"].prepare(made)
+        made.on_all("ip route add unreachable 10.200.0.0/16 proto 84")
+        before = made.snapshot()
+
+        ended = made.nodes[0].exec([sys.executable, "-m", "weave_router.cleanup"], check=False)
+
+        assert made.changes(before) == []
+        assert (ended.returncode, "--port" in ended.stdout) == (1, True)
 
 
 def judge(state):

@@ -1,5 +1,5 @@
 {{- include "weave-net.defaults" . -}}
-{{- /* Only for Helm itself: kubectl would create the DaemonSet at once, and it would clean each node whose agent restarts. */}}
+{{- /* Only for Helm itself: kubectl would run the hook at once. */}}
 {{- if and (include "weave-net.seesCluster" .) (not (include "weave-net.reinstaller" .)) }}
 {{- $name := print .Values.name "-cleanup" }}
 {{- $k3s := dict }}
@@ -35,6 +35,7 @@ spec:
           command: [/usr/libexec/weave/cleanup]
           env:
             - {name: WEAVE_BASE_PORT, value: {{ .Values.port | quote }}}
+            - {name: INSTALLED, valueFrom: {configMapKeyRef: {name: {{ .Values.name }}-settings, key: staging, optional: true}}}
           terminationMessagePolicy: FallbackToLogsOnError
           # NET_ADMIN: devices, routes, nftables. SYS_ADMIN: eBPF. DAC_OVERRIDE: the folders of all services.
           securityContext: {{- include "weave-net.securityContext" (list . "cleanup" 0 "NET_ADMIN" "SYS_ADMIN" "DAC_OVERRIDE") | nindent 12 }}
@@ -86,6 +87,7 @@ metadata:
 rules:
   {{- if eq $kind "Role" }}
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $name }}], verbs: [get, delete]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $.Values.name }}], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $.Values.name }}], verbs: [delete]}
   {{- else }}

@@ -10,7 +10,7 @@ from tests.k8s.cluster import ROOT, ClusterError, wait
 from tests.k8s.plugin import SYSTEM, plugin
 from tests.k8s.residue import clean_helm_uninstall, clean_uninstall
 from tests.k8s.suite.uninstall import MANIFEST
-from tests.k8s.workload import IMAGE
+from tests.k8s.workload import IMAGE, deploy, failures, remove, running
 
 pytestmark = pytest.mark.usefixtures("clean_cluster")
 
@@ -61,6 +61,33 @@ def test_release_whose_image_is_missing_is_removed_as_documented(cluster):
     cluster.helm("uninstall", "weave-net", "--no-hooks")
 
     clean_up(cluster, f"--image={IMAGE}")
+
+
+def test_hook_that_kubectl_has_applied_harms_no_node(cluster):
+    install(cluster, {})
+    deploy(cluster, "stays", 3)
+    hook = "--dry-run=server", "--show-only=templates/cleanup.yaml", "--is-upgrade"
+    rendered = cluster.helm("template", "weave-net", str(ROOT / CHART), *hook)
+    cluster.kubectl("apply", "-f", "-", stdin=rendered)
+    job = "job/weave-net-cleanup"
+    cluster.kubectl("wait", "--for=condition=complete", *SYSTEM, job, "--timeout=60s")
+    assert "still installed" in cluster.kubectl("logs", *SYSTEM, job)
+
+    # The DaemonSet alone, as an interrupted cleanup leaves it. The agents make way for its pods.
+    cluster.kubectl("apply", "-f", "-", stdin=rendered)
+    place = '{"spec":{"template":{"spec":{"nodeSelector":%s}}}}'
+    patch = "patch", "daemonset", "weave-net", *SYSTEM, "--patch"
+    cluster.kubectl(*patch, place % '{"no":"node"}')
+    cleaners = "pods", *SYSTEM, "--selector=app=weave-net-cleanup"
+    wait("a pod refuses", lambda: "weave-net is installed" in str(cluster.get(*cleaners)), 90)
+    cluster.kubectl("delete", "-f", "-", stdin=rendered)
+
+    pods = running(cluster, "stays")
+    assert failures(cluster, pods, pods, "fetch") == []
+    cluster.kubectl(*patch, place % '{"no":null}')
+    wait_ready(cluster)
+    remove(cluster, "stays")
+    clean_helm_uninstall(cluster)
 
 
 def test_manifest_that_was_only_deleted_is_cleaned_with_one_command(cluster):

@@ -76,12 +76,16 @@ def daemon_set(namespace: str, options: argparse.Namespace) -> Object:
             folders[key] = (f"/var/lib/rancher/k3s/{path}",) * 2
     limited = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True}
     rights = {"drop": ["ALL"], "add": ["NET_ADMIN", "SYS_ADMIN", "DAC_OVERRIDE"]}
+    setting = {"name": f"{options.name}-settings", "key": "staging", "optional": True}
     clean = {
         "name": "clean",
         "image": options.image,
         "imagePullPolicy": "IfNotPresent",
         "command": ["/usr/libexec/weave/cleanup"],
-        "env": [{"name": VARIABLE, "value": str(options.port)}],
+        "env": [
+            {"name": VARIABLE, "value": str(options.port)},
+            {"name": "INSTALLED", "valueFrom": {"configMapKeyRef": setting}},
+        ],
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": limited | {"runAsUser": 0, "capabilities": rights},
         "volumeMounts": [{"name": key, "mountPath": to} for key, (_, to) in folders.items()],
@@ -123,7 +127,7 @@ def daemon_set(namespace: str, options: argparse.Namespace) -> Object:
 
 @contextlib.contextmanager
 def _cleaning(kubectl: Kubectl, namespace: str, cleaners: Object) -> Iterator[str]:
-    """Its pods would keep the agents of a new install from starting, so it never stays."""
+    """Its pods have the host port of the agents, so it does not stay."""
     name = cleaners["metadata"]["name"]
     delete = "delete", "daemonset", name, f"--namespace={namespace}", "--ignore-not-found"
     kubectl.run(*delete)

@@ -22,6 +22,10 @@ from weave_router.kernel.linux import LinuxKernel
 
 # The kernel has no nftables, so no router has run.
 _NO_NFTABLES = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
+_BESIDE_WEAVE_NET = (
+    "our devices, because those of Weave Net have the same names: give the --port that weave-net "
+    "had beside it, or reboot this node"
+)
 
 
 def remove() -> list[str]:
@@ -36,7 +40,9 @@ def remove() -> list[str]:
     with closing(LinuxKernel()) as kernel:
         # Weave Net has devices with the names of ours, but no such routes.
         is_foreign = FOOTPRINT.is_default and kernel.old_weave().devices
-        left = [] if is_foreign and not kernel.found(()).routes else _remove_data_plane(kernel)
+        if is_foreign and kernel.found(()).routes:
+            return [_BESIDE_WEAVE_NET]
+        left = [] if is_foreign else _remove_data_plane(kernel)
     with TransactionSocket() as firewall:
         tables = {(each.family, each.table) for each in objects.chains(firewall)}
         own = [each for each in tables if each[1].partition("-")[0] == "weave"]

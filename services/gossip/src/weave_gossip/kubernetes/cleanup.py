@@ -12,10 +12,11 @@ import asyncio
 import os
 import sys
 from contextlib import suppress
+from http import HTTPStatus
 
 from weave_gossip.kubernetes.uninstall import clean_node_objects, cleanup_command
 from weave_kubernetes import cleanup
-from weave_kubernetes.api import ApiClient, ApiRefused, with_query
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
 from weave_kubernetes.pauses import Pauses
 from weave_model.errors import DomainError
 
@@ -24,22 +25,26 @@ PATIENCE_S = 90.0
 _POLL_S = 0.5
 
 
-async def finish(api: ApiClient, namespace: str, name: str) -> dict[str, str]:
-    """Returns the reason for each node that is not clean. Raises DomainError."""
-    cleaners = f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}-cleanup"
-    folder = f"/api/v1/namespaces/{namespace}"
+async def finish(api: ApiClient, namespace: str, name: str) -> dict[str, str] | None:
+    """The reason for each node that is not clean. None: still installed. Raises DomainError."""
+    agents = f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"
+    cleaners, folder = f"{agents}-cleanup", f"/api/v1/namespaces/{namespace}"
     selected = with_query(f"{folder}/pods", {"labelSelector": f"app={name}-cleanup"})
     left, pauses = {"all nodes": "Kubernetes has not created the pods"}, Pauses(_POLL_S, 2.0)
     try:
+        # kubectl ignores the annotations of hooks.
+        if await _exists(api, agents):
+            return None
         with suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_S):
                 while left:
                     await asyncio.sleep(pauses.next_s())
-                    pods, _ = await api.list(selected)
-                    found = cleanup.unclean(await api.request("GET", cleaners), pods)
-                    left = left if found is None else found
+                    with suppress(ApiAway):
+                        pods, _ = await api.list(selected)
+                        found = cleanup.unclean(await api.request("GET", cleaners), pods)
+                        left = left if found is None else found
     finally:
-        # Its pods would keep the agents of a new install from starting.
+        # Its pods have the host port of the agents.
         with suppress(ApiRefused):
             await api.request("DELETE", cleaners)
     # An agent that could not clean up may have written these again.
@@ -49,8 +54,19 @@ async def finish(api: ApiClient, namespace: str, name: str) -> dict[str, str]:
     return left
 
 
-def report(left: dict[str, str]) -> str:
+async def _exists(api: ApiClient, path: str) -> bool:
+    try:
+        return "deletionTimestamp" not in (await api.request("GET", path))["metadata"]
+    except ApiRefused as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return False
+
+
+def report(left: dict[str, str] | None) -> str:
     """For the user of Helm."""
+    if left is None:
+        return "Nothing is removed, because weave-net is still installed.\n"
     if not left:
         return "All nodes are clean.\n"
     nodes = "".join(f"  {node}: {reason}\n" for node, reason in sorted(left.items()))
