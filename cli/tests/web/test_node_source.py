@@ -20,6 +20,7 @@ from weave_cli.web.recorder import Recorder
 from weave_client import AsyncNode
 from weave_client.testing.answers import N1, N2
 from weave_client.testing.node import FakeNode
+from weave_runtime.problem_list import read_log
 from weave_runtime.testing.waiting import eventually
 
 
@@ -41,7 +42,7 @@ async def test_last_answer_stays_while_a_service_is_down(
     assert after.nodes == before.nodes
     assert [node.name for node in after.nodes] == ["n1", "n2", "n3"]
     new = set(after.problems) - set(before.problems)
-    assert ("gossip", "no answer within 1 s") in {(each.part, each.text) for each in new}
+    assert Problem("gossip", f"no answer within 1 s. {read_log('gossip')}") in new
 
 
 async def test_npc_is_asked_only_if_the_node_enforces_policies(
@@ -108,7 +109,7 @@ async def test_why_gives_the_text_of_the_command(source: NodeSource) -> None:
 
 async def test_problems_of_the_router_are_on_the_page(source: NodeSource) -> None:
     expected = Problem(
-        "router", "route 10.40.0.0/16 on br-x overlaps 10.32.0.0/12", "Remove that route"
+        "router", "route 10.40.0.0/16 on br-x overlaps 10.32.0.0/12. Remove that route"
     )
 
     assert expected in (await source.cluster()).problems

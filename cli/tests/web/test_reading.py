@@ -109,8 +109,8 @@ def test_problems_name_their_service_or_node() -> None:
     found = read(answers, Documents()).problems
 
     assert found == (
-        Problem("router", "is down", read_log("router")),
-        Problem("ipam", "few addresses are left", "Widen it"),
+        Problem("router", f"is down. {read_log('router')}"),
+        Problem("ipam", "few addresses are left. Widen it"),
         Problem("n3", "the node is unreachable"),
     )
 
@@ -119,4 +119,4 @@ def test_cluster_is_empty_before_any_service_answers() -> None:
     cluster = read(Answers(problems={"gossip": "gossip: is down"}), Documents())
 
     assert (cluster.nodes, cluster.rings) == ((), ())
-    assert cluster.problems == (Problem("gossip", "is down", read_log("gossip")),)
+    assert cluster.problems == (Problem("gossip", f"is down. {read_log('gossip')}"),)

@@ -68,8 +68,6 @@ class Problem:
     # A service of this node ("router"), or a node ("n2").
     part: str
     text: str
-    # Empty for a node of 0.3.0, which publishes none.
-    remedy: str = ""
 
 
 @dataclass(frozen=True, slots=True)

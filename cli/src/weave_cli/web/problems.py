@@ -33,7 +33,7 @@ def problems(
 ) -> Iterator[Problem]:
     """Those of this node first, then those of the others."""
     for own in problem_list(answers):
-        yield Problem(own.service, own.cause, own.remedy)
+        yield Problem(own.service, f"{own.cause}. {own.remedy}")
     yield from _others(cluster)
     gossip = answers.gossip
     # Services that are started by hand publish none.
@@ -47,15 +47,14 @@ def problems(
             yield Problem(name, "the node does not report its problems: it starts, or is older")
             continue
         for each in told.problems[:_MAX_EACH]:
-            text = f"{each.part}: {each.text}"
-            yield Problem(name, text[:_MAX_LETTERS], each.remedy[:_MAX_LETTERS])
+            yield Problem(name, f"{each.part}: {each.text}"[:_MAX_LETTERS])
 
 
 def to_publish(answers: Answers) -> tuple[Problem, ...]:
     """The first problems of this node's services."""
     own = [each for each in problem_list(answers) if each.kind not in _KNOWN_TO_ALL]
     return tuple(
-        Problem(each.service, each.cause[:_MAX_LETTERS], each.remedy[:_MAX_LETTERS])
+        Problem(each.service, f"{each.cause}. {each.remedy}"[:_MAX_LETTERS])
         for each in own[:_MAX_EACH]
     )
 

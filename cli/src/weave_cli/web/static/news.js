@@ -15,7 +15,7 @@ export function problems(state, select) {
   return html`
     <div class="scroll low" tabindex="0" role="region" aria-label="Problems">
       <ul class="news">${state.problems.slice(0, MOST).map((each) => html`
-        <li class="problem"><span class="bad" aria-hidden="true">✕</span> ${part(each.part, peers, select)} ${each.text}${each.remedy ? `. ${each.remedy}` : ""}</li>`)}
+        <li class="problem"><span class="bad" aria-hidden="true">✕</span> ${part(each.part, peers, select)} ${each.text}</li>`)}
       </ul>
       ${rest > 0 ? html`<p class="empty">There are ${counted(rest, "more problem")}.</p>` : nothing}
     </div>`;
