@@ -29,7 +29,7 @@ def clean_up(cluster, *options):
 def test_half_rolled_out_release_with_all_features_leaves_nothing(cluster):
     install(cluster, {"encryption": "on", "networkPolicy": {"record": ["*"]}})
     upgrade(cluster, "--set-json", 'extraEnv=[{"name":"WEAVE_MESH_PORT","value":"no port"}]')
-    wait("the new gossip is named", lambda: "'no port'" in plugin(cluster, "status")[1], 90)
+    wait("the new gossip is named", lambda: '"no port"' in plugin(cluster, "status")[1], 90)
 
     clean_helm_uninstall(cluster)
 
