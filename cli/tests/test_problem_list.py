@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
-import msgspec
 import pytest
 
 from weave_cli.answers import Answers, ask
@@ -17,7 +16,6 @@ from weave_cli.sidecar import events, observer
 from weave_cli.sidecar.events import LASTS_S, PAUSE_S, Events, Notices
 from weave_cli.web import problems as web
 from weave_cli.web.model import Cluster
-from weave_cli.why import passing
 from weave_client import Node
 from weave_client.testing.answers import router_status
 from weave_kubernetes.node_events import EVENTS
@@ -107,23 +105,10 @@ def test_cluster_status_derives_the_problems_of_an_agent_without_a_list(weave):
     assert "the mesh does not reach n3" in cluster_status._summary(report, READY_POD).problems
 
 
-def test_published_problems_suit_the_former_release_in_both_directions():
-    @dataclass
-    class Former:
-        part: str
-        text: str
+def test_published_text_has_the_remedy():
+    (own,) = web.to_publish(Answers(problems={"router": "down"}, left={"router": [CRASH]}))
 
-    @dataclass
-    class FormerDocument:
-        build: str
-        problems: tuple[Former, ...]
-
-    own = web.to_publish(Answers(problems={"router": "down"}, left={"router": [CRASH]}))
-    document = json.loads(passing.encode(web.Published("1", own)))
-    former = passing.encode(FormerDocument("1", (Former("npc", "is down"),)))
-
-    assert msgspec.convert(document["problems"], list[Former]) == [Former("router", CRASH.cause)]
-    assert passing.decode(former, web.Published).problems[0].text == "is down"
+    assert own.text == f"{CRASH.cause}. {CRASH.remedy}"
 
 
 def test_faults_that_all_nodes_see_are_shown_but_not_published():
@@ -134,7 +119,7 @@ def test_faults_that_all_nodes_see_are_shown_but_not_published():
 
     assert web.to_publish(Answers(router=router)) == ()
     assert [each.text for each in web.problems(Answers(router=router), Cluster(), {})] == [
-        path.cause
+        "path to n3: failed. Open UDP"
     ]
 
 
