@@ -39,7 +39,7 @@ def test_cleanup_with_the_wrong_port_spares_weave_net():
         made.on_all("ip route add unreachable 10.200.0.0/16 proto 84")
         before = made.snapshot()
 
-        ended = made.nodes[0].exec([sys.executable, "-m", "weave_router.cleanup"], check=False)
+        ended = made.nodes[0].exec([sys.executable, "-m", "weave_router.cleanup"])
 
         assert made.changes(before) == []
         assert (ended.returncode, "--port" in ended.stdout) == (1, True)
