@@ -57,7 +57,8 @@ def address(index: int) -> Request:
     [
         (message(routes.add(ROUTE, 9), routes.RTM_DELROUTE), Concern.STATE),
         (message(foreign("10.40.0.0/13")), EVERYTHING),
-        (message(foreign("10.0.0.0/8")), Concern.UPLINKS),
+        (message(foreign("10.0.0.0/8")), EVERYTHING),
+        (message(foreign("fc00::/7")), EVERYTHING),
         (message(foreign("fd00:32::7:0/112")), EVERYTHING),
         (message(foreign("10.99.0.0/16")), Concern.UPLINKS),
         (message(foreign("0.0.0.0/0")), Concern.UPLINKS),

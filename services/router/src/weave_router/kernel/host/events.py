@@ -13,7 +13,6 @@ from weave_model.prefix import Prefix
 from weave_netlink import addresses, wire
 from weave_netlink.wire import Message
 from weave_router.core import naming
-from weave_router.core.planner.overlap import overlaps
 from weave_router.core.rules import multicast, ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
 from weave_router.kernel.event_source import Concern
@@ -39,6 +38,7 @@ _QUEUE_EVENTS = {
     queues.RTM_DELTFILTER,
 }
 
+_BITS_IN_BYTE = 8
 # struct rtmsg: rtm_dst_len, rtm_table, rtm_protocol; struct ndmsg: ndm_ifindex; struct ifaddrmsg:
 # ifa_index.
 _ROUTE_LENGTH_OFFSET = 1
@@ -137,12 +137,14 @@ class RouteEvents:
             # A policy rule may send packets of pods there.
             return Concern.STATE | Concern.UPLINKS | Concern.OVERLAPS
         # A host may have very many changing routes, so only a few are decoded.
-        if any(each.to_bytes()[:1] in message.payload for each in ranges):
+        has_first_byte = any(each.to_bytes()[:1] in message.payload for each in ranges)
+        if length and (has_first_byte or length < _BITS_IN_BYTE):
             found = routes.decode(message)
             if found is not None and found.table == routes.LOCAL_TABLE:
                 return Concern.NOTHING
-            if found is not None and overlaps(ranges, (found.destination,)):
-                # It may have replaced one of ours, which the kernel does not report.
+            if found is not None and any(each.overlaps(found.destination) for each in ranges):
+                # It may have replaced one of ours, which the kernel does not report. A wider route
+                # counts too, because a policy rule can put it before ours.
                 return Concern.STATE | Concern.UPLINKS | Concern.OVERLAPS
         return Concern.UPLINKS
 
