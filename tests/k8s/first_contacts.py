@@ -23,6 +23,9 @@ def marks(node):
 
 def snapshot(cluster):
     """Links, routes, rules, CNI files and Nodes."""
+    # The veth of a new pod gets its local route only after duplicate address detection.
+    tentative = "ip", "-6", "address", "show", "tentative", "up"
+    wait("IPv6 addresses are settled", lambda: not any(n.exec(*tentative) for n in cluster.nodes))
     hosts = {
         f"{node.name}: {line}"
         for node in cluster.nodes
