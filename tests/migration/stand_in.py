@@ -122,6 +122,15 @@ _ASK_ROUTER = """
 case $CNI_COMMAND in ADD | DEL)
     : <>/dev/tcp/127.0.0.1/6784 || {{ echo '{{"code":100,"msg":"no router"}}'; exit 1; }}
 esac"""
+# Weave Net's name for the host end of a pod.
+_NAME_VETH = """
+if [ "$CNI_COMMAND" = ADD ]; then
+    result=$({plugins}/bridge) || {{ echo "$result"; exit 1; }}
+    [[ $result =~ veth([0-9a-f]{{7}})[0-9a-f] ]] || exit 1
+    old=${{BASH_REMATCH[0]}} new=vethwepl${{BASH_REMATCH[1]}} PATH=/usr/sbin:/usr/bin
+    ip link set "$old" down && ip link set "$old" name "$new" up && echo "${{result/$old/$new}}"
+    exit
+fi"""
 _KEEP_FILE = """
 file={folder}/flannel/$CNI_CONTAINERID
 case $CNI_COMMAND in
@@ -215,7 +224,7 @@ def _weave(node: argparse.Namespace) -> None:
     if os.environ.get("WEAVE_PASSWORD"):
         _rules(node, _IPSEC_RULES)
     _write(node.state_dir / "weave/weave-netdata.db", "stand-in\n")
-    _plugins(node, "weave-plugin-2.8.1", _ASK_ROUTER)
+    _plugins(node, "weave-plugin-2.8.1", _ASK_ROUTER + _NAME_VETH)
     for name in ("weave-net", "weave-ipam"):
         if not (link := node.bin_dir / name).is_symlink():
             link.unlink(missing_ok=True)
@@ -276,7 +285,8 @@ def _flannel(node: argparse.Namespace) -> None:
 
 
 def _plugins(node: argparse.Namespace, own: str, first: str) -> None:
-    script = f"#!/bin/bash{first.format(folder=node.cni_dir)}\nexec {node.plugins}/bridge\n"
+    first = first.format(folder=node.cni_dir, plugins=node.plugins)
+    script = f"#!/bin/bash{first}\nexec {node.plugins}/bridge\n"
     node.bin_dir.mkdir(parents=True, exist_ok=True)
     for name in (own, "host-local", "portmap"):
         if not (node.bin_dir / name).exists():
