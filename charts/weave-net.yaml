@@ -222,6 +222,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
 ---
 # Source: weave-net/templates/rbac.yaml

@@ -36,6 +36,7 @@ metadata:
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ .Values.name }}], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

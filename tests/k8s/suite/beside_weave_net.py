@@ -6,13 +6,14 @@ It has a cluster of its own, so it runs alone. The tests follow each other.
 import os
 import re
 import shlex
+import time
 
 import pytest
 
 from tests.k8s.agents import CHART, agents, tainted_nodes
 from tests.k8s.cluster import ROOT, Cluster, ClusterError, wait
 from tests.k8s.conftest import ARCHIVE
-from tests.k8s.first_contacts import snapshot
+from tests.k8s.first_contacts import snapshot, wait_until_logs_say
 from tests.k8s.migration import before
 from tests.k8s.plugin import SYSTEM
 from tests.k8s.suite.uninstall import MANIFEST
@@ -44,6 +45,8 @@ def cluster(tmp_path_factory):
         apply_weave_net(made)
         wait("the stand-ins are ready", lambda: log(made).split().count("ready") == 2)
         deploy(made, "old", 2)
+        # A rollout replaces all agents at once that are younger than our minReadySeconds.
+        time.sleep(6)
         yield made
     finally:
         if not os.environ.get("KEEP"):
@@ -73,6 +76,17 @@ def test_agent_of_the_manifest_changes_nothing(cluster):
 @pytest.mark.xfail(strict=True, reason="kubectl replaces the DaemonSet of the same name")
 def test_manifest_leaves_all_agents_of_weave_net(cluster):
     assert len(old_agents(cluster)) == 2
+
+
+def test_pods_of_weave_net_hold_the_agents_when_its_last_agent_is_gone(cluster):
+    found, old = snapshot(cluster), running(cluster, "old")
+
+    cluster.kubectl("delete", "pods", *SYSTEM, "-l", "name=weave-net")
+
+    wait_until_logs_say(cluster, CAUSE)
+    assert old_agents(cluster) == []
+    assert snapshot(cluster) ^ found == set()
+    assert failures(cluster, old, old, "fetch") == []
 
 
 def test_steps_of_the_log_bring_weave_net_back(cluster):

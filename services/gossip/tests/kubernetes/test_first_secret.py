@@ -5,6 +5,7 @@ import pytest
 from weave_gossip.kubernetes.first_secret import create
 
 AGENTS = "/apis/apps/v1/namespaces/ns/daemonsets/next"
+PODS = "/api/v1/namespaces/ns/pods"
 SECRET = "/api/v1/namespaces/ns/secrets/next-mesh"
 
 
@@ -27,3 +28,22 @@ async def test_running_mesh_gets_a_secret_only_while_it_is_optional(server, intr
     await create(server.client(), "ns", "next-mesh", introduces=introduces)
 
     assert (SECRET in server.objects) is introduces
+
+
+def agent(image, ready):
+    return {
+        "metadata": {"labels": {"name": "next"}},
+        "spec": {"containers": [{"image": image}]},
+        "status": {"conditions": [{"type": "Ready", "status": ready}]},
+    }
+
+
+@pytest.mark.parametrize(("ours_is_ready", "is_created"), [("False", True), ("True", False)])
+async def test_agents_of_weave_net_are_not_our_mesh(server, ours_is_ready, is_created):
+    await server.put(AGENTS, {"status": {"numberReady": 1}})
+    await server.put(f"{PODS}/old", agent("weaveworks/weave-kube:2.8.1", "True"))
+    await server.put(f"{PODS}/new", agent("weave-net:0.4.0", ours_is_ready))
+
+    await create(server.client(), "ns", "next-mesh")
+
+    assert (SECRET in server.objects) is is_created

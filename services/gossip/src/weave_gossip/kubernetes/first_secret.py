@@ -17,8 +17,10 @@ import secrets
 import sys
 from http import HTTPStatus
 
-from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
+from weave_kubernetes.migration import old_network
 from weave_kubernetes.pauses import Pauses
+from weave_kubernetes.survey import condition
 from weave_runtime import logs
 
 _RETRY_S = 2.0
@@ -29,8 +31,7 @@ log = logging.getLogger(__name__)
 async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool = False) -> str:
     """Returns a line for the log. Raises ApiAway and ApiRefused."""
     owner = name.removesuffix("-mesh")
-    agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{owner}")
-    if (agents.get("status") or {}).get("numberReady") and not introduces:
+    if await _has_mesh(api, namespace, owner) and not introduces:
         return (
             f"agents are running, and a new secret would split their mesh; if the Secret {name} "
             "is lost, create it again, and delete all weave-net pods at once"
@@ -48,6 +49,18 @@ async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool 
             raise
         return f"the Secret {name} exists, and stays as it is"
     return f"created the Secret {name}"
+
+
+async def _has_mesh(api: ApiClient, namespace: str, owner: str) -> bool:
+    """Whether agents of ours are ready. A replaced DaemonSet also counts those of Weave Net."""
+    query = {"labelSelector": f"name={owner}", "limit": "20"}
+    some = await api.request("GET", with_query(f"/api/v1/namespaces/{namespace}/pods", query))
+    pods = some.get("items") or []
+    ours = [pod for pod in pods if not old_network({"spec": {"template": pod}})]
+    if len(ours) < len(pods):
+        return any(condition(pod, "Ready").get("status") == "True" for pod in ours)
+    agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{owner}")
+    return bool((agents.get("status") or {}).get("numberReady"))
 
 
 async def _until_done(options: argparse.Namespace) -> None:
