@@ -83,7 +83,7 @@ def test_pods_of_weave_net_hold_the_agents_when_its_last_agent_is_gone(cluster):
 
     cluster.kubectl("delete", "pods", *SYSTEM, "-l", "name=weave-net")
 
-    wait_until_logs_say(cluster, CAUSE)
+    wait_until_logs_say(cluster, f"{CAUSE}.*manifest again")
     assert old_agents(cluster) == []
     assert snapshot(cluster) ^ found == set()
     assert failures(cluster, old, old, "fetch") == []
