@@ -47,3 +47,14 @@ async def test_agents_of_weave_net_are_not_our_mesh(server, ours_is_ready, is_cr
     await create(server.client(), "ns", "next-mesh")
 
     assert (SECRET in server.objects) is is_created
+
+
+async def test_first_install_needs_only_the_rights_of_0_3_0(server, monkeypatch):
+    await server.put(AGENTS, {"status": {"numberReady": 0}})
+    api, paths = server.client(), []
+    request = api.request
+    monkeypatch.setattr(api, "request", lambda *words: paths.append(words[1]) or request(*words))
+
+    await create(api, "ns", "next-mesh")
+
+    assert paths == [AGENTS, "/api/v1/namespaces/ns/secrets"]

@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool = False) -> str:
     """Returns a line for the log. Raises ApiAway and ApiRefused."""
     owner = name.removesuffix("-mesh")
-    if await _has_mesh(api, namespace, owner) and not introduces:
+    if not introduces and await _has_mesh(api, namespace, owner):
         return (
             f"agents are running, and a new secret would split their mesh; if the Secret {name} "
             "is lost, create it again, and delete all weave-net pods at once"
@@ -53,14 +53,14 @@ async def create(api: ApiClient, namespace: str, name: str, *, introduces: bool 
 
 async def _has_mesh(api: ApiClient, namespace: str, owner: str) -> bool:
     """Whether agents of ours are ready. A replaced DaemonSet also counts those of Weave Net."""
+    agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{owner}")
+    if not (agents.get("status") or {}).get("numberReady"):
+        return False
     query = {"labelSelector": f"name={owner}", "limit": "20"}
     some = await api.request("GET", with_query(f"/api/v1/namespaces/{namespace}/pods", query))
     pods = some.get("items") or []
     ours = [pod for pod in pods if not old_network({"spec": {"template": pod}})]
-    if len(ours) < len(pods):
-        return any(condition(pod, "Ready").get("status") == "True" for pod in ours)
-    agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{owner}")
-    return bool((agents.get("status") or {}).get("numberReady"))
+    return ours == pods or any(condition(pod, "Ready").get("status") == "True" for pod in ours)
 
 
 async def _until_done(options: argparse.Namespace) -> None:
