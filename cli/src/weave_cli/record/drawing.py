@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, islice
 
-from weave_cli.record import policy_text, words
+from weave_cli.record import words
 from weave_cli.record.facts import Facts
 from weave_cli.record.joining import NODE, OUTSIDE, POD, Joined, Link
-from weave_cli.record.suggestion import suggest
+from weave_cli.record.snippets import rules_by_link
 from weave_client import Party
 
 # The busiest of each kind: passed, blocked and routine. So a port scan hides no working call.
@@ -88,7 +88,7 @@ def draw(joined: Joined, facts: Facts, namespace: str) -> Drawing:
     if left_out := len(groups) - len(shown):
         remarks.append(f"{words.counted(left_out, 'arrow')} did not fit; choose a namespace")
     namespaces = {each for key in shown for link in groups[key] for each in link.namespaces}
-    rules = _rules(joined, facts, namespaces)
+    rules = rules_by_link(joined, facts, namespaces)
     places: dict[Box, int] = {}
     arrows = []
     for key, links in (item for item in groups.items() if item[0] in shown):
@@ -130,19 +130,3 @@ def _ports(links: Sequence[Link], *, is_blocked: bool) -> Iterator[Port]:
             last_s=max(link.last for link in same).timestamp(),
             reasons=tuple(dict.fromkeys(reason for link in same for reason in link.reasons)),
         )
-
-
-def _rules(joined: Joined, facts: Facts, namespaces: set[str]) -> defaultdict[Link, list[str]]:
-    found: defaultdict[Link, list[str]] = defaultdict(list)
-    for policy in suggest(joined, facts, *namespaces, with_idle=False):
-        own = policy.workload
-        for title, way, rules in (
-            ("egress", "to", policy.egress),
-            ("ingress", "from", policy.ingress),
-        ):
-            for rule in rules:
-                lines = policy_text.rule_lines(rule, way, own.namespace)
-                text = "\n".join([policy_text.comment(f"In the {title} of {own}:"), *lines])
-                for link in rule.links:
-                    found[link].append(text)
-    return found

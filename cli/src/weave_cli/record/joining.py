@@ -37,6 +37,8 @@ class Link:
     is_like_probe: bool
     is_allowed: bool | None
     reasons: tuple[str, ...]
+    # Why no policy is to blame for its blocked connections. Empty: one is.
+    excuse: str = ""
 
     @property
     def namespaces(self) -> set[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import shlex
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
@@ -45,6 +46,22 @@ def place(end: Party, protocol: str, number: int) -> str:
     return (
         f"{f'[{name}]' if name == end.address and ':' in name else name}:{port(protocol, number)}"
     )
+
+
+def allow_command(source: Party, destination: Party, protocol: str, number: int) -> str:
+    """The command that prints the rules for a call. Empty: no rule can allow it."""
+    ends = [_allowed_end(end) for end in (source, destination)]
+    if not (number and all(ends) and "pod" in (source.kind, destination.kind)):
+        return ""
+    return shlex.join(["kubectl", "weave", "policy", "allow", *ends, port(protocol, number)])
+
+
+def _allowed_end(end: Party) -> str:
+    if end.kind == "pod":
+        return party(end)
+    # The pod chooses the domain name, and it must not look like an option.
+    is_named = "." in end.domain and end.domain[0].isalnum()
+    return end.name or (end.domain if is_named else end.address)
 
 
 def moment(time: dt.datetime) -> str:
