@@ -39,6 +39,9 @@ class Link:
     reasons: tuple[str, ...]
     # Why no policy is to blame for its blocked connections. Empty: one is.
     excuse: str = ""
+    # The present policies that deny blocked connections, also of pods with other labels than the
+    # latest.
+    denials: tuple[str, ...] = ()
 
     @property
     def namespaces(self) -> set[str]:
@@ -121,6 +124,7 @@ def _link(edges: Sequence[Edge], *, is_like_probe: bool) -> Link:
     answered = once(by_direction(edge.answered for edge in edges))
     # The latest labels decide, but only the node of the source knows a domain name.
     latest = max(edges, key=lambda edge: (bool(edge.destination.domain), edge.last))
+    denied = (edge for edge in edges if edge.blocked and edge.is_allowed is False)
     return Link(
         source=_plain(latest.source),
         destination=replace(latest.destination, labels={}),
@@ -134,6 +138,7 @@ def _link(edges: Sequence[Edge], *, is_like_probe: bool) -> Link:
         is_like_probe=is_like_probe,
         is_allowed=latest.is_allowed,
         reasons=latest.reasons,
+        denials=tuple(dict.fromkeys(reason for edge in denied for reason in edge.reasons)),
     )
 
 
