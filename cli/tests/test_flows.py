@@ -138,3 +138,49 @@ def test_stopped_npc_is_named_as_down(
 
     assert done.status == 1
     assert "npc does not answer" in done.err
+
+
+NO_RULE = "egress denied: NetworkPolicy shop/web selects the source, and no rule allows it"
+
+
+@pytest.fixture
+def dropped(node: FakeNode) -> npc_pb2.Flow:
+    """The only flow, from shop/web to shop/db."""
+    [flow] = node.answers["npc", "ListFlows"].flows
+    flow.state, flow.reasons[:] = npc_pb2.FLOW_STATE_BLOCKED, [NO_RULE]
+    flow.ClearField("service")
+    return flow
+
+
+@pytest.mark.usefixtures("dropped")
+def test_remedy_of_a_blocked_call_is_not_in_the_table(weave):
+    done = weave("flows", "--dropped", "-A")
+
+    assert done.out.splitlines()[1].endswith(NO_RULE)
+    assert done.err.splitlines()[1:] == ["  kubectl weave policy allow shop/web shop/db 5432"]
+
+
+@pytest.mark.usefixtures("dropped")
+def test_deny_rule_of_the_other_end_is_named_and_has_no_remedy(node, weave):
+    deny = "ingress denied by rule 1 of ClusterNetworkPolicy admin"
+    node.answers["npc", "Explain"].directions[0].text = deny
+
+    done = weave("flows", "--dropped")
+
+    assert (done.out.splitlines()[1].endswith(f"{NO_RULE}; {deny}"), done.err) == (True, "")
+
+
+@pytest.mark.parametrize("cause", ["allowed now", "no pod was known", "Service shop/db had no"])
+def test_call_that_needs_no_rule_has_its_cause_and_no_remedy(node, weave, dropped, cause):
+    if cause == "allowed now":
+        node.answers["npc", "Explain"].allowed = True
+    elif cause == "no pod was known":
+        dropped.destination.name = ""
+    else:
+        dropped.destination.CopyFrom(npc_pb2.Flow.End(address="10.96.0.7", port=80))
+        dropped.service.CopyFrom(npc_pb2.Flow.End(name="shop/db", address="10.96.0.7", port=80))
+
+    done = weave("flows", "--dropped")
+
+    assert (cause in done.out, NO_RULE in done.out, done.err) == (True, False, "")
+    assert cause in json.loads(weave("flows", "--dropped", "-ojson").out)["excuse"]

@@ -14,9 +14,11 @@ from cli.tests.test_cluster import cluster, pod
 from cli.tests.why_node import REMOTE
 from services.remote.tests.place import Place
 from weave.gossip.v1 import gossip_pb2
+from weave.npc.v1 import npc_pb2
 from weave_cli.failure import Unusable
 from weave_cli.kubectl import Kubectl
 from weave_cli.viewer.messages import Question, line
+from weave_client.testing import answers
 from weave_client.testing.answers import N1, N2
 
 __all__ = ["cluster"]
@@ -110,7 +112,7 @@ async def test_status_flows_and_explain_work_without_exec(plugin, weave):
     flows = await plugin("flows", "--node=n2")
     explained = await plugin("policy", "explain", "shop/web-1", "10.32.0.5", "80")
 
-    assert "n2: route 10.40.0.0/16 on br-x overlaps" in status[1]
+    assert "n2: router: route 10.40.0.0/16 on br-x overlaps" in status[1]
     assert flows[1].splitlines()[1].split()[:3] == ["n2", "-", "open"]
     assert weave("policy", "explain", "shop/web-1", "10.32.0.5", "80").out in explained[1]
 
@@ -125,6 +127,20 @@ async def test_drops_and_dry_run_work_without_exec(plugin, node, tmp_path):
     assert (drops[0], "ingress denied" in drops[1]) == (0, True)
     [asked] = [request for _, rpc, request in node.requests if rpc == "DryRun"]
     assert "NetworkPolicy" in str(asked)
+
+
+@pytest.mark.slow
+async def test_recorded_dry_run_and_causes_of_drops_work_without_exec(plugin, node, tmp_path):
+    (file := tmp_path / "policy.json").write_text('{"kind": "NetworkPolicy"}')
+    node.answers["npc", "DryRun"].record.CopyFrom(answers.record())
+    node.answers["npc", "DryRun"].record.edges[0].verdict = "denied"
+    node.answers["npc", "ListFlows"].flows[0].state = npc_pb2.FLOW_STATE_BLOCKED
+    node.answers["npc", "Explain"].allowed = True
+
+    status, text = await plugin("policy", "dry-run", "--recorded", "-nshop", "--node=n1", str(file))
+
+    assert (status, text.startswith("this would have blocked 41 connections")) == (1, True)
+    assert "allowed now" in (await plugin("flows", "--dropped", "--node=n1"))[1]
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import msgspec
 
 from weave.npc.v1 import npc_pb2
 from weave_cli.failure import Unusable
-from weave_cli.record import listing
+from weave_cli.record import breaking, listing
 from weave_cli.record.joining import join
 from weave_client import Node, Record, ServiceError, errors_of, read_record
 
@@ -35,6 +35,8 @@ def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     namespace, delete, limit = arguments.namespace, arguments.delete, arguments.limit
     if limit < 1:
         raise Unusable(f"--limit {limit}: use a number above 0")
+    if arguments.recorded and arguments.output == listing.RAW:
+        raise Unusable(f"--recorded prints only text: leave out --output={listing.RAW}")
     if not (paths := [*arguments.filename, *arguments.file]):
         raise Unusable("give a file or a folder, or - for the standard input")
     documents = policy_files.read(paths, recursive=arguments.recursive)
@@ -44,6 +46,8 @@ def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     with _errors():
         answer = node.npc.DryRun(request, timeout=_TIMEOUT_S)
     record = read_record(answer.record)
+    if arguments.recorded:
+        return "", breaking.show("\n".join(answer.policies), [record], limit)
     joined = join([record])
     has_changes = bool(answer.differences or answer.connections or listing.turned(joined))
     if answer.is_incomplete and not has_changes:

@@ -9,8 +9,10 @@ from dataclasses import asdict, replace
 
 from weave_cli import reader, terminal, text
 from weave_cli.answers import ask
+from weave_cli.blocked_flows import Judge, Judged, remedies
 from weave_cli.failure import Failure
 from weave_cli.record import listing
+from weave_cli.record.offers import Offers
 from weave_client import End, Flow, Flows, Node, NotAnswering
 
 FORMATS = ("text", "json")
@@ -27,11 +29,13 @@ NO_NPC = (
 
 def flows(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """Prints open connections and the latest blocked ones; with `--follow` those from now on."""
+    if arguments.all_namespaces:
+        arguments.namespace = ""
     try:
         if arguments.since or arguments.output == listing.RAW:
             listing.of_node(node, arguments)
         else:
-            _print(_found(node, arguments), arguments.output)
+            _print(node, arguments)
     except NotAnswering as error:
         cni = ask(node, "cni").cni
         if cni is None or cni.enforces_policy:
@@ -73,29 +77,35 @@ def _are_complete(node: Node) -> bool:
     return router is not None and bool(router.fast_path.reason)
 
 
-def _print(parts: Iterator[Flows], output: str) -> None:
-    columns = text.Columns()
+def _print(node: Node, arguments: argparse.Namespace) -> None:
+    columns, offers, is_json = text.Columns(), Offers(), arguments.output == "json"
+    judge = Judge(node, is_following=arguments.follow)
     header: list[Sequence[str]] = [COLUMNS]
-    for part in parts:
-        rows = [*header, *map(row, part.flows)]
+    for part in _found(node, arguments):
+        listed = judge.judged(part.flows)
+        rows = [*header, *map(row, listed)]
         header = []
-        for line in map(_json, part.flows) if output == "json" else columns.lines(rows):
+        for line in map(_json, listed) if is_json else columns.lines(rows):
             terminal.say(line)
+        for line in remedies(listed, offers) if arguments.dropped and not is_json else ():
+            terminal.warn(line)
         if part.left_out:
             terminal.warn(f"{part.left_out} more connections are not listed")
 
 
-def _json(flow: Flow) -> str:
+def _json(judged: Judged) -> str:
+    flow, excuse = judged.flow, {"excuse": judged.excuse} if judged.excuse else {}
     time = flow.time.isoformat() if flow.time else None
-    return json.dumps(asdict(flow, dict_factory=_known) | {"time": time})
+    return json.dumps(asdict(flow, dict_factory=_known) | {"time": time} | excuse)
 
 
 def _known(fields: Iterable[tuple[str, object]]) -> dict[str, object]:
     return {name: value for name, value in fields if value or name != "domain"}
 
 
-def row(flow: Flow) -> Sequence[str]:
+def row(judged: Judged) -> Sequence[str]:
     """The cells below COLUMNS."""
+    flow = judged.flow
     return (
         f"{flow.time.astimezone():%H:%M:%S}" if flow.time else _NONE,
         flow.state,
@@ -106,7 +116,7 @@ def row(flow: Flow) -> Sequence[str]:
         place(flow.source),
         place(flow.destination),
         place(flow.service) if flow.service else _NONE,
-        "; ".join(flow.reasons) or _NONE,
+        judged.excuse or "; ".join(flow.reasons) or _NONE,
     )
 
 

@@ -186,6 +186,7 @@ def _add_flows(verbs: Any) -> None:
         "--pod", default="", metavar="NAMESPACE/NAME", help="only connections of this pod"
     )
     shown.add_argument("-n", "--namespace", default="", help="only connections of its pods")
+    shown.add_argument("-A", "--all-namespaces", action="store_true", help="the default")
     shown.add_argument(
         "--since", type=duration, metavar="TIME", help="from the record, by workload: 30m, 1h, 7d"
     )

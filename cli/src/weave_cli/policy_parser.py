@@ -7,6 +7,7 @@ from typing import Any
 from weave_cli import dry_run, policy, staged
 from weave_cli.completion import offer_files
 from weave_cli.flows import FORMATS
+from weave_cli.record import breaking
 from weave_cli.record.listing import RAW
 from weave_cli.verbs import add_verb
 
@@ -73,6 +74,7 @@ def add_policy(verbs: Any) -> None:
         help=f"text (default), or {RAW}: JSON with the edges that would get another verdict",
     )
     tried.add_argument("--delete", action="store_true", help="as if the policies were deleted")
+    tried.add_argument("--recorded", action="store_true", help=breaking.HELP)
     tried.add_argument(
         "-n", "--namespace", default="default", help="for policies without one (default: default)"
     )

@@ -14,6 +14,7 @@ from weave_cli.cluster.suggesting import add_suggesting
 from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
+from weave_cli.record import breaking
 from weave_cli.record.listing import duration
 from weave_cli.strict_parser import StrictParser
 from weave_model.version import VERSION
@@ -90,6 +91,7 @@ def make_parser() -> argparse.ArgumentParser:
     add = _verb(verbs, "flows", questions.flows, "list the connections of all pods")
     add("-f", "--follow", action="store_true", help="print new connections instead of open ones")
     add("--pod", default="", metavar="NAMESPACE/NAME", help="only connections of this pod")
+    add("-A", "--all-namespaces", action="store_true", help="the default; it overrides -n")
     add("--since", type=duration, metavar="TIME", help="from the record, by workload: 30m, 1h, 7d")
     add("--dropped", action="store_true", help="only blocked connections")
     add("-o", "--output", choices=FORMATS, default="text")
@@ -123,6 +125,7 @@ def _add_policy(verbs: Any) -> None:
     add("-f", "--filename", action="append", default=[], metavar="FILE", help="the same")
     add("-R", "--recursive", action="store_true", help="also read subfolders")
     add("--delete", action="store_true", help="as if the policies were deleted")
+    add("--recorded", action="store_true", help=breaking.HELP)
     add("--limit", type=_positive, default=20, metavar="N", help="differences to list (20)")
 
 

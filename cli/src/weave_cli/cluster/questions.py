@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import argparse
-import json
 import threading
 from collections.abc import Callable, Sequence
 
 import msgspec
 
-from weave_cli import flows as node_flows
 from weave_cli import staged as node_staged
-from weave_cli import text, traffic
+from weave_cli import traffic
 from weave_cli.cluster import record
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.asking import ask_all, told
+from weave_cli.cluster.flow_table import FlowTable
 from weave_cli.cluster.names import own_namespace, resolve
 from weave_cli.failure import Unusable
 from weave_cli.terminal import say, warn
-from weave_client import Flow
 
 # Ctrl-C reaches kubectl first, and that is no fault of a node.
 _INTERRUPT_S = 0.5
@@ -81,37 +79,16 @@ def flows(agents: Agents, options: argparse.Namespace) -> int:
     """One table for all nodes."""
     if options.pod and "/" not in options.pod:
         options.pod = f"{options.namespace or own_namespace(agents)}/{options.pod}"
+    if options.all_namespaces:
+        options.namespace = ""
     if options.since:
         return record.flows(agents, options)
     words = ["flows", "--output=json", f"--pod={options.pod}", *["--dropped"] * options.dropped]
     if options.namespace and not options.pod:
         words.append(f"--namespace={options.namespace}")
-    columns, listed = text.Columns(), list[Flow]()
-    rows: list[Sequence[str]] = [("NODE", *node_flows.COLUMNS)] if options.output == "text" else []
-
-    def flush() -> None:
-        for line in columns.lines(rows):
-            say(line)
-        rows.clear()
-
-    def show(node: str, out: str) -> None:
-        try:
-            for line in out.splitlines():
-                if options.output == "json":
-                    say(json.dumps({"node": node} | json.loads(line)))
-                else:
-                    flow = msgspec.json.decode(line, type=Flow)
-                    rows.append((node, *node_flows.row(flow)))
-                    if not options.follow:
-                        listed.append(flow)
-        except (ValueError, TypeError, msgspec.DecodeError) as error:
-            raise Unusable(f"this command cannot read its connections: {error!r}") from error
-        if options.follow:
-            flush()
-
-    status = _follow(agents, words, show) if options.follow else _gather(agents, words, show)
-    flush()
-    node_flows.explain_bytes(listed)
+    table = FlowTable(agents, options)
+    status = (_follow if options.follow else _gather)(agents, words, table.add)
+    table.flush()
     return status
 
 

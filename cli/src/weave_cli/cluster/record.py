@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import datetime as dt
+import json
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
@@ -15,9 +17,10 @@ from weave_cli.cluster.asking import TOO_OLD, ask_all, told, with_places
 from weave_cli.cluster.names import own_namespace
 from weave_cli.dry_run import Answer
 from weave_cli.failure import Unusable
-from weave_cli.record import listing, words
-from weave_cli.record.joining import Joined, join
-from weave_cli.terminal import say
+from weave_cli.record import breaking, listing, words
+from weave_cli.record.facts import Facts
+from weave_cli.record.joining import OUTSIDE, POD, Joined, join
+from weave_cli.terminal import say, warn
 from weave_client import Record
 
 T = TypeVar("T")
@@ -30,14 +33,35 @@ class Tried(NamedTuple):
     missing: dict[str, str]
     paragraphs: list[str]
     joined: Joined
+    records: Sequence[Record] = ()
 
 
 def flows(agents: Agents, options: argparse.Namespace) -> int:
     """`flows --since`."""
     namespace = listing.namespace_of(options)
     joined, missing = read_record(agents, namespace, options.since)
-    listing.show(joined, options)
+    facts = Facts()
+    if others := [link for link in joined.links if link.destination.kind != POD]:
+        is_needed = any(link.blocked and link.destination.kind == OUTSIDE for link in others)
+        facts = read_services(agents, is_needed=is_needed)
+        with contextlib.suppress(Unusable):
+            asked = "get", "endpointslice", "kubernetes", "--namespace=default", "--output=json"
+            found = agents.kubectl.run(*asked, timeout_s=agents.timeout_s)
+            facts.add_api_server(json.loads(found))
+    listing.show(joined, facts, options)
     return 2 if missing else 0
+
+
+def read_services(agents: Agents, *, is_needed: bool) -> Facts:
+    """Empty for a user who may not list them. With `is_needed`, a note then says so."""
+    facts = Facts()
+    try:
+        for service in agents.kubectl.objects("services"):
+            facts.add_service(service)
+    except Unusable as error:
+        if is_needed:
+            warn(f"note: a Service without ready pods may look like a missing rule: {error}")
+    return facts
 
 
 def dry_run(agents: Agents, options: argparse.Namespace) -> int:
@@ -48,6 +72,11 @@ def dry_run(agents: Agents, options: argparse.Namespace) -> int:
     namespace = options.namespace or own_namespace(agents)
     added = [f"--namespace={namespace}", f"--limit={options.limit}", *["--delete"] * options.delete]
     tried = try_on_all(agents, documents, added)
+    if options.recorded:
+        silent = set(agents.nodes) - {each.node for each in tried.records}
+        missing = {node: tried.missing.get(node, TOO_OLD) for node in sorted(silent)}
+        text = "\n".join(tried.paragraphs)
+        return breaking.show(text, tried.records, options.limit, missing, _born(agents))
     for paragraph in tried.paragraphs:
         say(f"{paragraph}\n")
     if tried.paragraphs:
@@ -93,7 +122,8 @@ def try_on_all(
         former, lacking = ask_all(agents, asked, take_text, documents, list(old))
         status = max(status, former)
         missing = {node: missing[node] for node in missing.keys() - old.keys()} | lacking
-    return Tried(status, missing, list(paragraphs), join(records, "", old, _born(agents)))
+    joined = join(records, "", old, _born(agents))
+    return Tried(status, missing, list(paragraphs), joined, records)
 
 
 def _born(agents: Agents) -> dict[str, dt.datetime]:

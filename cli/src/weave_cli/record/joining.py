@@ -90,7 +90,8 @@ def join(
             is_own = (edge.source.kind, edge.source.name, edge.via) == (NODE, record.node, "")
             ends = _plain(edge.source), _plain(edge.destination)
             same[*ends, edge.protocol, edge.port, is_own].append(edge)
-    links = sorted((_link(edges, is_like_probe=key[-1]) for key, edges in same.items()), key=_order)
+    found = (e for key, edges in same.items() for e in _by_name(edges, is_like_probe=key[-1]))
+    links = sorted(found, key=_order)
     recorded = {each for record in records for each in record.namespaces}
     period = _period(records)
     remarks = [*_absences(missing or {}), *_gaps(records, period, born or {}), *_vagueness(links)]
@@ -104,6 +105,28 @@ def join(
 
 def _plain(party: Party) -> Party:
     return replace(party, labels={}, domain="")
+
+
+def _by_name(edges: Sequence[Edge], *, is_like_probe: bool) -> list[Link]:
+    """A link for each domain name of one address, and one for the calls without a name."""
+    same: defaultdict[str, list[Edge]] = defaultdict(list)
+    for edge in edges:
+        same[edge.destination.domain].append(edge)
+    nameless = same.pop("", [])
+    links = [_link(each, is_like_probe=is_like_probe) for each in same.values()]
+    if not nameless:
+        return links
+    rest = _link(nameless, is_like_probe=is_like_probe)
+    if not any(link.connections for link in links):
+        return [*links, rest]
+    # A connection can stay open for longer than its name is known. It is no further call.
+    begun = _link([replace(edge, open=0) for edge in nameless], is_like_probe=is_like_probe)
+    older = rest.connections - sum(link.connections for link in (*links, begun))
+    *others, main = sorted(links, key=lambda link: link.connections)
+    main = replace(main, connections=main.connections + max(0, older))
+    if begun.connections or begun.blocked or begun.unanswered:
+        return [*others, main, begun]
+    return [*others, replace(main, last=max(main.last, rest.last))]
 
 
 def _link(edges: Sequence[Edge], *, is_like_probe: bool) -> Link:
@@ -122,8 +145,8 @@ def _link(edges: Sequence[Edge], *, is_like_probe: bool) -> Link:
     unanswered = by_direction(edge.unanswered for edge in edges)
     unanswered["egress"] -= blocked["ingress"]
     answered = once(by_direction(edge.answered for edge in edges))
-    # The latest labels decide, but only the node of the source knows a domain name.
-    latest = max(edges, key=lambda edge: (bool(edge.destination.domain), edge.last))
+    # The latest labels decide.
+    latest = max(edges, key=lambda edge: edge.last)
     denied = (edge for edge in edges if edge.blocked and edge.is_allowed is False)
     return Link(
         source=_plain(latest.source),

@@ -4,21 +4,27 @@ from __future__ import annotations
 
 import argparse
 import datetime as dt
+import os
 import re
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from weave_cli import text
 from weave_cli.failure import Unusable
 from weave_cli.record import words
+from weave_cli.record.blame import excused
+from weave_cli.record.facts import Facts
 from weave_cli.record.joining import POD, Joined, Link, join
+from weave_cli.record.offers import Offers, lacks_rule
 from weave_cli.terminal import say, warn
 from weave_client import Node, Party
 
 COLUMNS = ("FROM", "TO", "CONNECTIONS", "BLOCKED", "UNANSWERED", "LAST", "POLICY NOW")
 # The output for `kubectl weave`.
 RAW = "record"
+_API_SERVER = "API server"
 _UNITS_S = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
 
 
@@ -40,7 +46,12 @@ def of_node(node: Node, arguments: argparse.Namespace) -> None:
         return
     joined = join([record], namespace)
     require(joined, namespace, words.turning_on(namespace, joined.recorded))
-    show(joined, arguments)
+    facts = Facts()
+    # The kubelet tells each container the cluster IP of the API server.
+    if address := os.environ.get("KUBERNETES_PORT_443_TCP_ADDR"):
+        metadata = {"namespace": "default", "name": "kubernetes"}
+        facts.add_service({"metadata": metadata, "spec": {"clusterIPs": [address]}})
+    show(joined, facts, arguments)
 
 
 def namespace_of(arguments: argparse.Namespace) -> str:
@@ -58,22 +69,31 @@ def require(joined: Joined, namespace: str, how: str) -> None:
         warn(how)
 
 
-def show(joined: Joined, arguments: argparse.Namespace) -> None:
-    """Prints the links. The period and the remarks go to the standard error."""
+def show(joined: Joined, facts: Facts, arguments: argparse.Namespace) -> None:
+    """Prints the links. The period, the remarks and the remedies go to the standard error."""
     links = [
         link
-        for link in joined.links
+        for link in excused(joined, facts).links
         if link.blocked or not arguments.dropped
         if not arguments.pod or any(_has(e, arguments.pod) for e in (link.source, link.destination))
     ]
+    notes = [*_period(joined), *(f"note: {each}" for each in joined.remarks)]
     lines: Iterator[str]
     if arguments.output == "json":
         lines = (msgspec.json.encode(link).decode() for link in links)
     else:
-        lines = text.Columns().lines([COLUMNS, *map(_row, links)])
+        shown = [e for e in links if arguments.pod or e.blocked or not e.is_like_probe]
+        if probes := len(links) - len(shown):
+            notes.append(
+                f"note: left out {words.counted(probes, 'row')} from a pod's own node, such as "
+                "the kubelet's probes; --pod and -o json list them"
+            )
+        rows = _rows(shown, _api_server(joined, facts), only_blocked=arguments.dropped)
+        lines = text.Columns().lines([COLUMNS, *rows])
+        notes += _remedies(links) if arguments.dropped else ()
     for line in lines:
         say(line)
-    for line in (*_period(joined), *(f"note: {each}" for each in joined.remarks)):
+    for line in notes:
         warn(text.printable(line))
 
 
@@ -139,8 +159,50 @@ def _has(party: Party, pod: str) -> bool:
     return is_near and rest != name and bool(re.fullmatch(generated, rest))
 
 
-def _row(link: Link) -> tuple[str, ...]:
-    counts = (str(each or "-") for each in (link.connections, link.blocked, link.unanswered))
-    target = words.place(link.destination, link.protocol, link.port)
-    last = f"{link.last.astimezone():%a %H:%M:%S}"
-    return words.party(link.source), target, *counts, last, "; ".join(link.reasons) or "-"
+def _remedies(links: Sequence[Link]) -> Iterator[str]:
+    offers = Offers()
+    for link in sorted(links, key=lambda each: -each.blocked):
+        if not link.excuse and lacks_rule(link.denials):
+            yield from offers.lines(link.source, link.destination, link.protocol, link.port)
+
+
+def _api_server(joined: Joined, facts: Facts) -> set[tuple[str, int]]:
+    """Its addresses and ports: those behind its Service now, and in the record."""
+    own = (e for e in facts.services if (e.namespace, e.name) == ("default", "kubernetes"))
+    cluster_ips = {address for each in own for address in each.addresses}
+    reached = (link for link in joined.links if cluster_ips.intersection(link.via))
+    places = {(link.destination.address, link.port) for link in reached if link.destination.address}
+    return places | {(each, port) for each in facts.api_addresses for port in facts.api_ports}
+
+
+def _rows(
+    links: Sequence[Link], api_server: set[tuple[str, int]], *, only_blocked: bool
+) -> Iterator[tuple[str, ...]]:
+    """A server with several addresses is one row. Of blocked calls, the excused ones come last."""
+    rows: defaultdict[tuple[object, str], list[Link]] = defaultdict(list)
+    for link in sorted(links, key=lambda each: only_blocked and bool(each.excuse)):
+        end = link.destination
+        is_api = link.protocol == "TCP" and (end.address, link.port) in api_server
+        server = _API_SERVER if is_api else end.domain
+        call = link.source, server or end, link.protocol, link.port, link.is_like_probe
+        rows[(call, link.excuse), server].append(link)
+    for (_, server), same in rows.items():
+        first, addresses = same[0], {link.destination.address for link in same}
+        end = first.destination
+        if server == _API_SERVER:
+            end = Party(server)
+        elif len(addresses) > 1:
+            end = Party(end.kind, address=f"{len(addresses)} addresses", domain=server)
+        numbers = ((link.connections, link.blocked, link.unanswered) for link in same)
+        counts = (str(sum(each) or "-") for each in zip(*numbers, strict=True))
+        last = f"{max(link.last for link in same).astimezone():%a %H:%M:%S}"
+        said = dict.fromkeys(e for link in same for e in _causes(link, only_blocked=only_blocked))
+        target = words.place(end, first.protocol, first.port)
+        yield words.party(first.source), target, *counts, last, "; ".join(said) or "-"
+
+
+def _causes(link: Link, *, only_blocked: bool) -> tuple[str, ...]:
+    allowing = link.reasons if link.is_allowed and not only_blocked else ()
+    if link.excuse or link.denials:
+        return *allowing, *([link.excuse] if link.excuse else link.denials)
+    return link.reasons

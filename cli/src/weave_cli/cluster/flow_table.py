@@ -1,0 +1,78 @@
+"""Prints the present connections of several nodes as one table."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import math
+import time
+from collections.abc import Sequence
+
+import msgspec
+
+from weave_cli import blocked_flows, flows, text
+from weave_cli.blocked_flows import Judged
+from weave_cli.cluster.agents import Agents
+from weave_cli.cluster.record import read_services
+from weave_cli.failure import Unusable
+from weave_cli.record.blame import not_translated, service_names
+from weave_cli.record.offers import Offers
+from weave_cli.terminal import say, warn
+from weave_client import Flow
+
+# The Services are listed again after this time, because new ones come.
+_SERVICES_S = 60
+
+
+class FlowTable:
+    """One thread at a time may use it."""
+
+    def __init__(self, agents: Agents, options: argparse.Namespace) -> None:
+        self._agents, self._options = agents, options
+        self._is_text = options.output == "text"
+        self._header: list[Sequence[str]] = [("NODE", *flows.COLUMNS)] if self._is_text else []
+        self._columns, self._offers = text.Columns(), Offers()
+        self._waiting: list[tuple[str, Judged]] = []
+        self._services: dict[str, str] = {}
+        self._listed_s = -math.inf
+
+    def add(self, node: str, out: str) -> None:
+        """Takes a node's lines of JSON. Raises Unusable."""
+        try:
+            for line in out.splitlines():
+                fields = {"node": node} | json.loads(line)
+                judged = self._judged(
+                    msgspec.json.decode(line, type=Flow), fields.get("excuse", "")
+                )
+                if self._is_text:
+                    self._waiting.append((node, judged))
+                else:
+                    say(json.dumps(fields | ({"excuse": judged.excuse} if judged.excuse else {})))
+        except (ValueError, TypeError, msgspec.DecodeError) as error:
+            raise Unusable(f"this command cannot read its connections: {error!r}") from error
+        if self._options.follow:
+            self.flush()
+
+    def flush(self) -> None:
+        """Prints the rows that wait, the excused ones last."""
+        waiting = sorted(self._waiting, key=lambda each: bool(each[1].excuse))
+        rows = [*self._header, *((node, *flows.row(each)) for node, each in waiting)]
+        self._header, self._waiting = [], []
+        for line in self._columns.lines(rows):
+            say(line)
+        if self._options.dropped:
+            for line in blocked_flows.remedies((each for _, each in waiting), self._offers):
+                warn(line)
+        if not self._options.follow:
+            flows.explain_bytes(each.flow for _, each in waiting)
+
+    def _judged(self, flow: Flow, excuse: str) -> Judged:
+        """A node may not know that a blocked connection went to a Service."""
+        target = flow.destination
+        if excuse or flow.state != blocked_flows.BLOCKED or target.name:
+            return Judged(flow, excuse)
+        if time.monotonic() > self._listed_s + _SERVICES_S:
+            facts = read_services(self._agents, is_needed=self._listed_s == -math.inf)
+            self._services, self._listed_s = service_names(facts), time.monotonic()
+        name = self._services.get(target.address)
+        return Judged(flow, not_translated(name, flow.protocol, target.port) if name else "")
