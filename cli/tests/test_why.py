@@ -359,3 +359,30 @@ def test_why_names_the_address_to_allow_behind_a_service(pods: FakeNode, weave: 
 
     assert f"an ipBlock with {SERVICE} matches nothing. Allow TCP 6443 to 192.0.2.9" in done.out
     assert "nearest" not in done.out
+
+
+@pytest.mark.parametrize(
+    ("destination", "denial", "line"),
+    [
+        ("shop/db", ": no rule allows it", "shop/web shop/db 80"),
+        ("192.0.2.9", ": no rule allows it", "shop/web 192.0.2.9 80"),
+        (SERVICE, ": no rule allows it", "shop/web shop/db 8080"),
+        ("outside", ": no rule allows it", ""),
+        ("shop/db", " by rule 1 of ClusterNetworkPolicy admin", ""),
+    ],
+)
+def test_why_prints_the_command_for_a_missing_rule(pods, weave, destination, denial, line):
+    pods.answers["cni", "GetStatus"].enforces_policy = True
+    pods.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)
+    address, port = (DB, 8080) if destination == SERVICE else ("192.0.2.9", 80)
+    pods.answers["router", "Translate"] = pb.TranslateResponse(address=address, port=port)
+    pods.answers["npc", "Explain"] = told = npc_pb2.ExplainResponse(source_address=WEB)
+    told.destination_address = {"shop/db": DB, "outside": "198.51.100.1"}.get(
+        destination, destination
+    )
+    told.directions.add(name="egress", text=f"egress denied{denial}")
+
+    done = weave("why", "shop/web", destination, "80")
+
+    assert done.status == 1
+    assert done.out.partition("  kubectl weave policy allow ")[2].strip() == line

@@ -10,6 +10,7 @@ from weave_cli import traffic
 from weave_cli.failure import Unusable
 from weave_cli.text import printable
 from weave_cli.why import (
+    allowing,
     connection,
     domains,
     egress,
@@ -130,6 +131,7 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[st
         lines.append("No fault was found: the connection works.")
     else:
         lines += conclusion(found)
+        lines += allowing.lines(case, found)
         lines += () if is_stopped or is_live else _hint(case)
     if case.is_offline:
         lines.append("The router of this node is down: start it, and read its log.")

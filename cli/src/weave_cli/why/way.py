@@ -61,7 +61,7 @@ def policies(case: Case) -> Iterator[Step]:
             yield passes("policies", each.text)
         elif doubt := _unenforced(case, each.name):
             yield unclear("policies", f"{each.text}, but the kernel may lack this policy: {doubt}")
-        elif _may_be_service(case):
+        elif may_be_service(case):
             # Policies see the address behind a Service.
             advice = f"If {case.destination} is a Service, ask for a pod behind it"
             yield stops("policies", each.text, advice)
@@ -265,11 +265,11 @@ def elsewhere(case: Case, question: str) -> Iterator[Step]:
             told = f"no pod and no node has the address {end}, so this node cannot examine it"
             if end is case.destination and case.translation and not case.translation.problem:
                 told = f"no pod and no node has the address {end}, and no rule here translates it"
-            advice = "If it is a Service, ask for a pod behind it" if _may_be_service(case) else ""
+            advice = "If it is a Service, ask for a pod behind it" if may_be_service(case) else ""
             yield Step(part, Result.ELSEWHERE, told, advice)
 
 
-def _may_be_service(case: Case) -> bool:
+def may_be_service(case: Case) -> bool:
     """Whether the destination is outside, and the router has not tried to reach it."""
     is_tried = case.translation is not None and not case.translation.problem
     return case.destination.place is Place.OUTSIDE and not is_tried and not case.domain
