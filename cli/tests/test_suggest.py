@@ -1,83 +1,46 @@
 """Suggested policies allow what has worked, on each node, and nothing else."""
 
-import datetime as dt
 from dataclasses import replace
 
 import pytest
-import yaml
 
-from weave_cli.record import policy_text
+from cli.tests.suggesting import (
+    ANYONE,
+    HOUR,
+    N1,
+    N2,
+    NODES,
+    NOW,
+    VERSION,
+    add_dns,
+    add_pod,
+    admin,
+    allows,
+    applied,
+    edge,
+    made,
+    outside,
+    pod,
+    policy,
+    ports,
+    record,
+    remarks,
+    service,
+    shop,
+    specs,
+    text_of,
+)
 from weave_cli.record.facts import Facts
 from weave_cli.record.joining import join
-from weave_cli.record.selectors import Selector
-from weave_cli.record.suggestion import suggest
-from weave_client import Edge, Party, Record
+from weave_cli.suggest.needs import Subnets
+from weave_cli.suggest.policies import Block
+from weave_cli.suggest.selectors import Selector
 from weave_model.workloads import JOB_NAME
-
-NOW = dt.datetime(2027, 1, 5, 12, tzinfo=dt.UTC)
-HOUR = dt.timedelta(hours=1)
-N1, N2 = (Party("node", name=f"n{n}", address=f"192.0.2.{n}") for n in (1, 2))
-NODES = [{"ipBlock": {"cidr": f"192.0.2.{n}/32"}} for n in (1, 2, 3)]
-ANYONE = [
-    {"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.32.0.0/12"]}},
-    {"ipBlock": {"cidr": "::/0", "except": ["fd00::/64"]}},
-]
-
-
-def pod(name, labels=None, controller="Pod", namespace="shop"):
-    return Party("pod", namespace, name, controller, {"app": name} if labels is None else labels)
-
-
-def outside(address, domain=""):
-    return Party("outside", address=address, domain=domain)
-
-
-def edge(source, destination, port=80, protocol="TCP", direction="local", **counts):
-    counts = counts if counts.keys() & {"blocked", "unanswered"} else {"answered": 1} | counts
-    return Edge(source, destination, direction, protocol, port, NOW, **counts)
-
-
-def record(*edges, node="n1", **fields):
-    made = Record(node, NOW - HOUR, NOW, ("*",), edges, pod_ranges=("fd00::/64", "10.32.0.0/12"))
-    return replace(made, **fields)
 
 
 @pytest.fixture
 def facts():
-    made = Facts(node_addresses={f"192.0.2.{n}" for n in (1, 2, 3)})
-    container = {
-        "ports": [{"name": "http", "containerPort": 8080}, {"name": "up", "containerPort": 8081}],
-        "readinessProbe": {"httpGet": {"port": "up"}},
-    }
-    metadata = {"namespace": "shop", "name": "web", "labels": {"app": "web"}}
-    made.add_pod({"metadata": metadata, "spec": {"containers": [container]}, "status": {}})
-    return made
-
-
-def service(facts, namespace, name, selector, port, target, **spec):
-    ports = [
-        {
-            "port": port,
-            "nodePort": 30080 * ("type" in spec),
-            "targetPort": target,
-            "protocol": "UDP" if port == 53 else "TCP",
-        }
-    ]
-    spec |= {"selector": selector, "ports": ports}
-    facts.add_service({"metadata": {"namespace": namespace, "name": name}, "spec": spec})
-
-
-def text_of(facts, *edges):
-    return "\n".join(policy_text.documents(suggest(join([record(*edges)]), facts, "shop")))
-
-
-def specs(facts, *edges):
-    found = yaml.safe_load_all(text_of(facts, *edges))
-    return {each["metadata"]["name"].removeprefix("suggested-"): each["spec"] for each in found}
-
-
-def ports(rule):
-    return [(each["protocol"], each["port"]) for each in rule["ports"]]
+    return shop()
 
 
 def test_two_nodes_count_a_connection_once():
@@ -117,7 +80,7 @@ def test_what_has_not_worked_or_is_forbidden_gets_no_rule(facts, outcome):
     found = specs(facts, attempt)
 
     assert found["web"]["egress"] == found["db"]["ingress"] == []
-    assert "# Not allowed (" in text_of(facts, attempt)
+    assert "Not allowed for shop/web (" in remarks(facts, attempt)
 
 
 def test_dns_is_allowed_over_both_protocols_without_a_recorded_lookup(facts):
@@ -191,7 +154,7 @@ def test_probed_port_is_named_and_opens_only_for_a_webhook(facts):
     service(facts, "shop", "web", {"app": "web"}, 443, "up")
     call = edge(N1, pod("web"), 8081)
     assert specs(facts, call)["web"]["ingress"] == []
-    assert "to 8081 count as probes" in text_of(facts, call)
+    assert "shop/web:8081 of the Service web, because only calls like" in remarks(facts, call)
 
     facts.add_webhooks({"spec": {"service": {"namespace": "shop", "name": "web"}}})
 
@@ -220,7 +183,7 @@ def test_release_and_failover_change_no_selector():
 def test_selectors_are_stable_and_name_what_else_they_match():
     release = {"app.kubernetes.io/version": "1.2", "helm.sh/chart": "web-1", "team": "a"}
     web, canary = pod("web", {"app": "web"} | release), pod("canary", {"app": "web", "track": "b"})
-    v1, v2 = (pod(f"cart-{v}", {"app": "cart", "version": v}) for v in ("v1", "v2"))
+    v1, v2 = (pod(f"cart-{v}", {"app": "cart", "version": v}, "Deployment") for v in ("v1", "v2"))
     plain, report = pod("plain", {"app": "cart"}), pod("report", {}, "CronJob")
     edges = edge(web, v1), edge(canary, v2), edge(report, plain), edge(pod("job", None, "Job"), web)
 
@@ -232,7 +195,9 @@ def test_selectors_are_stable_and_name_what_else_they_match():
         {"key": JOB_NAME, "operator": "Exists"},
         {"key": "app", "operator": "DoesNotExist"},
     ]
-    assert "also matches Pod shop/cart-v1, Pod shop/cart-v2." in text_of(Facts(), *edges)
+    assert "also matches Deployment shop/cart-v1, Deployment shop/cart-v2." in remarks(
+        Facts(), *edges
+    )
 
 
 @pytest.mark.parametrize(
@@ -260,7 +225,357 @@ def test_work_for_selectors_grows_with_the_workloads_not_with_their_pairs(monkey
         facts.add_labels("shop", f"task{number}", {"app": "task", "id": f"t{number}"})
     monkeypatch.setattr(Selector, "matches", lambda *given: asked.append(1) or matches(*given))
 
-    found = suggest(join([record()]), facts, "shop")
+    db = pod("db")
+    edges = [edge(pod(f"task{n}", {"app": "task", "id": f"t{n}"}), db) for n in range(1000)]
 
-    assert [each.selector.also for each in found] == [()] * 1000
-    assert len(asked) < 10_000
+    first = made(facts, *edges)
+    second = made(facts, *edges, own=applied(first.text()), others=applied(first.text()))
+
+    assert len(second.drafts) == 1001
+    assert not any("also matches" in each for each in first.remarks)
+    assert len(asked) < 100_000
+
+
+def job(name, **labels):
+    return pod(name, labels | {JOB_NAME: name}, "Job")
+
+
+def airflow(run):
+    labels = {
+        "dag_id": "sales",
+        "task_id": "load",
+        "run_id": f"scheduled__{run}",
+        "try_number": "1",
+    }
+    return pod(f"sales-load-{run}", labels | {"kubernetes_executor": "True"})
+
+
+def tekton(run):
+    labels = {"tekton.dev/task": "build", "tekton.dev/pipelineRun": run, "tekton.dev/taskRun": run}
+    return pod(f"{run}-pod", labels | {"app.kubernetes.io/managed-by": "tekton-pipelines"})
+
+
+def knative(revision):
+    name = f"hello-{revision}"
+    labels = {"app": name, "serving.knative.dev/revision": name}
+    return pod(
+        f"{name}-deployment", labels | {"serving.knative.dev/service": "hello"}, "Deployment"
+    )
+
+
+def service_lb(uid):
+    labels = {
+        "svccontroller.k3s.cattle.io/svcname": "front",
+        "svccontroller.k3s.cattle.io/svcnamespace": "shop",
+    }
+    return pod(f"svclb-front-{uid}", labels | {"app": f"svclb-front-{uid}"}, "DaemonSet")
+
+
+RUNS = {
+    "numbered Job": [job(f"migrate-{n}", app="migrate") for n in (7, 8, 9)],
+    "Job without labels": [job(f"migrate-{n}") for n in (7, 8, 9)],
+    "Job labelled with its name": [
+        job(f"migrate-{n}", app=f"migrate-{n}", team="a") for n in (7, 8, 9)
+    ],
+    "Job with a random name": [job(f"hook-{n}", app="hook") for n in ("aqoei", "uaxie", "eioua")],
+    "Job with a commit": [
+        job(f"seed-{n}", app="seed", git=n) for n in ("a1b2c3d", "0f9e8d7", "77aa001")
+    ],
+    "CloudNativePG": [
+        job(
+            f"pg-{n}-join",
+            **{
+                "cnpg.io/cluster": "pg",
+                "cnpg.io/jobRole": "join",
+                "cnpg.io/instanceName": f"pg-{n}",
+            },
+        )
+        for n in (2, 3, 4)
+    ],
+    "Airflow": list(map(airflow, ("kqwerty", "zasdfgh", "myxcvbn"))),
+    "Tekton": list(map(tekton, ("ci-aeiou", "ci-uoiea", "ci-oaeui"))),
+    "Knative": list(map(knative, ("00001", "00002", "00003"))),
+    "ServiceLB": list(map(service_lb, ("1a2b3c4d", "5e6f7a8b", "9c0d1e2f"))),
+}
+
+
+@pytest.mark.parametrize("recorded", [1, 2])
+@pytest.mark.parametrize("runs", RUNS.values(), ids=RUNS)
+def test_rules_fit_the_next_run(facts, runs, recorded):
+    db = pod("db")
+    text = text_of(facts, *(edge(each, db) for each in runs[:recorded]))
+
+    assert len(applied(text)) == 3
+    assert allows(text, runs[2], db)
+    assert not allows(text, runs[2], outside("203.0.113.1"))
+    assert not allows(text, pod("web"), db)
+    assert text_of(facts, edge(runs[2], db), own=applied(text)) == text
+
+
+def test_different_jobs_keep_their_own_rules(facts):
+    migrate, backup = (
+        job("migrate-7", app="shop", task="migrate"),
+        job("backup-7", app="shop", task="backup"),
+    )
+
+    text = text_of(facts, edge(migrate, pod("db")), edge(backup, pod("store")))
+
+    assert allows(text, migrate, pod("db"))
+    assert not allows(text, backup, pod("db"))
+
+
+def test_selector_with_the_name_of_a_job_is_named(facts):
+    assert "selector of shop/seed. A Job with another name" in remarks(
+        facts, edge(job("seed"), pod("db"))
+    )
+
+
+def test_cluster_dns_serves_each_next_pod_and_node(facts):
+    add_dns(facts)
+    dns = pod("coredns", {"k8s-app": "kube-dns"}, namespace="kube-system")
+
+    text = text_of(facts, edge(pod("web"), dns, 53, "UDP"), namespaces=["kube-system"])
+
+    for protocol in ("UDP", "TCP"):
+        assert allows(text, pod("new", namespace="other"), dns, 53, protocol)
+        assert allows(text, outside("192.0.2.3"), dns, 53, protocol)
+        assert allows(text, dns, outside("203.0.113.53"), 53, protocol)
+    assert not allows(text, pod("web"), dns, 9153)
+    assert not allows(text, dns, pod("web"), 53, "UDP")
+
+
+@pytest.mark.parametrize(
+    "declared",
+    [
+        {"webhooks": [{"clientConfig": {"service": {"namespace": "shop", "name": "web"}}}]},
+        {"clientConfig": {"service": {"namespace": "shop", "name": "web", "port": 443}}},
+    ],
+    ids=["admission", "conversion"],
+)
+def test_webhook_needs_no_recorded_call(facts, declared):
+    service(facts, "shop", "web", {"app": "web"}, 443, "http")
+    service(facts, "shop", "metrics", {"app": "web"}, 443, 9402)
+    facts.add_webhooks(declared)
+    facts.add_api_server({"endpoints": [{"addresses": ["198.51.100.1"]}]})
+
+    found = made(facts, edge(pod("web"), pod("db")))
+
+    for caller in ("192.0.2.3", "198.51.100.1"):
+        assert allows(found.text(), outside(caller), pod("web"), 8080)
+        assert not allows(found.text(), outside(caller), pod("web"), 9402)
+    [closed] = [each for each in found.remarks if each.startswith("No rule")]
+    assert "shop/web:9402 of the Service metrics" in closed
+    assert "needed" not in found.text()
+
+
+def test_host_port_admits_the_next_visitor_unless_a_policy_lists_the_clients(facts):
+    add_pod(facts, "front", ports=[{"containerPort": 8443, "hostPort": 443}])
+    visit, stranger = edge(outside("203.0.113.1"), pod("front"), 8443), outside("203.0.113.2")
+    listing = policy(
+        "office", {"app": "front"}, ingress=[{"from": [{"ipBlock": {"cidr": "203.0.113.1/32"}}]}]
+    )
+
+    assert allows(text_of(facts, visit), stranger, pod("front"), 8443)
+    assert not allows(text_of(facts, visit, others=[listing]), stranger, pod("front"), 8443)
+    assert "shop/front:8443 of a hostPort" in remarks(facts, edge(pod("web"), pod("db")))
+
+
+@pytest.mark.parametrize(("ranges", "is_open"), [([], True), (["8.8.8.0/24"], False)])
+def test_visitor_from_the_internet_makes_a_load_balancer_public(facts, ranges, is_open):
+    local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
+    service(
+        facts, "shop", "web", {"app": "web"}, 80, 8080, loadBalancerSourceRanges=ranges, **local
+    )
+
+    text = text_of(facts, edge(outside("8.8.8.1"), pod("web"), 8080))
+
+    assert allows(text, outside("8.8.8.2"), pod("web"), 8080)
+    assert allows(text, outside("203.0.113.2"), pod("web"), 8080) is is_open
+
+
+def test_subnets_fit_the_next_node_and_api_server_and_last_without_the_option(facts):
+    facts.add_api_server({"endpoints": [{"addresses": ["198.51.100.1"]}], "ports": [{"port": 443}]})
+    calls = edge(pod("web"), N1, 9100), edge(pod("web"), outside("198.51.100.1"), 443)
+    subnets = Subnets((Block.of("192.0.2.0/24"),), (Block.of("198.51.100.0/28"),))
+    assert all(each in remarks(facts, *calls) for each in ("--nodes", "--control-plane"))
+    assert all(each in text_of(facts, *calls) for each in ("--nodes", "--control-plane"))
+
+    first = made(facts, *calls, subnets=subnets)
+    text = text_of(facts, edge(pod("db"), N2, 10250), own=applied(first.text()))
+
+    assert first.remarks == []
+    assert allows(text, pod("web"), outside("192.0.2.99"), 9100)
+    assert allows(text, pod("db"), outside("192.0.2.99"), 10250)
+    assert allows(text, pod("web"), outside("198.51.100.9"), 443)
+    assert not allows(text, pod("web"), outside("198.51.100.9"), 9100)
+
+
+def test_subnet_of_the_nodes_opens_nothing_for_pods(facts):
+    text = text_of(facts, edge(pod("web"), N1), subnets=Subnets((Block.of("10.0.0.0/8"),)))
+
+    assert not allows(text, pod("web"), pod("other", namespace="data"))
+
+
+GIT = outside("203.0.113.1", "git.example")
+
+
+def test_name_stands_beside_its_address_with_a_warning(facts):
+    found = made(facts, edge(pod("web"), GIT, 443))
+
+    assert "# git.example. Its addresses may change" in found.text()
+    assert "ClusterNetworkPolicy" not in found.text()
+    assert "shop/web to git.example:443" in found.remarks[0]
+
+
+def test_names_follow_new_addresses_and_yield_to_an_administrator(facts):
+    add_dns(facts)
+    earlier = replace(edge(pod("web"), outside(GIT.address), 443), last=NOW - HOUR)
+    moved = outside("198.51.100.7", GIT.domain)
+    deny = admin(
+        "private", 999, egress=[{"action": "Deny", "to": [{"networks": ["198.51.100.0/24"]}]}]
+    )
+
+    text = text_of(facts, earlier, edge(pod("web"), GIT, 443), api_version=VERSION, others=[deny])
+
+    assert "203.0.113.1" not in text
+    assert allows(text, pod("web"), moved, 443)
+    assert not allows(text, pod("web"), moved, 443, others=[deny])
+    assert not allows(text, pod("web"), moved, 22)
+    assert not allows(text, pod("web"), outside("198.51.100.7", "other.example"), 443)
+
+
+def test_deny_with_the_last_priority_keeps_names_out(facts):
+    deny = admin("zone", 1000, egress=[{"action": "Deny", "to": [{"networks": ["10.0.0.0/8"]}]}])
+
+    found = made(facts, edge(pod("web"), GIT, 443), api_version=VERSION, others=[deny])
+
+    assert "domainNames" not in found.text()
+    assert allows(found.text(), pod("web"), GIT, 443)
+    assert any("ClusterNetworkPolicy zone denies at priority 1000" in e for e in found.remarks)
+
+
+def test_address_that_a_name_of_the_cluster_allows_is_not_copied(facts):
+    names = admin("git", 5, egress=[{"action": "Accept", "to": [{"domainNames": ["*.example"]}]}])
+
+    assert "203.0.113.1" not in text_of(facts, edge(pod("web"), GIT, 443), others=[names])
+
+
+def test_names_stay_within_the_limits_of_the_crd(facts):
+    calls = [edge(pod("web"), outside("203.0.113.1", f"s{n}.example"), 443) for n in range(60)]
+    calls += [
+        edge(pod("web"), outside("203.0.113.2", f"p{n}.example"), 1000 + n) for n in range(30)
+    ]
+    calls.append(edge(pod("web"), outside("203.0.113.3", "_odd.example")))
+
+    text = text_of(facts, *calls, api_version=VERSION)
+
+    named = [each.raw["spec"]["egress"] for each in applied(text) if each.is_admin]
+    assert list(map(len, named)) == [25, 8]
+    assert max(len(rule["to"][0]["domainNames"]) for rules in named for rule in rules) == 25
+    assert all(allows(text, each.source, each.destination, each.port) for each in calls)
+
+
+def test_ingress_only_leaves_egress_open(facts):
+    text = text_of(facts, edge(pod("web"), pod("db")), directions=["ingress"], default_deny=True)
+
+    assert allows(text, pod("web"), pod("db"))
+    assert allows(text, pod("new"), GIT)
+    assert not allows(text, pod("web"), pod("new"))
+
+
+def test_default_deny_is_last_and_has_the_only_rule_for_dns(facts):
+    add_dns(facts)
+    dns = pod("coredns", {"k8s-app": "kube-dns"}, namespace="kube-system")
+
+    text = text_of(facts, edge(pod("web"), pod("db")), default_deny=True)
+
+    assert (applied(text)[-1].name, text.count("kube-dns")) == ("suggested-default-deny", 1)
+    assert allows(text, pod("new"), dns, 53, "UDP")
+    assert allows(text, pod("web"), pod("db"))
+    assert not allows(text, pod("new"), GIT)
+
+
+@pytest.mark.parametrize("options", [{}, {"api_version": VERSION, "default_deny": True}])
+def test_second_run_gives_the_same_bytes_although_the_record_has_forgotten(facts, options):
+    add_dns(facts)
+    daily = edge(pod("web"), pod("db"))
+    rare = (
+        edge(pod("web"), GIT, 443),
+        edge(job("seed-1", app="seed"), pod("db")),
+        edge(pod("db"), N1, 9100),
+    )
+    first = text_of(facts, daily, *rare, **options)
+
+    second = made(
+        facts, replace(daily, answered=77, last=NOW + HOUR), own=applied(first), **options
+    )
+
+    assert second.text() == first
+    unused = [each for each in second.remarks if each.startswith("Unused")]
+    assert len(unused) == 4
+    assert "a part of ingress rule 1 of NetworkPolicy shop/suggested-db" in "".join(unused)
+
+
+def test_counts_appear_on_request(facts):
+    call = edge(pod("web"), pod("db"), answered=1200)
+
+    assert text_of(facts, call, counts=True).count("# 1,200 connections, last at 2027-01-05") == 2
+
+
+def test_prune_keeps_dns_and_one_way_udp_and_policies_without_a_known_pod(facts):
+    add_dns(facts)
+    stats = outside("203.0.113.8")
+    first = text_of(
+        facts,
+        edge(pod("web"), GIT),
+        edge(pod("web"), stats, 8125, "UDP"),
+        edge(job("seed-1", app="seed"), GIT),
+    )
+
+    text = text_of(
+        facts, edge(pod("web"), stats, 8125, "UDP", unanswered=5), own=applied(first), prune=True
+    )
+
+    assert not allows(text, pod("web"), GIT)
+    assert allows(text, pod("web"), stats, 8125, "UDP")
+    assert allows(text, job("seed-2", app="seed"), GIT)
+    assert text.count("kube-dns") == 2
+
+
+@pytest.mark.parametrize(
+    ("rule", "example"),
+    [
+        ({}, "each port from each address to shop/db"),
+        (
+            {"from": [{"podSelector": {}}], "ports": [{"port": 80}]},
+            "port 80 from shop/db to shop/db",
+        ),
+        ({"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]}, "each port from shop/web"),
+        (
+            {"from": [{"podSelector": {"matchLabels": {"app": "x"}}}], "ports": [{"port": 80}]},
+            "further pods of shop",
+        ),
+        ({"from": [{"podSelector": {"matchLabels": {"app": "web"}}}], "ports": [{"port": 80}]}, ""),
+    ],
+)
+def test_present_policy_that_allows_more_is_named(facts, rule, example):
+    others = [policy("authors", {"app": "db"}, ingress=[rule]), policy("deny", {}, ingress=[])]
+
+    found = made(facts, edge(pod("web"), pod("db")), others=others)
+
+    assert len(found.remarks) == bool(example)
+    assert all("shop/authors" in each and example in each for each in found.remarks)
+    assert allows(found.text(), pod("web"), pod("db"))
+
+
+def test_blocked_call_and_cron_job_without_a_run_are_named(facts):
+    template = {"spec": {"template": {"spec": {}}}}
+    metadata = {"namespace": "shop", "name": "monthly"}
+    facts.add_controller(
+        {"kind": "CronJob", "metadata": metadata, "spec": {"jobTemplate": template}}
+    )
+
+    found = remarks(facts, edge(pod("web"), pod("search"), 8080, blocked=3, is_allowed=False))
+
+    assert "kubectl weave policy allow shop/web shop/search 8080" in found
+    assert "CronJob shop/monthly" in found

@@ -18,6 +18,12 @@ rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], resourceNames: [kubernetes], verbs: [get]}
   - {apiGroups: [admissionregistration.k8s.io], resources: [mutatingwebhookconfigurations, validatingwebhookconfigurations], verbs: [list]}
   - {apiGroups: [apiregistration.k8s.io], resources: [apiservices], verbs: [list]}
+  - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [list]}
+  # It starts from the policies that exist, and names the workloads that have no pod.
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list]}
+  - {apiGroups: [policy.networking.k8s.io], resources: [clusternetworkpolicies], verbs: [list]}
+  - {apiGroups: [""], resources: [namespaces], verbs: [list]}
+  - {apiGroups: [batch], resources: [cronjobs], verbs: [list]}
   # kubectl uses `get` over WebSocket, and `create` over SPDY.
   - {apiGroups: [""], resources: [pods/portforward], resourceNames: [{{ $name }}-0, {{ $name }}-1], verbs: [get, create]}
 ---

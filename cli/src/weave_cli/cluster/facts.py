@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import json
+import re
+from collections.abc import Collection
 
 from weave_cli.cluster.agents import Agents
 from weave_cli.failure import Unusable
-from weave_cli.record.facts import Facts
+from weave_cli.record.facts import Facts, Object
+from weave_cli.suggest.policies import CLUSTER, PLAIN, Policy
 
 _WEBHOOKS = "validatingwebhookconfigurations,mutatingwebhookconfigurations,apiservices"
+_CONTROLLERS = "deployments", "statefulsets", "daemonsets", "cronjobs"
+# The schemas of CRDs are large.
+_CONVERSIONS = '--output=jsonpath={range .items[*]}{.spec.conversion.webhook}{"\\n"}{end}'
+_CLUSTER_POLICIES = "clusternetworkpolicies.policy.networking.k8s.io"
+_CRD = (
+    "https://raw.githubusercontent.com/kubernetes-sigs/network-policy-api/v0.3.1/config/crd/"
+    "experimental/policy.networking.k8s.io_clusternetworkpolicies.yaml"
+)
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 def read_facts(agents: Agents, namespaces: set[str], remarks: list[str]) -> Facts:
@@ -36,3 +48,73 @@ def read_facts(agents: Agents, namespaces: set[str], remarks: list[str]) -> Fact
     except Unusable as error:
         remarks.append(f"a webhook that the kubelet also probes may lack its rule: {error}")
     return facts
+
+
+def add_declarations(
+    agents: Agents, facts: Facts, namespaces: Collection[str], remarks: list[str]
+) -> None:
+    """Adds the controllers of these namespaces, and what only policies need of the cluster."""
+    kubectl = agents.kubectl
+    only = min(namespaces) if len(namespaces) == 1 else ""
+    kinds = *_CONTROLLERS, "namespaces"
+    for kind, found in agents.each(lambda each: kubectl.objects(each, only), kinds):
+        if isinstance(found, Unusable):
+            remarks.append(f"{kind} are not taken into account: {found}")
+        elif kind == "namespaces":
+            facts.namespaces = {
+                e["metadata"]["name"]: e["metadata"].get("labels", {}) for e in found
+            }
+        else:
+            for each in found:
+                facts.add_controller(each)
+    try:
+        for line in filter(None, kubectl.run("get", "crds", _CONVERSIONS).splitlines()):
+            facts.add_webhooks(json.loads(line))
+    except Unusable as error:
+        remarks.append(f"a conversion webhook may lack its rule: {error}")
+
+
+def read_policies(
+    agents: Agents, namespaces: Collection[str], remarks: list[str]
+) -> tuple[list[Policy], set[str]]:
+    """Those that can select pods of these namespaces, and the kinds that the user may not list."""
+    policies, unread = [], set()
+    wanted = [(PLAIN, "networkpolicies.networking.k8s.io", each) for each in sorted(namespaces)]
+    wanted.append((CLUSTER, _CLUSTER_POLICIES, ""))
+    for (kind, *_), found in agents.each(lambda each: agents.kubectl.objects(*each[1:]), wanted):
+        if isinstance(found, Unusable):
+            unread.add(kind)
+            remarks.append(f"the present policies are not all known: {found}")
+            continue
+        for raw in found:
+            try:
+                policies.append(Policy(_as_written(raw)))
+            except ValueError as error:
+                unread.add(kind)
+                remarks.append(f"cannot read the {kind} {raw['metadata']['name']}: {error}")
+    return policies, unread
+
+
+def version_for_names(agents: Agents) -> str:
+    """The apiVersion of ClusterNetworkPolicy. Raises Unusable if it has no `domainNames`."""
+    # Each user may ask this, but only few may read a CRD.
+    field = "clusternetworkpolicies.spec.egress.to.domainNames"
+    try:
+        text = agents.kubectl.run("explain", field)
+    except Unusable as error:
+        raise Unusable(
+            f"rules with domain names need the experimental CRD of {CLUSTER} ({error}). "
+            f"An administrator installs it with:\n  kubectl apply --server-side -f {_CRD}"
+        ) from error
+    return "/".join(re.findall(r"(?m)^(?:GROUP|VERSION): *(\S+)", text))
+
+
+def _as_written(raw: Object) -> Object:
+    """Without what the API server and kubectl add."""
+    metadata = {k: v for k, v in raw["metadata"].items() if k in ("name", "namespace", "labels")}
+    annotations = raw["metadata"].get("annotations", {})
+    if kept := {key: value for key, value in annotations.items() if key != _LAST_APPLIED}:
+        metadata["annotations"] = kept
+    return {key: raw[key] for key in ("apiVersion", "kind", "spec") if key in raw} | {
+        "metadata": metadata
+    }

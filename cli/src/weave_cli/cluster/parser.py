@@ -10,7 +10,7 @@ from typing import Any
 from weave_cli.cluster import check, questions, record, report, status, web
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.cleanup import add_cleanup
-from weave_cli.cluster.suggesting import add_suggesting
+from weave_cli.cluster.policy_writing import add_policy_writing
 from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
@@ -119,7 +119,7 @@ def _add_policy(verbs: Any) -> None:
     add("-o", "--output", choices=FORMATS, default="text")
     text = "check that each kernel has all policy rules, and repair it"
     _verb(verbs, "verify", lambda agents, _: questions.on_all(agents, "policy", "verify"), text)
-    add_suggesting(partial(_verb, verbs))
+    add_policy_writing(partial(_verb, verbs))
     add = _verb(verbs, "dry-run", record.dry_run, "show what policies would change")
     add("files", nargs="*", metavar="FILE", help="YAML or JSON, a folder, or - for standard input")
     add("-f", "--filename", action="append", default=[], metavar="FILE", help="the same")

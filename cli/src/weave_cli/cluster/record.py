@@ -84,7 +84,7 @@ def dry_run(agents: Agents, options: argparse.Namespace) -> int:
     return told(tried.status, tried.missing)
 
 
-def read_record(
+def ask_record(
     agents: Agents, namespace: str, since: dt.timedelta
 ) -> tuple[Joined, Mapping[str, str]]:
     """That of a namespace, or of all. Also the cause for each node without an answer."""
@@ -95,6 +95,14 @@ def read_record(
     joined = join(records, namespace, missing, _born(agents))
     if not records:
         raise Unusable("; ".join(joined.remarks))
+    return joined, missing
+
+
+def read_record(
+    agents: Agents, namespace: str, since: dt.timedelta
+) -> tuple[Joined, Mapping[str, str]]:
+    """The same, but it says how to turn recording on if that is off."""
+    joined, missing = ask_record(agents, namespace, since)
     release = agents.daemonset["metadata"].get("annotations", {}).get("meta.helm.sh/release-name")
     how = words.turning_on(namespace, joined.recorded, release or agents.name, agents.namespace)
     listing.require(joined, namespace, how)

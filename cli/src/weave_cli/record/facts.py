@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from weave_cli.record.selectors import Labels
-from weave_model.workloads import Workload, stable_labels, workload_of
+from weave_model.workloads import JOB_NAME, Workload, stable_labels, workload_of
 
 Object = Mapping[str, Any]
+Labels = Mapping[str, str]
 # A protocol and a number.
 Port = tuple[str, int]
 
@@ -23,6 +23,8 @@ class Running:
     named_ports: dict[str, int] = field(default_factory=dict)
     # Those that the kubelet calls. None: unknown.
     probed: set[int] | None = None
+    # The ports of the pods to which a hostPort leads.
+    host_ports: set[Port] = field(default_factory=set)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,10 @@ class Service:
     has_dns: bool
     # For each of the targets. 0: it has none.
     node_ports: tuple[int, ...]
+    # Its own port for each of the targets.
+    ports: tuple[int, ...]
+    # The only clients that its load balancer admits. Empty: all.
+    source_ranges: tuple[str, ...]
 
     def ports_of(self, workload: Workload, running: Running) -> dict[Port, int]:
         """Those of a workload that are behind this Service, each with its node port."""
@@ -48,10 +54,15 @@ class Service:
         is_behind = wanted and any(wanted <= each.items() for each in running.labels)
         if not is_behind or workload.namespace != self.namespace:
             return {}
-        return {
-            (protocol, running.named_ports.get(port, 0) if isinstance(port, str) else port): at
-            for (protocol, port), at in zip(self.targets, self.node_ports, strict=True)
-        }
+        both = zip(self.targets_in(running), self.node_ports, strict=True)
+        return {target: at for target, at in both if target[1]}
+
+    def targets_in(self, running: Running) -> list[Port]:
+        """For each of its ports. The number is 0 if the pods have no port of that name."""
+        return [
+            (protocol, running.named_ports.get(port, 0) if isinstance(port, str) else port)
+            for protocol, port in self.targets
+        ]
 
 
 @dataclass(slots=True)
@@ -64,8 +75,11 @@ class Facts:
     # Those behind the Service `kubernetes`.
     api_addresses: set[str] = field(default_factory=set)
     api_ports: set[int] = field(default_factory=set)
-    # The namespaces and names of the Services that the API server calls.
-    webhooks: set[tuple[str, str]] = field(default_factory=set)
+    # The namespaces, names and ports of the Services that the API server calls.
+    webhooks: set[tuple[str, str, int]] = field(default_factory=set)
+    # The labels in the pod templates of workloads, also of those that have no pod now.
+    declared: dict[Workload, Labels] = field(default_factory=dict)
+    namespaces: dict[str, Labels] = field(default_factory=dict)
 
     def add_labels(self, namespace: str, pod: str, labels: Labels) -> Running:
         """Takes a pod of which nothing else is known."""
@@ -88,6 +102,18 @@ class Facts:
             ports = container.get("ports", ())
             running.named_ports |= {e["name"]: e["containerPort"] for e in ports if "name" in e}
             running.probed.update(running.named_ports.get(p, p) for p in _probed(container))
+            running.host_ports.update(
+                (e.get("protocol", "TCP"), e["containerPort"]) for e in ports if e.get("hostPort")
+            )
+
+    def add_controller(self, controller: Object) -> None:
+        """Takes a Deployment, StatefulSet, DaemonSet or CronJob."""
+        metadata, spec = controller["metadata"], controller["spec"]
+        template = spec.get("jobTemplate", controller)["spec"]["template"]
+        if not template["spec"].get("hostNetwork"):
+            name = Workload(metadata["namespace"], metadata["name"], controller["kind"])
+            labels = template.get("metadata", {}).get("labels", {})
+            self.declared[name] = {key: value for key, value in labels.items() if key != JOB_NAME}
 
     def add_service(self, service: Object) -> None:
         """Takes an object."""
@@ -103,6 +129,8 @@ class Facts:
                 is_exposed=spec.get("type") in ("NodePort", "LoadBalancer")
                 or "externalIPs" in spec,
                 node_ports=tuple(each.get("nodePort", 0) for each in ports),
+                ports=tuple(each["port"] for each in ports),
+                source_ranges=tuple(map(str.strip, spec.get("loadBalancerSourceRanges", ()))),
                 is_local=spec.get("externalTrafficPolicy") == "Local",
                 has_dns=metadata["namespace"] == "kube-system"
                 and any(e["port"] == 53 for e in ports),
@@ -115,10 +143,11 @@ class Facts:
         self.node_addresses.update(e["address"] for e in listed if e["type"].endswith("IP"))
 
     def add_webhooks(self, item: Object) -> None:
-        """Takes a configuration of webhooks, or an APIService."""
-        clients = [item.get("spec", {}), *(e["clientConfig"] for e in item.get("webhooks") or ())]
+        """Takes a configuration of webhooks, an APIService, or a CRD's conversion webhook."""
+        hooks = item.get("webhooks") or [item]
+        clients = [item.get("spec", {}), *(each.get("clientConfig", {}) for each in hooks)]
         called = filter(None, (each.get("service") for each in clients))
-        self.webhooks.update((each["namespace"], each["name"]) for each in called)
+        self.webhooks.update((e["namespace"], e["name"], e.get("port", 443)) for e in called)
 
     def add_api_server(self, endpoint_slice: Object) -> None:
         """Takes the EndpointSlice `kubernetes`."""

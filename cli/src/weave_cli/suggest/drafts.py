@@ -1,0 +1,218 @@
+"""Adds to the policies that exist whatever they lack. It changes no rule that is there."""
+
+from __future__ import annotations
+
+import copy
+import itertools
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from weave_cli.suggest import policy_text
+from weave_cli.suggest.needs import Need
+from weave_cli.suggest.policies import (
+    CLUSTER,
+    DENY,
+    EGRESS,
+    PLAIN,
+    PREFIX,
+    STAGE,
+    WAYS,
+    Block,
+    End,
+    Hit,
+    Path,
+    Policies,
+    Policy,
+    subject_of,
+    value_at,
+)
+from weave_cli.suggest.rules import (
+    LAST_PRIORITY,
+    MOST_ENTRIES,
+    NewRule,
+    Raw,
+    can_name,
+    empty_name_policy,
+    empty_policy,
+    name_rules,
+    plain_rules,
+)
+from weave_cli.suggest.selectors import Selector
+from weave_model.workloads import Workload
+
+DEFAULT_DENY = f"{PREFIX}default-deny"
+_LONGEST_NAME = 160
+
+
+@dataclass(slots=True)
+class Draft:
+    """A policy with its changes. `base` is None for a new one."""
+
+    raw: Raw
+    base: Policy | None = None
+    added: dict[str, list[NewRule]] = field(default_factory=dict)
+    # Entries of lists.
+    removed: set[Path] = field(default_factory=set)
+
+    @property
+    def new_types(self) -> list[str]:
+        """The entries that `policyTypes` gains."""
+        had = self.base.directions if self.base else ()
+        return [e.title() for e in self.added if e not in had and self.raw["kind"] == PLAIN]
+
+    def result(self, *, with_titles: bool = False) -> Raw:
+        """With titles, an annotation keeps the comments of the added rules."""
+        raw = copy.deepcopy(self.raw) if self.added or self.removed else self.raw
+        if self.new_types:
+            raw["spec"]["policyTypes"] += self.new_types
+        for direction, rules in self.added.items():
+            listed = raw["spec"].get(direction) or []
+            raw["spec"][direction] = listed + [copy.deepcopy(each.raw) for each in rules]
+            if with_titles:
+                policy_text.keep_titles(raw, rules)
+        for path in sorted(self.removed, reverse=True):
+            del value_at(raw, path[:-1])[path[-1]]
+        return raw
+
+
+def stranger(namespace: str) -> Workload:
+    """Stands for the next workload of a namespace."""
+    return Workload(namespace, "", "")
+
+
+def allowing(
+    policies: Policies, own: Workload, need: Need, end: End, *, by_name: bool = False
+) -> list[Hit]:
+    """A single address does not count beside its name, or `by_name`."""
+    hits = policies.hits(own, need.direction, end, need.port)
+    named = policies.hits(own, EGRESS, need.who.title, need.port) if can_name(need) else []
+    return named + [hit for hit in hits if not ((named or by_name) and is_single(hit))]
+
+
+def is_single(hit: Hit) -> bool:
+    """Whether its peer is one address."""
+    peer = hit.rule.peers[hit.peer]
+    return isinstance(peer, Block) and peer.is_single
+
+
+class Drafts:
+    """`own` are the policies to add to, and `others` the further ones of the cluster.
+
+    With `api_version`, that of ClusterNetworkPolicy, rules have domain names.
+    """
+
+    def __init__(self, own: Policies, others: Policies, api_version: str = "") -> None:
+        self._own, self._others, self._api_version = own, others, api_version
+        self._known = own.known
+        self._of = {each: Draft(dict(each.raw), each) for each in own.listed}
+        self._taken = {(e.kind, e.namespace, e.name) for e in (*own.listed, *others.listed)}
+        plain = [each for each in own.listed if each.kind == PLAIN]
+        self._is_staged = bool(plain) and all(e.annotations.get(STAGE) == "true" for e in plain)
+        self.listed = list(self._of.values())
+        # Those that `domainNames` could free from a Deny rule.
+        self.tied: dict[Workload, Policy] = {}
+
+    def deny_by_default(self, namespace: str, dns: Sequence[Need], ways: Collection[str]) -> None:
+        """Call it first, because other policies then need no rule for DNS."""
+        own, everything = stranger(namespace), Selector(())
+        whole = [e for e in self._own.listed if e.subject == subject_of(namespace, everything)]
+        self._add(Policies(self._known, whole), own, everything, DEFAULT_DENY, dns, ways)
+        for draft in self.listed:
+            if draft.added and draft.base in (None, *whole):
+                namespace = draft.raw["metadata"].get("namespace", namespace)
+                self._own = Policies(self._known, [*self._own.listed, _fixed(draft, namespace)])
+
+    def complete(self, own: Workload, needs: Sequence[Need], ways: Collection[str]) -> None:
+        """Afterwards the workload is isolated in these directions, and has what it needs."""
+        name = f"{PREFIX}{own.name[:_LONGEST_NAME].strip('-.')}"
+        self._add(self._own, own, self._known.selectors.of(own), name, needs, ways)
+
+    def by_name(self, own: Workload, need: Need) -> bool:
+        """Whether a new rule for it has a domain name."""
+        if not (self._api_version and can_name(need)):
+            return False
+        for policy in self._others.selecting(own):
+            denies = any((e.direction, e.action) == (EGRESS, DENY) for e in policy.rules)
+            # The order of policies with the same priority is not defined.
+            if policy.is_admin and policy.priority >= LAST_PRIORITY and denies:
+                self.tied[own] = policy
+        return own not in self.tied
+
+    def _add(
+        self,
+        present: Policies,
+        own: Workload,
+        selector: Selector,
+        name: str,
+        needs: Iterable[Need],
+        ways: Collection[str],
+    ) -> None:
+        plain, named = {each: list[Need]() for each in WAYS if each in ways}, []
+        # Many links have the same need.
+        for need in dict.fromkeys(each._replace(link=None) for each in needs):
+            if need.obstacle or need.direction not in ways:
+                continue
+            if can_name(need) and self._others.hits(own, EGRESS, need.who.title, need.port):
+                continue
+            by_name = self.by_name(own, need)
+            ends = (
+                e for e in need.who.ends if not allowing(present, own, need, e, by_name=by_name)
+            )
+            if lacking := tuple(ends):
+                rest = need._replace(who=need.who._replace(ends=lacking))
+                (named if by_name else plain[need.direction]).append(rest)
+        homes = self._homes(own, selector, name, PLAIN)
+        for direction, lacks in plain.items():
+            if lacks or not present.isolating(own, direction):
+                fitting = [each for each in homes if _takes(each, direction)]
+                if not fitting:
+                    fitting = [self._new(own, selector, name, PLAIN)]
+                    homes += fitting
+                fitting[0].added[direction] = plain_rules(self._known, own.namespace, lacks)
+        name = name.replace(PREFIX, f"{PREFIX}{own.namespace}.", 1)
+        homes = self._homes(own, selector, name, CLUSTER) if named else []
+        for rule in name_rules(named):
+            if not homes or _size(homes[-1]) >= MOST_ENTRIES:
+                homes.append(self._new(own, selector, name, CLUSTER))
+            homes[-1].added.setdefault(EGRESS, []).append(rule)
+
+    def _homes(self, own: Workload, selector: Selector, name: str, kind: str) -> list[Draft]:
+        """A rule in a policy of several workloads would open more than is needed."""
+        subject, labels = subject_of(own.namespace, selector), self._known.labels(own)
+        return [
+            self._of[policy]
+            for policy in self._own.selecting(own)
+            if policy in self._of and policy.is_editable and policy.kind == kind
+            if kind == PLAIN or (policy.is_admin and policy.priority == LAST_PRIORITY)
+            if policy.subject == subject or policy.name == name
+            if all(map(policy.subject.matches, labels))
+        ]
+
+    def _new(self, own: Workload, selector: Selector, name: str, kind: str) -> Draft:
+        names = itertools.chain([name], (f"{name}.{number}" for number in itertools.count(2)))
+        name = next(each for each in names if (kind, own.namespace, each) not in self._taken)
+        self._taken.add((kind, own.namespace, name))
+        if kind == CLUSTER:
+            raw = empty_name_policy(own.namespace, name, selector, self._api_version)
+        else:
+            raw = empty_policy(own.namespace, name, selector)
+            if self._is_staged:
+                raw["metadata"]["annotations"] = {STAGE: "true"}
+        self.listed.append(Draft(raw))
+        return self.listed[-1]
+
+
+def _fixed(draft: Draft, namespace: str) -> Policy:
+    return Policy(draft.result(), namespace)
+
+
+def _takes(draft: Draft, direction: str) -> bool:
+    if draft.base is None or direction in draft.base.directions:
+        return bool(draft.raw.get("spec"))
+    # Rules of a direction that `policyTypes` lacks would begin to count.
+    spec = draft.raw.get("spec") or {}
+    return draft.base.is_suggested and bool(spec.get("policyTypes")) and not spec.get(direction)
+
+
+def _size(draft: Draft) -> int:
+    return len(draft.raw["spec"].get(EGRESS) or ()) + len(draft.added.get(EGRESS, ()))

@@ -1,0 +1,122 @@
+"""`policy suggest` without its input and output."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from weave_cli.record.facts import Facts
+from weave_cli.record.joining import Joined
+from weave_cli.suggest import policy_text
+from weave_cli.suggest.drafts import DEFAULT_DENY, Draft, Drafts, stranger
+from weave_cli.suggest.needs import API_TITLE, NODES_TITLE, Advisor, Subnets
+from weave_cli.suggest.policies import CLUSTER, WAYS, Block, Policies, Policy
+from weave_cli.suggest.review import Review
+from weave_cli.suggest.rules import LAST_PRIORITY, Raw
+from weave_cli.suggest.workloads import Workloads
+
+
+@dataclass(frozen=True, slots=True)
+class Wishes:
+    """The options of the command."""
+
+    namespaces: Sequence[str]
+    directions: Sequence[str] = tuple(WAYS)
+    # That of ClusterNetworkPolicy. Empty: rules have no domain names.
+    api_version: str = ""
+    default_deny: bool = False
+    subnets: Subnets = field(default_factory=Subnets)
+    prune: bool = False
+    counts: bool = False
+
+
+@dataclass(slots=True)
+class Suggestion:
+    """`notes` has the counts of each draft's rules, and `remarks` are for the reader."""
+
+    drafts: list[Draft]
+    notes: list[dict[tuple[str, int], str]]
+    remarks: list[str]
+
+    def text(self, *, only_new: bool = False) -> str:
+        """The policies as YAML, in an order that follows from their names."""
+        both = zip(self.drafts, self.notes, strict=True)
+        found = [(e.result(with_titles=True), n) for e, n in both if not (only_new and e.base)]
+        found.sort(key=lambda each: _order(each[0]))
+        return "".join(f"{line}\n" for each in found for line in policy_text.document(*each))
+
+
+def suggest(
+    joined: Joined,
+    facts: Facts,
+    wishes: Wishes,
+    own: Sequence[Policy] = (),
+    others: Sequence[Policy] = (),
+) -> Suggestion:
+    """Adds to the `own` policies. `others` are all further ones that the cluster has."""
+    known = Workloads(joined, facts)
+    present = Policies(known, [*own, *others])
+    advisor = Advisor(joined, facts, present, subnets_of(own, wishes.subnets))
+    needs = {each: advisor.needs(each) for each in known if each.namespace in wishes.namespaces}
+    names = {str(each) for each in own}
+    foreign = Policies(known, [each for each in others if str(each) not in names])
+    drafts = Drafts(Policies(known, own), foreign, wishes.api_version)
+    for namespace in wishes.namespaces if wishes.default_deny else ():
+        drafts.deny_by_default(namespace, advisor.dns(), wishes.directions)
+    for workload, listed in needs.items():
+        drafts.complete(workload, listed, wishes.directions)
+    parsed = [Policy(e.result(), e.base.namespace if e.base else "") for e in drafts.listed]
+    needs |= {stranger(namespace): advisor.dns() for namespace in wishes.namespaces}
+    review = Review(Policies(known, parsed), needs)
+    remarks = [
+        *review.missing(facts, advisor, wishes.namespaces),
+        *review.ageing(),
+        *(
+            f"{workload} gets addresses in place of names, because {policy} denies at priority "
+            f"{LAST_PRIORITY}, and a rule for names could come before it. Give it a lower number."
+            for workload, policy in drafts.tied.items()
+        ),
+        *review.wider(Policies(known, others), wishes.namespaces),
+    ]
+    for draft, policy in zip(drafts.listed, parsed, strict=True):
+        if draft.base and policy.namespace in wishes.namespaces:
+            remarks += _unused(draft, policy, review, wishes)
+    # After a removal, the positions of the rules are others.
+    notes = [
+        review.counts(policy) if wishes.counts and not draft.removed else {}
+        for draft, policy in zip(drafts.listed, parsed, strict=True)
+    ]
+    return Suggestion(drafts.listed, notes, remarks)
+
+
+def subnets_of(policies: Sequence[Policy], given: Subnets) -> Subnets:
+    """Without an option, the subnets of an earlier run still count."""
+
+    def former(title: str) -> tuple[Block, ...]:
+        return tuple({e: None for each in policies for e in policy_text.subnets(each.raw, title)})
+
+    nodes = given.nodes or former(NODES_TITLE)
+    # The rule for the API server may have had the subnet of the nodes.
+    own = () if given.nodes else tuple(each for each in former(API_TITLE) if each not in nodes)
+    return Subnets(nodes, given.control_plane or own)
+
+
+def _unused(draft: Draft, policy: Policy, review: Review, wishes: Wishes) -> Iterator[str]:
+    if review.is_idle(policy):
+        yield f"Unused: {policy} selects no known pod. Delete it if its workload is gone."
+        return
+    is_editable = draft.base and draft.base.is_editable
+    for path, text in review.unused(policy):
+        if path[1] not in wishes.directions:
+            continue
+        if wishes.prune and is_editable:
+            draft.removed.add(path)
+            yield f"Removed: {text}"
+        else:
+            yield f"Unused{'' if is_editable else ', in a document with an alias'}: {text}"
+
+
+def _order(raw: Raw) -> tuple[object, ...]:
+    metadata = raw["metadata"]
+    is_last = metadata["name"].startswith(DEFAULT_DENY)
+    return is_last, raw["kind"] == CLUSTER, metadata.get("namespace", ""), metadata["name"]
