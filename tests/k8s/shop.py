@@ -4,11 +4,13 @@ import json
 from pathlib import Path
 
 from tests.k8s import cluster_dns
+from tests.k8s.cluster import KubeNode
 from tests.k8s.workload import IMAGE
 
 PROGRAM = "python3", "-c", Path(__file__).with_name("shop_program.py").read_text()
 NAMESPACES = "shop", "data"
 OUTSIDE, API = "pay.example.org:8080", "kubernetes.default:443"
+KUBELETS = [f"{KubeNode(number).address}:10250" for number in (1, 2)]
 NODE_PORT, PROBED, UNUSED = 30080, 8081, 9999
 # The port of each workload's pods. Its Service has 80.
 PORTS = {
@@ -24,7 +26,8 @@ CALLS = {
     "shop/cart": ["data/cache", "data/db"],
     "shop/catalog": ["data/db"],
     "shop/checkout": ["shop/cart", "shop/mail", OUTSIDE],
-    "shop/operator": [API],
+    "shop/operator": [API, *KUBELETS],
+    "shop/migrate": ["data/db"],
     "shop/report": ["data/db"],
     "data/db": ["data/db"],
 }
@@ -47,6 +50,28 @@ def objects():
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": found})
 
 
+def migration(number):
+    """A Job as Helm names it after the revision of a release."""
+    pod = _pod("shop/migrate", "job") | {"restartPolicy": "Never"}
+    spec = {
+        "backoffLimit": 0,
+        "template": {"metadata": {"labels": {"app": "migrate"}}, "spec": pod},
+    }
+    return json.dumps(_object("batch/v1", "Job", f"shop/migrate-{number}", spec=spec))
+
+
+def release(version):
+    """All servers with a new version in their labels."""
+    servers = [_server(workload, port, version) for workload, port in PORTS.items()]
+    return json.dumps({"apiVersion": "v1", "kind": "List", "items": servers})
+
+
+def search():
+    """A workload that the first record does not have."""
+    items = _server("shop/search", 8080), _service("shop/search")
+    return json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+
+
 def _object(api, kind, workload, **fields):
     namespace, name = workload.split("/")
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
@@ -60,12 +85,17 @@ def _pod(workload, *words, **container):
     return spec | cluster_dns.settings_of_pod(workload.partition("/")[0])
 
 
-def _server(workload, port):
+def _server(workload, port, version="1.0"):
     name = workload.partition("/")[2]
     probe = {"tcpSocket": {"port": PROBED}, "periodSeconds": 2, "timeoutSeconds": 5}
     ports = [{"name": "main", "containerPort": port}]
     pod = _pod(workload, "serve", port, PROBED, UNUSED, "--", readinessProbe=probe, ports=ports)
-    labels = {"app": name, "app.kubernetes.io/version": "1.0", "team": "sales"}
+    if name == "cache":
+        # This call happens only when a pod starts.
+        pod["initContainers"] = [
+            {"name": "init", "image": IMAGE, "command": [*PROGRAM, "job", API]}
+        ]
+    labels = {"app": name, "app.kubernetes.io/version": version, "team": "sales"}
     spec = {
         "replicas": 2 if name in ("web", "db") else 1,
         "selector": {"matchLabels": {"app": name}},
