@@ -137,7 +137,7 @@ def test_pod_that_may_not_ask_the_resolver_is_told_so(site):
 def test_plugin_reports_a_resolver_that_is_gone(site, job):
     def problems():
         found = summaries(LabAgents(site.cluster.lab))["n1"].problems
-        return [each for each in found if each.startswith("domain names")]
+        return [each for each in found if each.startswith("npc: domain names")]
 
     assert not problems()
     site.restart_npc(WEAVE_NAME_SERVERS="default/gone")
