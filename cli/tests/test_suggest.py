@@ -30,6 +30,7 @@ from cli.tests.suggesting import (
     specs,
     text_of,
 )
+from weave_cli.failure import Unusable
 from weave_cli.record.facts import Facts
 from weave_cli.record.joining import join
 from weave_cli.suggest.needs import Subnets
@@ -579,3 +580,28 @@ def test_blocked_call_and_cron_job_without_a_run_are_named(facts):
 
     assert "kubectl weave policy allow shop/web shop/search 8080" in found
     assert "CronJob shop/monthly" in found
+
+
+def test_wide_policy_in_the_file_is_named_too(facts):
+    wide = policy("inside", {}, ingress=[{"from": [{"podSelector": {}}]}])
+
+    assert "Allows more: NetworkPolicy shop/inside" in remarks(
+        facts, edge(pod("web"), pod("db")), own=[wide]
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "selected"), [("weave-allow-db-from-x-1", {"app": "db"}), ("suggested-db", {})]
+)
+def test_policy_for_one_call_or_for_several_workloads_gets_no_rule(facts, name, selected):
+    present = policy(name, selected, ingress=[])
+
+    found = made(facts, edge(pod("web"), pod("db")), own=[present])
+
+    assert found.drafts[0].result() == present.raw
+    assert allows(found.text(), pod("web"), pod("db"))
+
+
+def test_subnet_in_the_pod_cidr_is_refused(facts):
+    with pytest.raises(Unusable, match="pod CIDR"):
+        made(facts, subnets=Subnets((Block.of("10.32.0.0/24"),)))

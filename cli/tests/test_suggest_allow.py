@@ -60,8 +60,8 @@ def test_both_ends_get_a_rule_for_this_call_alone(destination, number):
     text, _ = allow("shop/web", destination, number)
 
     assert [e.name for e in applied(text)] == [
-        "suggested-web-to-search-8080",
-        "suggested-search-from-web-8080",
+        "weave-allow-web-to-search-8080",
+        "weave-allow-search-from-web-8080",
     ]
     assert allows(text, WEB, SEARCH, 8080, others=CLOSED)
     assert allows(

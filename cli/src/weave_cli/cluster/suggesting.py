@@ -8,6 +8,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from weave_cli import policy_files
@@ -60,7 +61,8 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
     tried = _check(agents, made, default)
     if not file and PLAIN in unread and any(": changed" in each for each in tried.paragraphs):
         raise Unusable(f"the result would replace policies; use --update: {'; '.join(remarks)}")
-    tried.joined.links[:] = without_named(tried.joined.links, joined.links)
+    links = without_named(tried.joined.links, joined.links)
+    tried = tried._replace(joined=replace(tried.joined, links=links))
     lost = [e for e in listing.turned(tried.joined) if e.connections and not e.is_allowed]
     # The dry run cannot judge them, but no rule has them.
     unknown = [
@@ -90,7 +92,8 @@ def _record(
     agents: Agents, options: argparse.Namespace, default: str, file: PolicyFile | None
 ) -> tuple[Joined, Mapping[str, str], list[str]]:
     """Also the namespaces that get policies. Without an option, a file names them."""
-    written = {each.namespace for each in file.policies} - {""} if file else set()
+    listed = file.policies if file else ()
+    written = {each.namespace for each in listed if not each.is_for_one_call} - {""}
     wanted = sorted(written) if written and not options.namespace else [default]
     only = "" if options.all_namespaces or len(wanted) > 1 else wanted[0]
     joined, missing = read_record(agents, only, options.since)
@@ -114,6 +117,7 @@ def _wishes(
 ) -> Wishes:
     """A file keeps the choices that it was written with."""
     written = [each for each in own if each.is_suggested and each.namespace in namespaces]
+    written = [each for each in written if not each.is_for_one_call]
     has_names = options.names or any(each.kind == CLUSTER for each in written)
     is_ingress = options.ingress_only
     may_stay = options.update and written and not (has_names or options.egress or is_ingress)

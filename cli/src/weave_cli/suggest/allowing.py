@@ -16,10 +16,10 @@ from weave_cli.suggest import policy_text
 from weave_cli.suggest.drafts import Draft, Drafts
 from weave_cli.suggest.needs import ADDRESSES, ANYONE, Advisor, Need, Subnets, Who
 from weave_cli.suggest.policies import (
+    CALL_PREFIX,
     DENY,
     EGRESS,
     INGRESS,
-    PREFIX,
     STAGE,
     WAYS,
     Block,
@@ -149,15 +149,17 @@ class Allower:
         if not named and not needs[0].who.ends:
             raise Unusable(f"no rule can have the name {far.domain}, and no address is recorded")
         # A second run prints the same, also after `kubectl apply`.
-        rest = Policies(self._known, [each for each in isolating if each.name != PREFIX + name])
+        rest = Policies(
+            self._known, [each for each in isolating if each.name != CALL_PREFIX + name]
+        )
         dns = [e for e in self._advisor.dns() if rest.hits(own, EGRESS, e.who.ends[0], e.port)]
         if plain := [each for each in needs if each not in named and each not in dns]:
-            raw = empty_policy(own.namespace, PREFIX + name, selector)
+            raw = empty_policy(own.namespace, CALL_PREFIX + name, selector)
             if isolating and all(each.annotations.get(STAGE) == "true" for each in isolating):
                 raw["metadata"]["annotations"] = {STAGE: "true"}
             yield Draft(raw, added={direction: plain_rules(self._known, own.namespace, plain)})
         if named:
-            name = f"{PREFIX}{own.namespace}.{name}"
+            name = f"{CALL_PREFIX}{own.namespace}.{name}"
             raw = empty_name_policy(own.namespace, name, selector, self._api_version)
             yield Draft(raw, added={EGRESS: name_rules(named)})
 

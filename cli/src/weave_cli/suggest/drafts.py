@@ -147,7 +147,7 @@ class Drafts:
         needs: Iterable[Need],
         ways: Collection[str],
     ) -> None:
-        plain, named = {each: list[Need]() for each in WAYS if each in ways}, []
+        plain, named = {each: list[Need]() for each in WAYS if each in ways}, list[Need]()
         # Many links have the same need.
         for need in dict.fromkeys(each._replace(link=None) for each in needs):
             if need.obstacle or need.direction not in ways:
@@ -161,7 +161,7 @@ class Drafts:
             if lacking := tuple(ends):
                 rest = need._replace(who=need.who._replace(ends=lacking))
                 (named if by_name else plain[need.direction]).append(rest)
-        homes = self._homes(own, selector, name, PLAIN)
+        homes = self._homes(own, selector, PLAIN)
         for direction, lacks in plain.items():
             if lacks or not present.isolating(own, direction):
                 fitting = [each for each in homes if _takes(each, direction)]
@@ -170,22 +170,21 @@ class Drafts:
                     homes += fitting
                 fitting[0].added[direction] = plain_rules(self._known, own.namespace, lacks)
         name = name.replace(PREFIX, f"{PREFIX}{own.namespace}.", 1)
-        homes = self._homes(own, selector, name, CLUSTER) if named else []
+        homes = self._homes(own, selector, CLUSTER) if named else []
         for rule in name_rules(named):
             if not homes or _size(homes[-1]) >= MOST_ENTRIES:
                 homes.append(self._new(own, selector, name, CLUSTER))
             homes[-1].added.setdefault(EGRESS, []).append(rule)
 
-    def _homes(self, own: Workload, selector: Selector, name: str, kind: str) -> list[Draft]:
+    def _homes(self, own: Workload, selector: Selector, kind: str) -> list[Draft]:
         """A rule in a policy of several workloads would open more than is needed."""
-        subject, labels = subject_of(own.namespace, selector), self._known.labels(own)
+        subject = subject_of(own.namespace, selector)
         return [
             self._of[policy]
             for policy in self._own.selecting(own)
             if policy in self._of and policy.is_editable and policy.kind == kind
             if kind == PLAIN or (policy.is_admin and policy.priority == LAST_PRIORITY)
-            if policy.subject == subject or policy.name == name
-            if all(map(policy.subject.matches, labels))
+            if policy.subject == subject and not policy.is_for_one_call
         ]
 
     def _new(self, own: Workload, selector: Selector, name: str, kind: str) -> Draft:

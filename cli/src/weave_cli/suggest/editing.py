@@ -54,7 +54,7 @@ class PolicyFile:
         self.policies = [self._policy(raw, node, namespace, e) for raw, node, e in found]
         seen = set()
         for policy, (_, node, _) in zip(self.policies, found, strict=True):
-            if str(policy) in seen:
+            if str(policy) in seen and not policy.is_for_one_call:
                 raise self._error(node, f"a second {policy} would replace the first")
             seen.add(str(policy))
 
@@ -79,7 +79,7 @@ class PolicyFile:
     def _edited(self, text: str, edit: Callable[[str, int, Any], Iterator[_Edit]]) -> str:
         nodes = enumerate(node for _, node, _ in self._objects(text))
         edits = [each for at, node in nodes for each in edit(text, at, node)]
-        parts, done = [], 0
+        parts, done = list[str](), 0
         for start, end, new in sorted(edits, key=lambda each: each[:2]):
             parts += text[done:start], new.replace("\n", self._newline)
             done = max(done, end)

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from weave_cli.failure import Unusable
 from weave_cli.record.facts import Facts, Port, Running, Service
 from weave_cli.record.joining import NODE, OTHER, OUTSIDE, POD, Joined, Link
 from weave_cli.suggest.policies import EGRESS, INGRESS, Block, End, Policies, is_within
@@ -63,6 +64,9 @@ class Advisor:
         self._facts, self._present = facts, present
         self._known = known = present.known
         self._ranges = _blocks(joined.pod_ranges)
+        for subnet in (each.network for each in (*subnets.nodes, *subnets.control_plane)):
+            if any(is_within(subnet, each.network) for each in self._ranges):
+                raise Unusable(f"{subnet} is in the pod CIDR: give the subnet of the machines")
         self._cluster_ips = {address for each in facts.services for address in each.addresses}
         api = (e for e in facts.services if (e.namespace, e.name) == ("default", "kubernetes"))
         self._api_ips = {address for each in api for address in each.addresses}

@@ -30,6 +30,8 @@ ACCEPT, DENY = "Accept", "Deny"
 STAGE = "policy.weave-net.io/stage"
 # So `kubectl apply` replaces no policy that a person has written.
 PREFIX = "suggested-"
+# That of the policies for one call. They get no further rule, so that a second run replaces none.
+CALL_PREFIX = "weave-allow-"
 
 
 class Block(NamedTuple):
@@ -215,8 +217,8 @@ class Policy:
         if self.kind == PLAIN:
             namespace = found.metadata.namespace or namespace
             self.subject = _pods(_Pods(pod_selector=spec.pod_selector), namespace)
-            types = spec.policy_types or ["Ingress", *["Egress"] * bool(spec.egress)]
-            self.directions = {each.lower() for each in types}
+            implied = {INGRESS, EGRESS} if spec.egress else {INGRESS}
+            self.directions = {each.lower() for each in spec.policy_types or ()} or implied
         else:
             self.subject = _group(spec.subject or _Peer(), "")
             self.directions = {each for each in WAYS if getattr(spec, each)} or {EGRESS}
@@ -238,7 +240,12 @@ class Policy:
     @property
     def is_suggested(self) -> bool:
         """Whether its name says that these commands have written it."""
-        return self.name.startswith(PREFIX + f"{self.namespace}." * (self.kind == CLUSTER))
+        return self.name.startswith((PREFIX, CALL_PREFIX)) and bool(self.namespace)
+
+    @property
+    def is_for_one_call(self) -> bool:
+        """Whether `policy allow` has written it."""
+        return self.name.startswith(CALL_PREFIX)
 
     def hits(
         self, known: Workloads, own: Workload, direction: str, end: End, port: Port

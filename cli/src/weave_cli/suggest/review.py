@@ -1,36 +1,30 @@
-"""What a reader of suggested policies must know: what is unused, missing, wider, or will age."""
+"""What a reader of suggested policies must know: what is unused, missing, or will age."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from weave_cli.record import words
 from weave_cli.record.facts import Facts, Port
 from weave_cli.record.joining import Link
 from weave_cli.suggest import policy_text
-from weave_cli.suggest.drafts import allowing, is_single, stranger
-from weave_cli.suggest.needs import ADDRESSES, ANY_POD, API, NODES, Advisor, Need
+from weave_cli.suggest.drafts import allowing, is_single
+from weave_cli.suggest.needs import ADDRESSES, API, NODES, Advisor, Need
 from weave_cli.suggest.policies import (
     ACCEPT,
     EGRESS,
     INGRESS,
-    PLAIN,
     Block,
-    End,
     Path,
     Policies,
     Policy,
-    Ports,
     Rule,
     value_at,
 )
-from weave_cli.suggest.selectors import Index, Selector
-from weave_cli.suggest.workloads import NAMESPACE_NAME, OF_NAMESPACE
 from weave_model.workloads import Workload
 
 _MOST_LINES = 20
-_EVERYTHING = Block.of("0.0.0.0/0")
 
 
 class Review:
@@ -98,28 +92,6 @@ class Review:
                 yield f"No rule: {own.controller} {own}, because it has no pod."
         yield from self._attempts()
 
-    def wider(self, others: Policies, namespaces: Sequence[str]) -> Iterator[str]:
-        """One example for each of these policies that allows more than the result."""
-        peers = Index[Selector]()
-        for rule in (each for policy in others.listed for each in policy.rules):
-            for peer in rule.peers.values():
-                if isinstance(peer, Selector):
-                    peers.add(peer, peer)
-        members: defaultdict[Selector, list[End]] = defaultdict(list)
-        near = {each.namespace for each in self._known}
-        for each in (*self._known, *map(stranger, sorted(near)), ANY_POD):
-            for peer in peers.find(self._known.labels(each)):
-                members[peer].append(each)
-        told = set[Policy]()
-        for own in (*self._workloads, *map(stranger, namespaces)):
-            for policy in (each for each in others.selecting(own) if each not in told):
-                examples = (self._beyond(own, rule, members) for rule in policy.rules)
-                if (policy.kind == PLAIN or policy.is_admin) and (
-                    e := next(filter(None, examples), "")
-                ):
-                    told.add(policy)
-                    yield f"Allows more: the cluster's {policy}, such as {e}."
-
     def _take(self, own: Workload, need: Need) -> None:
         link, ends = need.link, need.who.ends
         far = link and (link.source if need.direction == INGRESS else link.destination)
@@ -172,18 +144,6 @@ class Review:
             if len(lines) > _MOST_LINES:
                 yield f"  and {len(lines) - _MOST_LINES} more; `flows --dropped` lists them"
 
-    def _beyond(self, own: Workload, rule: Rule, members: Mapping[Selector, list[End]]) -> str:
-        if rule.action != ACCEPT or not self._result.isolating(own, rule.direction):
-            return ""
-        for end in (end for peer in rule.peers.values() for end in _ends(peer, members)):
-            server = own if rule.direction == INGRESS else end
-            named = self._known.named_ports(server) if isinstance(server, Workload) else {}
-            for port, text in _examples(rule.ports.values(), named):
-                if not self._result.hits(own, rule.direction, end, port):
-                    first, second = map(_text, (end, own) if server == own else (own, end))
-                    return f"{text} from {first} to {second}"
-        return ""
-
 
 def _age(need: Need) -> tuple[str, str]:
     if need.who.rank == NODES:
@@ -198,28 +158,3 @@ def _age(need: Need) -> tuple[str, str]:
         remedy = "use --names, or `policy allow FROM outside PORT` for all public addresses"
         return f"a name may get new addresses; {remedy}", f" to {need.who.title}:{port}"
     return "no name is known for an outside address; restart the pods, and record again", ""
-
-
-def _ends(peer: Selector | Block | str | None, members: Mapping[Selector, list[End]]) -> list[End]:
-    if not isinstance(peer, Selector):
-        return [_EVERYTHING if peer is None else peer]
-    # Its pods are in a namespace that has not been read, or do not run.
-    namespace = dict(peer.labels).get(OF_NAMESPACE + NAMESPACE_NAME, "")
-    return members[peer] or [Workload(namespace, "", "selected")]
-
-
-def _examples(entries: Iterable[Ports], named: Mapping[str, int]) -> Iterator[tuple[Port, str]]:
-    for each in entries:
-        protocol = each.protocol or "TCP"
-        numbers = {named.get(each.name)} if each.name else {each.first, each.last}
-        for number in sorted(number for number in numbers if number is not None):
-            text = f"port {words.port(protocol, number)}" if number else "each port"
-            yield (protocol, number), text
-
-
-def _text(end: End) -> str:
-    if isinstance(end, Block):
-        return str(end.network) if end.network.prefixlen else "each address"
-    if isinstance(end, str) or end.name:
-        return str(end)
-    return f"further pods{f' of {end.namespace}' * bool(end.namespace)}"

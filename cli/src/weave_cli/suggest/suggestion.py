@@ -13,6 +13,7 @@ from weave_cli.suggest.needs import API_TITLE, NODES_TITLE, Advisor, Subnets
 from weave_cli.suggest.policies import CLUSTER, WAYS, Block, Policies, Policy
 from weave_cli.suggest.review import Review
 from weave_cli.suggest.rules import LAST_PRIORITY, Raw
+from weave_cli.suggest.wider import wider
 from weave_cli.suggest.workloads import Workloads
 
 
@@ -60,14 +61,23 @@ def suggest(
     needs = {each: advisor.needs(each) for each in known if each.namespace in wishes.namespaces}
     names = {str(each) for each in own}
     foreign = Policies(known, [each for each in others if str(each) not in names])
-    drafts = Drafts(Policies(known, own), foreign, wishes.api_version)
-    for namespace in wishes.namespaces if wishes.default_deny else ():
-        drafts.deny_by_default(namespace, advisor.dns(), wishes.directions)
-    for workload, listed in needs.items():
-        drafts.complete(workload, listed, wishes.directions)
-    parsed = [Policy(e.result(), e.base.namespace if e.base else "") for e in drafts.listed]
-    needs |= {stranger(namespace): advisor.dns() for namespace in wishes.namespaces}
-    review = Review(Policies(known, parsed), needs)
+
+    def completed(start: Sequence[Policy]) -> tuple[Drafts, list[Policy]]:
+        made = Drafts(Policies(known, start), foreign, wishes.api_version)
+        for namespace in wishes.namespaces if wishes.default_deny else ():
+            made.deny_by_default(namespace, advisor.dns(), wishes.directions)
+        for workload, listed in needs.items():
+            made.complete(workload, listed, wishes.directions)
+        return made, [Policy(e.result(), e.base.namespace if e.base else "") for e in made.listed]
+
+    drafts, parsed = completed(own)
+    # A wide rule of a person makes suggestions needless, so it is compared with those without it.
+    written = [each for each in own if not each.is_suggested]
+    needed = completed([each for each in own if each.is_suggested])[1] if written else parsed
+    by_hand = {str(each) for each in written}
+    compared = [*written, *(each for each in others if str(each) not in by_hand)]
+    dns = {stranger(namespace): advisor.dns() for namespace in wishes.namespaces}
+    review = Review(Policies(known, parsed), needs | dns)
     remarks = [
         *review.missing(facts, advisor, wishes.namespaces),
         *review.ageing(),
@@ -76,7 +86,7 @@ def suggest(
             f"{LAST_PRIORITY}, and a rule for names could come before it. Give it a lower number."
             for workload, policy in drafts.tied.items()
         ),
-        *review.wider(Policies(known, others), wishes.namespaces),
+        *wider(Policies(known, needed), Policies(known, compared), wishes.namespaces),
     ]
     for draft, policy in zip(drafts.listed, parsed, strict=True):
         if draft.base and policy.namespace in wishes.namespaces:
