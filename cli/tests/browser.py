@@ -106,6 +106,28 @@ class Browser:
         for kind, typed in (("keyDown", text), ("keyUp", {})):
             await self.call("Input.dispatchKeyEvent", type=kind, key=key, code=key, **typed)
 
+    async def mouse(self, kind: str, x: float, y: float, **more: Any) -> None:
+        """Sends an event such as `mouseMoved` or `mouseWheel`."""
+        await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, **more)
+
+    async def middle(self, selector: str) -> tuple[float, float]:
+        """Where an element is in the window."""
+        found = f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()"
+        place = await self.evaluate(found)
+        return place["x"] + place["width"] / 2, place["y"] + place["height"] / 2
+
+    async def drag(self, selector: str, right: float, down: float) -> None:
+        """Presses the mouse button on an element, moves, and releases it."""
+        x, y = await self.middle(selector)
+        await self.mouse("mousePressed", x, y, button="left", buttons=1, clickCount=1)
+        for part in (0.5, 1):
+            await self.mouse("mouseMoved", x + right * part, y + down * part, button="left")
+        await self.mouse("mouseReleased", x + right, y + down, button="left", clickCount=1)
+
+    async def click(self, selector: str) -> None:
+        """With the mouse, so it misses an element that is covered or beyond the window."""
+        await self.drag(selector, 0, 0)
+
     async def picture(self, name: str, *, is_whole: bool = True) -> None:
         """Writes a picture to build/screenshots, also of what is below the screen."""
         # Otherwise the header is where the page was scrolled to.

@@ -244,7 +244,7 @@ def test_kubectl_that_hangs_is_ended(tmp_path, monkeypatch):
         Kubectl().python(["pod"], "", timeout_s=0.1)
 
 
-def test_web_forwards_the_same_port_again_when_the_connection_is_lost(cluster, monkeypatch):
+def test_web_forwards_again_when_the_connection_is_lost(cluster, monkeypatch):
     cluster.objects.append(pod("page", "n1", "net"))
     ports = []
 
@@ -263,8 +263,8 @@ def test_web_forwards_the_same_port_again_when_the_connection_is_lost(cluster, m
 
     status, text = cluster.run("web")
 
-    assert (status, text.count("The page: http://127.0.0.1:40000/key/")) == (2, 1)
-    assert ports == [":6792", *["40000:6792"] * 6]
+    assert (status, text.count("The page: http://127.0.0.1:")) == (2, 1)
+    assert ports == [":6792"] * 7
 
 
 def test_plugin_imports_nothing_that_needs_linux():

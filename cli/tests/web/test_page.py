@@ -337,42 +337,19 @@ async def test_a_domain_name_is_examined_and_stays_text(browser: Browser) -> Non
         assert not await page.browser.evaluate("document.images.length")
 
 
-def fifty_workloads():
-    """Each calls another one, mostly in its own namespace."""
-    names = [f"team-{number // 10}/service-{number}" for number in range(50)]
-    calls = {
-        name: (names[at // 3 if at % 4 == 0 else at // 10 * 10 + at % 10 // 3], 8080)
-        for at, name in enumerate(names)
-    }
-    return WORKLOADS | calls | {"shop/<img src=x onerror=alert(1)>": ("shop/db", 5432)}
-
-
-async def test_map_of_fifty_workloads_is_readable_and_shows_rules(browser: Browser) -> None:
-    overlaps = """(() => {
-        const all = [...document.querySelectorAll('.talks .box, .talks .arrow')]
-            .map((each) => each.getBoundingClientRect());
-        const apart = (a, b) =>
-            a.right < b.left + 2 || b.right < a.left + 2 ||
-            a.bottom < b.top + 2 || b.bottom < a.top + 2;
-        return all.flatMap((a, at) => all.slice(at + 1).filter((b) => !apart(a, b))).length;
-    })()"""
-    click = "document.querySelector({!r}).dispatchEvent(new MouseEvent('click'))".format
-    async with opened(browser, 3, fifty_workloads()):
-        await browser.until("document.querySelectorAll('.talks .box').length > 50")
-        await browser.picture("50-workloads")
-
-        assert await browser.evaluate(overlaps) == 0
-        height = "document.querySelector('.talks .box').getBoundingClientRect().height"
-        assert await browser.evaluate(height) >= 22
-        assert await browser.evaluate("document.querySelectorAll('img').length") == 0
-        assert (await browser.evaluate(text_of(".talks .arrow.blocked"))).strip().startswith("✕")
-        await browser.evaluate(click(".talks .arrow.blocked"))
+async def test_map_of_a_node_shows_rules_and_keeps_names_as_text(browser: Browser) -> None:
+    name = "shop/<img src=x onerror=alert(1)>"
+    async with opened(browser, 3, WORKLOADS | {name: ("shop/db", 5432)}):
+        await browser.until("document.querySelector('.talks .box')")
+        await browser.click(".talks .arrow.blocked")
         assert "ingress denied" in await browser.evaluate(text_of('[aria-label="Arrow"]'))
-        await browser.evaluate(click('.talks .arrow[aria-label^="team-1/service-13 "]'))
-        await browser.picture("50-workloads-one-arrow")
-        assert "app: service-13" in await browser.evaluate(text_of('[aria-label="Arrow"] pre'))
-        await browser.evaluate(click('.talks .box[aria-label="team-1/service-13"]'))
-        assert await browser.evaluate("document.querySelectorAll('.talks .box').length") < 6
+        await browser.click('[aria-label="Arrow"] > button')
+        await browser.click('.talks .box[aria-label="shop"]')
+        await browser.click('.talks .arrow[aria-label^="shop/web to shop/cart"]')
+
+        assert "app: web" in await browser.evaluate(text_of('[aria-label="Arrow"] pre'))
+        assert name.removeprefix("shop/") in await browser.evaluate(text_of(".talks"))
+        assert await browser.evaluate("document.querySelectorAll('img').length") == 0
 
 
 async def test_nothing_runs_out_of_its_card(browser: Browser) -> None:

@@ -1,4 +1,4 @@
-"""`kubectl weave web`: forwards the web UI of a pod to this machine."""
+"""`kubectl weave web`: serves the web UI of a pod on this machine, with the map of all nodes."""
 
 from __future__ import annotations
 
@@ -7,8 +7,17 @@ import queue
 import re
 import threading
 
+import msgspec
+
 from weave_cli.cluster.agents import Agents, is_ready, place
+from weave_cli.cluster.facts import read_facts
+from weave_cli.cluster.record import read_record
+from weave_cli.cluster.web_proxy import Proxy
 from weave_cli.failure import Unusable
+from weave_cli.kubectl import Kubectl
+from weave_cli.record.blame import excused
+from weave_cli.record.drawing import Drawing, draw, period_of
+from weave_cli.record.facts import Facts
 from weave_cli.terminal import say, warn
 from weave_kubernetes.answers import Object
 
@@ -21,26 +30,64 @@ _PAUSE_S = 2.0
 
 def web(agents: Agents, options: argparse.Namespace) -> int:
     """Runs until it is interrupted. Raises Unusable."""
-    pod, address = (None if options.node else _running(agents)) or _started(agents)
-    port, failures = "", 0
+    permanent = None if options.node else _running(agents)
+    asking = agents.kubectl.another()
+
+    def ask(minutes: int, namespace: str) -> bytes | None:
+        nonlocal asking
+        asking = agents.kubectl.another()
+        try:
+            return msgspec.json.encode(_drawing(asking, options, minutes, namespace))
+        except Unusable as error:
+            # The pod of `web.enabled` reaches the nodes for a user who may not.
+            return None if permanent else msgspec.json.encode(Drawing(off=str(error)))
+        finally:
+            asking.close()
+
+    try:
+        with Proxy(options.port or 0, ask) as proxy:
+            pod, address = permanent or _started(agents)
+            with proxy.serving(address["key"]):
+                return _forward(agents, pod, address, proxy)
+    finally:
+        asking.close()
+
+
+def _drawing(
+    kubectl: Kubectl, options: argparse.Namespace, minutes: int, namespace: str
+) -> Drawing:
+    # Nodes and agents come and go while the page is open. `--node` chooses only its pod.
+    agents = Agents(kubectl, argparse.Namespace(**vars(options) | {"node": []}))
+    joined, missing = read_record(agents, namespace, period_of(minutes))
+    try:
+        facts = read_facts(agents, {e for link in joined.links for e in link.namespaces}, [])
+    except Unusable as error:
+        facts = Facts()
+        joined.remarks.append(f"the map knows no Services and no API server: {error}")
+    return draw(excused(joined, facts), facts, namespace, missing)
+
+
+def _forward(agents: Agents, pod: Object, address: re.Match[str], proxy: Proxy) -> int:
+    has_begun, failures = False, 0
 
     def announce(line: str) -> None:
-        nonlocal port, failures
+        nonlocal has_begun, failures
         if local := _FORWARDING.match(line):
-            if not port:
-                say(f"The page: http://127.0.0.1:{local[1]}/{address['key']}/\nCtrl-C ends it.")
-            port, failures = local[1], 0
+            proxy.forwarded = int(local[1])
+            if not has_begun:
+                say(f"The page: http://127.0.0.1:{proxy.port}/{address['key']}/\nCtrl-C ends it.")
+            has_begun, failures = True, 0
 
+    words = "port-forward", *place(pod), "--address=127.0.0.1", f":{address['port']}"
     while True:
-        ports = f"{port or options.port or ''}:{address['port']}"
-        words = "port-forward", *place(pod), "--address=127.0.0.1", ports
         try:
             agents.kubectl.run(*words, on_line=announce)
         except Unusable as error:
+            proxy.forwarded = 0
             failures += 1
-            if agents.kubectl.closed.wait(_PAUSE_S if port else 0):
+            if agents.kubectl.closed.wait(_PAUSE_S if has_begun else 0):
                 raise Unusable("the page has ended on its node: run the command again") from error
-            if not port or failures == _ATTEMPTS:
+            if not has_begun or failures == _ATTEMPTS:
                 raise
             warn(f"{error}; connecting again")
         else:
@@ -81,7 +128,7 @@ def _started(agents: Agents) -> tuple[Object, re.Match[str]]:
             first = f"no answer in {agents.timeout_s} s"
         if address := _ADDRESS.search(first):
             serving.add(node)
-            warn(f"The connections are those of {node}. The pod of web.enabled=true has all.")
+            warn(f"The map has all nodes. The table of connections has only those of {node}.")
             return agents.pods[node], address
         warn(f"{node}: {first}")
     raise Unusable("no node could start the page")

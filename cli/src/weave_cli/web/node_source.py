@@ -32,7 +32,7 @@ from weave_model.attachment import NODE_CONTAINER_ID
 _TIMEOUT_S = 1.0
 _SHORT_ID = 12
 _NODES_AT_ONCE = 16
-_ONE_NODE = "this page asks only its own node. That of the chart value web.enabled=true asks all"
+_ONE_NODE = "this page asks only its own node. That of `kubectl weave web` asks all"
 _LOST = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE)
 
 _ASK: Mapping[str, Callable[[AsyncNode], Awaitable[Any]]] = {

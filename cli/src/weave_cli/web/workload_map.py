@@ -3,29 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-import datetime as dt
 from collections.abc import Sequence
 
-from weave_cli.record.drawing import Drawing, draw
+from weave_cli.record.blame import excused
+from weave_cli.record.drawing import Drawing, draw, period_of
 from weave_cli.record.facts import Facts
 from weave_cli.record.joining import join
 from weave_cli.web.model import Node
 from weave_cli.web.source import Source
-
-_LONGEST_MINUTES = 8 * 24 * 60
 
 
 async def workload_map(
     source: Source, nodes: Sequence[Node], minutes: int, namespace: str
 ) -> Drawing:
     """The page has no access to the API server, so its rules know no Services."""
-    last = dt.timedelta(minutes=max(1, min(minutes, _LONGEST_MINUTES)))
-    records, missing = await source.records(last, namespace)
+    records, missing = await source.records(period_of(minutes), namespace)
     facts = Facts(node_addresses={node.address for node in nodes if node.address})
     for pod in source.pods():
         of_pod, slash, name = pod.name.partition("/")
         if slash and pod.labels:
             facts.add_labels(of_pod, name, pod.labels)
     return await asyncio.to_thread(
-        lambda: draw(join(records, namespace, missing), facts, namespace)
+        lambda: draw(excused(join(records, namespace, missing), facts), facts, namespace, missing)
     )

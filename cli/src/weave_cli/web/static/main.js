@@ -28,7 +28,7 @@ const view = {
   finding: { text: "", found: null },
   filter: { minutes: MINUTES[0], blocked: false, text: "", namespaces: new Set() },
   policies: { ...NO_ANSWER, ...NO_QUESTION },
-  talks: { minutes: 60, namespace: "", hasRoutine: false, drawing: null, focus: "", chosen: "", fault: "", isAsking: false },
+  talks: { minutes: 60, namespace: "", hasRoutine: false, drawing: null, open: new Map(), focus: "", chosen: "", touched: "", fault: "", isAsking: false },
   question: { words: null, why: "" },
   isNarrow: narrow.matches,
 };
@@ -91,9 +91,8 @@ const actions = {
     draw();
   },
   point(changes) {
-    Object.assign(view.talks, { chosen: "" }, changes);
+    Object.assign(view.talks, changes);
     draw();
-    document.querySelector('[aria-label="Arrow"]')?.scrollIntoView({ block: "nearest" });
   },
   async examine(words) {
     const asked = { words, why: "" };

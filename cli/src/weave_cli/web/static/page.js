@@ -17,7 +17,7 @@ export function page(view, actions) {
   const state = view.past ?? view.live;
   const { selected } = view;
   const own = ownName(state);
-  const talks = section("full", "Workloads", workloads(view.talks, actions));
+  const talks = section(view.talks.drawing?.arrows.length ? "full screen" : "full", "Workloads", workloads(view.talks, actions));
   // A cluster that records has them on the first screen.
   const isFirst = view.talks.drawing?.period;
   return html`

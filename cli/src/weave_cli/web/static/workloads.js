@@ -1,23 +1,21 @@
 // The map of workloads: who has talked to whom.
 
 import { html, nothing, svg } from "./lit-html.js";
+import { begin, fit, onFocus, onKey, onPointer, onWheel, zoomIn, zoomOut } from "./camera.js";
+import { folded, fullName, groupOf } from "./folding.js";
 import { LINE, placed } from "./layout.js";
 import { count, counted } from "./words.js";
 
 const PERIODS = new Map([[60, "hour"], [1440, "day"], [11520, "8 days"]]);
-const PORTS_IN_LABEL = 2;
-// A port scan would fill the map.
-const MOST_BLOCKED = 6;
-const LONGEST_NAME = 28;
-// Text must stay readable, so a larger map scrolls.
-const SMALLEST_SCALE = 0.8;
-const LARGEST_SCALE = 1.15;
-const short = new Intl.NumberFormat("en", { notation: "compact" });
+const MOST_NAMED = 20;
+// What the page needs around the picture, in pixels.
+const AROUND = { width: 80, height: 260 };
 // The page is drawn often, and a layout takes a moment.
 let last = {};
 
-export function workloads({ minutes, namespace, hasRoutine, drawing, focus, chosen, fault, isAsking }, { survey, point }) {
-  const shown = drawing && shownOf(drawing, hasRoutine, focus);
+export function workloads(talks, { survey, point }) {
+  const { minutes, namespace, hasRoutine, drawing, focus, fault, isAsking } = talks;
+  const shown = drawing && shownOf(talks);
   return html`
     <form class="choices" aria-label="Map" @submit=${(event) => {
       event.preventDefault();
@@ -31,89 +29,118 @@ export function workloads({ minutes, namespace, hasRoutine, drawing, focus, chos
       <label>Around
         <select @change=${(event) => survey({ namespace: event.target.value })}>
           <option value="" ?selected=${!namespace}>all namespaces</option>
-          ${drawing?.namespaces.map((name) => html`<option value=${name} ?selected=${name === namespace}>${name}</option>`)}
+          ${[...new Set([...(drawing?.namespaces ?? []), namespace])].filter(Boolean).map((name) => html`<option value=${name} ?selected=${name === namespace}>${name}</option>`)}
         </select>
       </label>
-      <label><input type="checkbox" .checked=${hasRoutine} @change=${(event) => point({ hasRoutine: event.target.checked })}> with DNS, and nodes that call their own pods</label>
+      <label><input type="checkbox" .checked=${hasRoutine} @change=${(event) => point({ hasRoutine: event.target.checked })}> with DNS and probes</label>
       <button>Read again</button>
-      ${focus ? html`<button type="button" @click=${() => point({ focus: "" })}>All workloads</button>` : nothing}
-      <span class="empty" role="status">${isAsking ? "The nodes read their records …" : drawing?.period}</span>
+      ${shown ? controls(talks, shown, point) : nothing}
     </form>
     ${fault ? html`<p class="bad">${fault}</p>` : nothing}
+    ${drawing?.missing.length ? partial(drawing.missing) : nothing}
     ${drawing?.off ? html`<pre tabindex="0" class="wrapped">${drawing.off}</pre>` : nothing}
-    ${shown ? [picture(shown, focus, chosen, point), details(shown.arrows.find((arrow) => arrow.id === chosen))] : nothing}
+    ${shown ? picture(shown, talks, point) : nothing}
     ${drawing && !shown && !drawing.off ? html`<p class="empty">No connection between workloads is recorded in this period.</p>` : nothing}
-    ${drawing?.remarks.map((remark) => html`<p class="empty">Note: ${remark}.</p>`)}`;
+    <p class="legend">
+      ${shown ? html`
+        <span>port (connections)</span><span class="bad">✕ blocked</span><span class="fair">○ blocked, but no fault of a policy</span>
+        <span>? no answer</span><span>↻ within the box</span>
+        <span>${focus ? "Click an arrow for its rule." : "Click a namespace to open it, a workload to see its arrows alone, and an arrow for its rule."}</span>` : nothing}
+      <span role="status">${isAsking ? "The nodes read their records …" : drawing?.period}</span>
+    </p>
+    ${drawing?.remarks.map((remark) => html`<p class="legend">Note: ${remark}.</p>`)}`;
 }
 
-function shownOf(drawing, hasRoutine, focus) {
-  if (last.drawing === drawing && last.hasRoutine === hasRoutine && last.focus === focus) return last.shown;
-  const boxes = drawing.boxes.map((box, at) => ({ ...box, id: `box ${at}`, text: cut(box.name) }));
-  const wanted = drawing.arrows
-    .map((arrow, at) => ({ ...arrow, id: `arrow ${at}`, from: boxes[arrow.source], to: boxes[arrow.destination], lines: label(arrow) }))
-    .filter((arrow) => (hasRoutine || !arrow.is_routine) && (!focus || [arrow.from.id, arrow.to.id].includes(focus)));
-  const attempts = ({ ports }) => ports.reduce((sum, port) => sum + port.blocked, 0);
-  const blocked = wanted.filter((arrow) => arrow.is_blocked).sort((one, other) => attempts(other) - attempts(one));
-  const hidden = new Set(focus ? [] : blocked.slice(MOST_BLOCKED));
-  const arrows = wanted.filter((arrow) => !hidden.has(arrow));
-  const used = new Set(arrows.flatMap(({ from, to }) => [from, to]));
-  last = { drawing, hasRoutine, focus, shown: arrows.length ? { ...placed([...used], arrows), hidden: hidden.size } : null };
-  return last.shown;
+function partial(missing) {
+  const more = missing.length > MOST_NAMED ? ` and ${count(missing.length - MOST_NAMED)} more` : "";
+  return html`<p class="partial" role="alert"><strong>▲ This map is incomplete.</strong>
+    It lacks the record of ${counted(missing.length, "node")}: ${missing.slice(0, MOST_NAMED).join(", ")}${more}. The note below the map has the cause.</p>`;
 }
 
-const cut = (name) => (name.length > LONGEST_NAME ? `${name.slice(0, LONGEST_NAME - 1)}…` : name);
-const fullName = (box) => (box.namespace ? `${box.namespace}/${box.name}` : box.name);
-const isSilent = (arrow) => !arrow.is_blocked && arrow.ports.every((port) => !port.connections);
-const outcome = (arrow) => (arrow.is_blocked ? "blocked" : isSilent(arrow) ? "unanswered" : "passed");
-
-function label({ source, destination, ports, more_ports: more, is_blocked: isBlocked }) {
-  const lines = ports.slice(0, PORTS_IN_LABEL).map(({ port, connections, blocked, unanswered }) =>
-    `${source === destination ? "↻ " : ""}${isBlocked ? "✕ " : connections ? "" : "? "}${port} (${short.format(connections || blocked || unanswered)})`);
-  const others = ports.length + more - lines.length;
-  return others ? [...lines, `+${counted(others, "port")}`] : lines;
+function controls({ drawing, focus }, { boxes }, point) {
+  const hasOpen = boxes.some((box) => box.namespace);
+  const all = () => new Map(drawing.boxes.filter((box) => box.namespace || !hasOpen).map((box) => [groupOf(box), !hasOpen]));
+  return html`
+    <span class="zoom">
+      <button type="button" @click=${() => point(focus ? { focus: "" } : { open: all(), chosen: "" })}>${focus ? "All workloads" : hasOpen ? "Close all" : "Open all"}</button>
+      <button type="button" aria-label="Zoom out" @click=${zoomOut}>−</button>
+      <button type="button" aria-label="Zoom in" @click=${zoomIn}>+</button>
+      <button type="button" aria-label="Fit" @click=${() => fit()}>Fit</button>
+    </span>`;
 }
 
-function picture({ width, height, groups, boxes, arrows, hidden }, focus, chosen, point) {
-  const near = arrows.filter(({ id }) => id === chosen);
+function shownOf(talks) {
+  if (["drawing", "hasRoutine", "open", "focus"].every((name) => last[name] === talks[name])) return last.shown;
+  const { boxes, arrows } = folded(talks);
+  const room = { width: Math.max(300, document.querySelector("main").clientWidth - AROUND.width), height: Math.max(300, innerHeight - AROUND.height) };
+  const shown = boxes.length ? placed(boxes, arrows, room) : null;
+  const opened = shown?.groups.filter(({ name }) => talks.open.get(name) && !last.open?.get(name)) ?? [];
+  // By then the picture is in the page.
+  if (shown) queueMicrotask(() => begin(shown, opened.length === 1 ? opened[0] : null));
+  last = { ...talks, shown };
+  return shown;
+}
+
+function picture({ groups, boxes, arrows }, { open, focus, chosen, touched }, point) {
+  const arrow = arrows.find(({ id }) => id === chosen);
+  const near = arrow ? [arrow] : arrows.filter(({ from, to }) => [from.id, to.id].includes(touched));
   const lit = new Set(near.flatMap(({ id, from, to }) => [id, from.id, to.id]));
-  const dimmed = (id) => (chosen && !lit.has(id) ? "dimmed" : "");
-  const choose = (id) => (event) => {
+  const dimmed = (id) => (lit.size && !lit.has(id) ? "dimmed" : "");
+  const choose = (id, changes) => (event) => {
     if (event.type === "keydown" && ![" ", "Enter"].includes(event.key)) return;
     event.preventDefault();
-    point(id.startsWith("box") ? { focus: id === focus ? "" : id } : { chosen: id === chosen ? "" : id });
+    point({ chosen: "", touched: "", ...changes });
+    // Another element stands for it now.
+    if (event.type === "keydown") document.querySelector(`.talks [data-id="${CSS.escape(id)}"]`)?.focus({ preventScroll: true });
+    else document.querySelector(".talks svg")?.focus({ preventScroll: true, focusVisible: false });
   };
-  const size = `max-width: ${width * LARGEST_SCALE}px; min-width: ${width * SMALLEST_SCALE}px`;
+  const toggle = ({ id, name }, isOpen) => choose(id, { open: new Map(open).set(name, isOpen), focus: "" });
+  const ofArrow = ({ id }) => choose(id, { chosen: id === chosen ? "" : id });
+  const ofBox = (box) => (box.members ? toggle(box, true) : choose(box.id, { focus: box.id === focus ? "" : box.id }));
+  // Among lines without labels, those of the box under the pointer stand out.
+  const touch = (id) => (arrows.some((each) => !each.width) ? () => point({ touched: id }) : null);
   return html`
-    <div class="talks" tabindex="0" role="region" aria-label="Map of workloads">
-      <svg viewBox="0 0 ${width} ${height}" .style=${size}>
-        <defs>${["passed", "unanswered"].map((name) => svg`
-          <marker id="head-${name}" class=${name} viewBox="0 0 8 8" refX="8" refY="4" markerWidth="9" markerHeight="9" markerUnits="userSpaceOnUse" orient="auto">
-            <path d="M0 0 L8 4 L0 8 Z"></path></marker>`)}
-          <marker id="head-blocked" class="blocked" viewBox="0 0 4 12" refX="5" refY="6" markerWidth="4" markerHeight="14" markerUnits="userSpaceOnUse" orient="auto">
-            <path d="M0 0 H4 V12 H0 Z"></path></marker>
+    <div class="talks" role="region" aria-label="Map of workloads">
+      <svg tabindex="0" role="group" aria-label="Arrow keys move the map, plus and minus zoom it, and 0 fits it"
+        @wheel=${onWheel} @pointerdown=${onPointer} @pointermove=${onPointer} @keydown=${onKey} @focusin=${onFocus}>
+        <defs>
+          ${["passed", "unanswered"].map((name) => svg`
+            <marker id="head-${name}" class=${name} viewBox="0 0 8 8" refX="8" refY="4" markerWidth="9" markerHeight="9" markerUnits="userSpaceOnUse" orient="auto">
+              <path d="M0 0 L8 4 L0 8 Z"></path></marker>`)}
+          ${["blocked", "excused"].map((name) => svg`
+            <marker id="head-${name}" class=${name} viewBox="0 0 4 12" refX="5" refY="6" markerWidth="4" markerHeight="14" markerUnits="userSpaceOnUse" orient="auto">
+              <path d="M0 0 H4 V12 H0 Z"></path></marker>`)}
         </defs>
+        ${groups.map((group) => svg`<g class="group">${frame(group)}</g>`)}
+        ${arrows.filter((each) => each.points).map((each) => svg`
+          <path class="line ${each.outcome} ${dimmed(each.id)} ${each.width || lit.has(each.id) ? "" : "faint"}" d=${curve(each.points)}
+            marker-end="url(#head-${each.outcome})" @click=${ofArrow(each)}></path>`)}
         ${groups.map((group) => svg`
-          <rect class="group" x=${group.x - group.width / 2} y=${group.y - group.height / 2} width=${group.width} height=${group.height} rx="8"></rect>`)}
-        ${arrows.filter((arrow) => arrow.points).map((arrow) => svg`
-          <path class="line ${outcome(arrow)} ${dimmed(arrow.id)}" d=${curve(arrow.points)} marker-end="url(#head-${outcome(arrow)})" @click=${choose(arrow.id)}></path>`)}
-        ${groups.map((group) => svg`
-          <text class="title" x=${group.x - group.width / 2 + 8} y=${group.y - group.height / 2 + 4}>${group.name}</text>`)}
-        ${arrows.map((arrow) => svg`
-          <g class="arrow ${outcome(arrow)} ${dimmed(arrow.id)}" role="button" tabindex="0" aria-pressed=${arrow.id === chosen}
-            aria-label="${fullName(arrow.from)} to ${fullName(arrow.to)}, ${outcome(arrow)}: ${arrow.lines.join(" ")}" @click=${choose(arrow.id)} @keydown=${choose(arrow.id)}>
-            ${frame(arrow)}
-            ${arrow.lines.map((line, at) => svg`<text x=${arrow.x} y=${arrow.y + (at - (arrow.lines.length - 1) / 2) * LINE}>${line}</text>`)}
+          <g class="title" role="button" tabindex="0" data-id=${group.id} aria-expanded="true" aria-label=${group.name} @click=${toggle(group, false)} @keydown=${toggle(group, false)}>
+            ${frame(group.title)}<text x=${group.title.x} y=${group.title.y}>− ${group.name}</text>
           </g>`)}
         ${boxes.map((box) => svg`
-          <g class="box ${box.kind} ${dimmed(box.id)}" role="button" tabindex="0" aria-pressed=${box.id === focus} aria-label=${fullName(box)}
-            @click=${choose(box.id)} @keydown=${choose(box.id)}>
-            <title>${fullName(box)}</title>${frame(box)}<text x=${box.x} y=${box.y}>${box.text}</text>
+          <g class="box ${box.kind} ${box.members ? "closed" : ""} ${dimmed(box.id)}" role="button" tabindex="0" data-id=${box.id} aria-label=${fullName(box)}
+            aria-expanded=${box.members ? "false" : nothing} aria-pressed=${box.members ? nothing : box.id === focus}
+            @click=${ofBox(box)} @keydown=${ofBox(box)} @mouseenter=${touch(box.id)} @mouseleave=${touch("")}>
+            ${frame(box)}
+            ${box.members
+              ? svg`<text x=${box.x} y=${box.y - LINE / 2}>+ ${box.name}</text><text class="members" x=${box.x} y=${box.y + LINE / 2 + 1}>${box.members}</text>`
+              : svg`<text x=${box.x} y=${box.y}>${box.name}</text>`}
+          </g>`)}
+        ${arrows.filter((each) => each.width).map((each) => svg`
+          <g class="arrow ${each.outcome} ${dimmed(each.id)}" role="button" tabindex="0" data-id=${each.id} aria-pressed=${each.id === chosen}
+            aria-label="${fullName(each.from)} to ${fullName(each.to)}, ${each.outcome}: ${each.lines.join(" ")}" @click=${ofArrow(each)} @keydown=${ofArrow(each)}>
+            ${frame(each)}
+            ${each.lines.map((line, at) => svg`<text x=${each.x} y=${each.y + (at - (each.lines.length - 1) / 2) * LINE}>${line}</text>`)}
           </g>`)}
       </svg>
-    </div>
-    <p class="legend"><span>port (connections)</span><span class="bad">✕ and dashes: blocked</span><span>? and dots: no answer</span><span>↻ among its own pods</span>
-      <span>Click a workload to see its arrows alone, and an arrow for its rule.</span></p>
-    ${hidden ? html`<p class="bad">✕ Further blocked arrows: ${count(hidden)}. A click on a workload shows all of its own.</p>` : nothing}`;
+      ${arrow ? html`
+        <div class="answer" role="region" aria-label="Arrow" aria-live="polite">
+          <button type="button" @click=${() => point({ chosen: "" })}>Close</button>
+          ${arrow.calls.map(details)}
+        </div>` : nothing}
+    </div>`;
 }
 
 const frame = ({ x, y, width, height }) => svg`<rect x=${x - width / 2} y=${y - height / 2} width=${width} height=${height} rx="5"></rect>`;
@@ -127,21 +154,29 @@ function curve([first, ...others]) {
   return `M${first.x} ${first.y} ${bends.join(" ") || `L${end.x} ${end.y}`}`;
 }
 
-function details(arrow) {
-  if (!arrow) return nothing;
-  const { from, to, ports, more_ports: more, suggested } = arrow;
+function details({ from, to, ports, more_ports: more, suggested }) {
   const isOpen = ports.some((port) => !port.reasons.length);
   return html`
-    <div class="answer" role="region" aria-label="Arrow" aria-live="polite">
-      <h3>${fullName(from)} to ${fullName(to)}</h3>
-      <ul>
-        ${ports.map(({ port, connections, blocked, unanswered, last_s: time, reasons }) => html`
-          <li>Port ${port}: ${blocked ? html`<span class="bad">✕ ${count(blocked)} blocked</span>` : counted(connections, "connection")}${unanswered ? `, ${count(unanswered)} without an answer` : ""},
-            last at ${new Date(time * 1000).toLocaleString("en-GB")}. Now: ${reasons.join("; ") || "no policy decides"}.</li>`)}
-        ${more ? html`<li>${counted(more, "more port")}</li>` : nothing}
-      </ul>
-      ${isOpen && suggested ? html`
-        <p>These rules would allow it. <code>kubectl weave policy suggest</code> prints whole policies, and also knows the Services.</p>
-        <pre tabindex="0">${suggested}</pre>` : nothing}
-    </div>`;
+    <h3>${fullName(from)} to ${fullName(to)}</h3>
+    <ul>
+      ${ports.map(({ port, connections, blocked, unanswered, last_s: time, reasons, ends, excuses, commands }) => html`
+        <li>Port ${port}${ends ? `, with ${ends}` : ""}:
+          ${blocked ? html`<span class=${excuses.length ? "fair" : "bad"}>${count(blocked)} blocked</span>` : counted(connections, "connection")}${unanswered ? `, ${count(unanswered)} without an answer` : ""},
+          last at ${new Date(time * 1000).toLocaleString("en-GB")}.
+          ${excuses.length ? `No fault of a policy: ${excuses.join("; ")}` : `Now: ${reasons.join("; ") || "no policy decides"}`}.
+          ${commands.length ? html`<p>This prints the rules that allow it:</p>${commands.map(command)}` : nothing}</li>`)}
+      ${more ? html`<li>${counted(more, "more port")}</li>` : nothing}
+    </ul>
+    ${isOpen && suggested ? html`
+      <p>These rules would allow it. <code>kubectl weave policy suggest</code> prints whole policies.</p>
+      <pre tabindex="0">${suggested}</pre>` : nothing}`;
+}
+
+function command(line) {
+  // The selection shows what was copied, and remains for Ctrl-C if the browser refuses.
+  const copy = ({ target }) => {
+    getSelection().selectAllChildren(target.previousElementSibling);
+    navigator.clipboard?.writeText(line).catch(() => {});
+  };
+  return html`<p class="command"><code>${line}</code><button type="button" @click=${copy}>Copy</button></p>`;
 }

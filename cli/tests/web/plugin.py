@@ -1,0 +1,65 @@
+"""Runs the real `kubectl weave web`, with a stand-in kubectl and the page of a simulated node."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from cli.tests.web import applications
+from weave_cli.web.recorder import Recorder
+from weave_cli.web.server import Server
+from weave_cli.web.testing.simulated import SimulatedCluster
+
+KEY = "secret"
+
+
+@dataclass
+class Plugin:
+    """kubectl refuses each call with a word of `refused`."""
+
+    folder: Path
+    cluster: dict
+    address: str = ""
+
+    def change(self, **parts):
+        self.cluster |= parts
+        (self.folder / "new.json").write_bytes(msgspec.json.encode(self.cluster))
+        (self.folder / "new.json").replace(self.folder / "cluster.json")
+
+
+@contextlib.asynccontextmanager
+async def serving(folder, edges, *options, **parts):
+    """Fails at the end unless Ctrl-C ends the command without a traceback."""
+    source = Path(__file__).with_name("stand_in_kubectl.py").read_text()
+    (folder / "kubectl").write_text(f"#!{sys.executable} -S\n{source}")
+    (folder / "kubectl").chmod(0o755)
+    simulated = SimulatedCluster(3)
+    recorder = Recorder(simulated)
+    recorder.record(await simulated.cluster())
+    async with Server(0, KEY, simulated, recorder) as server:
+        plugin = Plugin(folder, {"page": f"The page: http://127.0.0.1:{server.port}/{KEY}/"})
+        plugin.change(objects=applications.objects(edges), records=applications.records(edges))
+        plugin.change(**{"refused": []} | parts)
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-m", "weave_cli.cluster", "web", *options),
+            env=os.environ | {"PATH": str(folder)},
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+            # A shell's background job ignores this signal.
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+        )
+        try:
+            line = await asyncio.wait_for(process.stdout.readline(), 60)
+            assert line, await process.stderr.read()
+            plugin.address = line.decode().split()[-1]
+            yield plugin
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                process.send_signal(signal.SIGINT)
+            _, errors = await asyncio.wait_for(process.communicate(), 60)
+        assert (process.returncode, b"Traceback" in errors) == (130, False), errors

@@ -1,0 +1,41 @@
+"""Plays kubectl for `kubectl weave web`. The file `cluster.json` beside it has the answers."""
+
+import json
+import signal
+import sys
+from pathlib import Path
+
+cluster = json.loads(Path(sys.argv[0]).with_name("cluster.json").read_text())
+words = sys.argv[1:]
+options = dict(each.split("=", 1) for each in words if each.startswith("--") and "=" in each)
+
+
+def is_asked(item):
+    labels = [f"{key}={value}" for key, value in item["metadata"]["labels"].items()]
+    return (
+        f"{item['kind'].lower()}s" in words[1].split(",")
+        and options.get("--namespace") in (None, item["metadata"]["namespace"])
+        and options.get("--selector") in (None, *labels)
+    )
+
+
+def stay(line):
+    print(line, flush=True)
+    signal.pause()
+
+
+if refused := next((each for each in cluster["refused"] if each in words), None):
+    sys.exit(f"Error from server (Forbidden): {refused} is forbidden")
+if words[:2] == ["get", "endpointslice"]:
+    print(json.dumps(next(e for e in cluster["objects"] if e["kind"] == "EndpointSlice")))
+elif words[0] == "get":
+    print(json.dumps({"items": list(filter(is_asked, cluster["objects"]))}))
+elif words[0] == "logs":
+    print(cluster["page"])
+elif words[0] == "port-forward":
+    port = words[-1].removeprefix(":")
+    stay(f"Forwarding from 127.0.0.1:{port} -> {port}")
+elif words[0] == "exec" and "web" in words:
+    stay(cluster["page"])
+elif words[0] == "exec" and "flows" in words:
+    print(json.dumps(cluster["records"][words[1].rpartition("-")[2]]))
