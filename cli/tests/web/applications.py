@@ -98,7 +98,7 @@ def well_known():
     return [
         *edges,
         edge(node("n1"), pod("cert-manager/cert-manager-webhook"), 10250),
-        edge(node("n2"), pod("ingress-nginx/ingress-nginx-controller"), 443),
+        edge(node("n2"), pod("ingress-nginx/ingress-nginx-controller"), 443, via="node"),
         edge(pod("argocd/argocd-server"), redis, 6379, answered=0, blocked=2, is_allowed=False),
     ]
 

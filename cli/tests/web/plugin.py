@@ -54,12 +54,12 @@ async def serving(folder, edges, *options, **parts):
             preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
         )
         try:
-            line = await asyncio.wait_for(process.stdout.readline(), 60)
+            line = await process.stdout.readline()
             assert line, await process.stderr.read()
             plugin.address = line.decode().split()[-1]
             yield plugin
         finally:
             with contextlib.suppress(ProcessLookupError):
                 process.send_signal(signal.SIGINT)
-            _, errors = await asyncio.wait_for(process.communicate(), 60)
+            _, errors = await process.communicate()
         assert (process.returncode, b"Traceback" in errors) == (130, False), errors

@@ -1,4 +1,7 @@
-"""The map of `kubectl weave web` in a real browser. Writes pictures to build/screenshots."""
+"""The map of `kubectl weave web` in a real browser. Writes pictures to build/screenshots.
+
+map-32-1600-opened.png is docs/pictures/workloads.png.
+"""
 
 import contextlib
 
@@ -66,11 +69,11 @@ async def opened(browser, folder, edges=WELL_KNOWN, size=(1600, 1000), **parts):
 
 async def labels(browser, selector):
     found = f"[...document.querySelectorAll('.talks {selector}')]"
-    return await browser.evaluate(f"{found}.map((each) => each.ariaLabel)")
+    return await browser.evaluate(f"{found}.map((each) => each.dataset.name ?? each.ariaLabel)")
 
 
 def box(name):
-    return f'.talks .box[aria-label="{name}"]'
+    return f'.talks .box[data-name="{name}"]'
 
 
 @pytest.mark.parametrize("size", [(1600, 1000), (1366, 768)], ids=["desktop", "laptop"])
@@ -94,7 +97,7 @@ async def test_map_fits_the_window_and_a_click_opens_a_namespace(browser, tmp_pa
         assert (members & {*faults["beyond"]}, faults["cut"], faults["covered"]) == (set(), [], [])
         assert await browser.evaluate(SCALE) >= 0.7
 
-        await browser.click(f'.talks .title[aria-label="{namespace}"]')
+        await browser.click(f'.talks .title[data-name="{namespace}"]')
         assert await labels(browser, ".box.pod") == closed
 
         await browser.click(".zoom button")
@@ -128,10 +131,11 @@ async def test_mouse_and_buttons_pan_and_zoom(browser, tmp_path):
 
 
 async def test_keyboard_opens_closes_pans_and_zooms(browser, tmp_path):
-    state = "[document.activeElement.ariaLabel, document.activeElement.ariaExpanded]"
+    state = "[document.activeElement.dataset.name, document.activeElement.ariaExpanded]"
     async with opened(browser, tmp_path):
-        while (await browser.evaluate(state))[0] != "argocd":
-            await browser.press("Tab")
+        for _ in range(50):
+            if (await browser.evaluate(state))[0] != "argocd":
+                await browser.press("Tab")
         await browser.press("Enter")
         assert await browser.evaluate(state) == ["argocd", "true"]
         await browser.press("Enter")
@@ -190,5 +194,41 @@ async def test_partial_map_says_so_above_the_picture_and_is_accessible(browser, 
         await browser.evaluate(f"{AXE.read_text()}; 0")
         for scheme in ("light", "dark"):
             await browser.prefer(scheme)
-            found = "axe.run('.screen').then(({ violations }) => violations.map((e) => e.help))"
+            found = (
+                "axe.run('.screen').then(({ violations }) => violations.flatMap((e) => e.nodes))"
+            )
             assert await browser.evaluate(found) == []
+
+
+async def test_every_small_map_gets_a_layout(browser, tmp_path):
+    """Few boxes have many arrows between them, in both directions and of all kinds."""
+    tried = """(async () => {
+        const { folded } = await import('./folding.js'), { placed } = await import('./layout.js');
+        let seed = 1;
+        const below = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
+        const kinds = ['pod', 'pod', 'pod', 'pod', 'outside', 'client', 'node'], faults = [];
+        for (let round = 0; round < 300; round++) {
+            const boxes = Array.from({ length: 2 + below(9) }, (_, at) => {
+                const kind = kinds[at && below(7)];
+                return { kind, name: `b${at}`, namespace: kind === 'pod' ? `n${below(3)}` : '' };
+            });
+            const arrows = Array.from({ length: 1 + below(20) }, () => ({
+                source: below(boxes.length), destination: below(boxes.length),
+                is_blocked: !below(2), is_excused: !below(2),
+                ports: [{ port: '80', connections: below(2), blocked: 1 }],
+            }));
+            const open = new Map(['n0', 'n1', 'n2'].map((name) => [name, !below(2)]));
+            const shown = folded({ drawing: { boxes, arrows }, open });
+            try {
+                const map = placed(shown.boxes, shown.arrows, { width: 1500, height: 700 });
+                const places = [...map.boxes, ...map.groups, ...map.arrows.filter((e) => e.width)];
+                const numbers = places.map((e) => e.x + e.y) + map.arrows.map((e) => e.path);
+                if (`${numbers} ${map.width + map.height}`.includes('NaN')) faults.push(round);
+            } catch (error) {
+                faults.push(`${round}: ${error}`);
+            }
+        }
+        return faults;
+    })()"""
+    async with opened(browser, tmp_path):
+        assert await browser.evaluate(tried) == []

@@ -344,7 +344,7 @@ async def test_map_of_a_node_shows_rules_and_keeps_names_as_text(browser: Browse
         await browser.click(".talks .arrow.blocked")
         assert "ingress denied" in await browser.evaluate(text_of('[aria-label="Arrow"]'))
         await browser.click('[aria-label="Arrow"] > button')
-        await browser.click('.talks .box[aria-label="shop"]')
+        await browser.click('.talks .box[data-name="shop"]')
         await browser.click('.talks .arrow[aria-label^="shop/web to shop/cart"]')
 
         assert "app: web" in await browser.evaluate(text_of('[aria-label="Arrow"] pre'))

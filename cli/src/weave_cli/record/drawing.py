@@ -108,7 +108,7 @@ def draw(joined: Joined, facts: Facts, namespace: str, missing: Collection[str])
         if link.blocked:
             groups[_Key(source, target, True, False, bool(link.excuse))].append(link)
         if link.connections or not link.blocked:
-            is_routine = (link.is_like_probe and source != _API_SERVER) or link.port == 53
+            is_routine = _is_probe(link, facts) or link.port == 53
             groups[_Key(source, target, False, is_routine, False)].append(link)
     passed = (key for key in groups if not key.is_blocked)
     left_out = sorted(passed, key=lambda e: (e.is_routine, -_weight(groups[e])))[MOST_ARROWS:]
@@ -159,14 +159,14 @@ class _Boxes:
             is_crowded = len(self._clients) > _MOST_OUTSIDE
             return Box(_CLIENT, "", "many addresses" if is_crowded else words.party(end))
         running = self._facts.running.get(server)
-        if end.kind != NODE or not running:
-            return _box(end)
-        if link.is_like_probe and link.port in (running.probed or ()):
+        if end.kind != NODE or not running or _is_probe(link, self._facts):
             return _box(end)
         for door in self._doors:
             if (link.protocol, link.port) in door.ports_of(server, running):
-                is_hook = (door.namespace, door.name) in self._facts.webhooks
-                return _API_SERVER if is_hook else Box(_CLIENT, "", "through a node")
+                if (door.namespace, door.name) in self._facts.webhooks:
+                    return _API_SERVER
+                if not link.is_like_probe:
+                    return Box(_CLIENT, "", "through a node")
         return _box(end)
 
     def destination(self, link: Link) -> Box:
@@ -181,6 +181,12 @@ class _Boxes:
             name = "addresses without a name" if is_crowded else words.party(end)
             return Box(OUTSIDE, "", end.domain or name)
         return _box(end)
+
+
+def _is_probe(link: Link, facts: Facts) -> bool:
+    running = facts.running.get(workload(link.destination))
+    probed = running.probed if running else None
+    return link.is_like_probe and (probed is None or link.port in probed)
 
 
 def _box(end: Party) -> Box:
@@ -212,7 +218,7 @@ def _ports(links: Sequence[Link], *, is_blocked: bool) -> Iterator[Port]:
             unanswered=sum(link.unanswered for link in same if not is_blocked),
             last_s=max(link.last for link in same).timestamp(),
             reasons=tuple(dict.fromkeys(reasons)),
-            ends=words.few(list(dict.fromkeys(map(words.party, ends)))),
+            ends=words.few(list(dict.fromkeys(e.name or e.address for e in ends if e.address))),
             excuses=_some(link.excuse for link in same if is_blocked),
             commands=_some(
                 words.allow_command(e.source, e.destination, e.protocol, e.port) for e in denied

@@ -9,8 +9,8 @@ const BOX_HEIGHT = 28;
 // With more arrows, layers take seconds and are many screens high.
 const MOST_LAYERED = 90;
 // Layers show more than rows do, so they are worth some zooming to a user who has opened a box.
-const WORTH_ZOOMING = 0.4;
-const GAP = 36;
+const WORTH_ZOOMING = 0.5;
+const GAP = 42;
 const ruler = document.createElement("canvas").getContext("2d");
 
 // Each box has a `name`, and each arrow the `lines` of its label. `room` is the size of the picture.
@@ -25,7 +25,7 @@ export function placed(unsized, all, room) {
     const { x, y } = places.get(box.id);
     let top = y - box.height / 2;
     for (const loop of loops.get(box.id) ?? []) {
-      places.set(loop.id, { ...sizeOf(loop), x, y: top + sizeOf(loop).height / 2 });
+      places.set(loop.id, { ...sizeOf(loop), x, y: top + sizeOf(loop).height / 2 - 2 });
       top += sizeOf(loop).height;
     }
     return { ...box, x, y: top + box.ownHeight / 2, height: box.ownHeight };
@@ -37,7 +37,11 @@ export function placed(unsized, all, room) {
   });
   const byId = new Map(own.map((box) => [box.id, box]));
   const taken = [...places.values()].filter((place) => !place.isGroup).concat(groups.map((group) => group.title));
-  const lineOf = (arrow) => places.get(arrow.id) ?? straight(arrow, byId.get(arrow.from.id), byId.get(arrow.to.id), taken);
+  const lineOf = (arrow) => {
+    const [from, to, place] = [byId.get(arrow.from.id), byId.get(arrow.to.id), places.get(arrow.id)];
+    if (place) return { ...place, path: place.points && winding(from, place.points.slice(1, -1), to) };
+    return direct(arrow, from, to, taken, groups.filter(({ name }) => name !== from.group && name !== to.group));
+  };
   return { width, height, groups, boxes: own, arrows: all.map((arrow) => ({ ...lineOf(arrow), ...arrow })) };
 }
 
@@ -80,7 +84,7 @@ function layers(boxes, arrows, room, least) {
 
 function laidOut(boxes, arrows, length) {
   const graph = new Graph({ compound: true, multigraph: true });
-  graph.setGraph({ rankdir: "LR", acyclicer: "greedy", nodesep: 16, edgesep: boxes.some((box) => box.group) ? 14 : 8, ranksep: 28, marginx: 14, marginy: 22 });
+  graph.setGraph({ rankdir: "LR", acyclicer: "greedy", nodesep: 16, edgesep: 12, ranksep: 38, marginx: 14, marginy: 22 });
   for (const { id, group, width, height } of boxes) {
     graph.setNode(id, { width, height });
     if (!group) continue;
@@ -136,19 +140,27 @@ function wrapped(parts, longest) {
   return { width, height, corners };
 }
 
+// From the side of one box through each point to the side of the other.
+function winding(from, points, to) {
+  const side = (box, near) => ({ x: box.x + (Math.sign(near.x - box.x) * box.width) / 2, y: box.y + Math.tanh((near.y - box.y) / 90) * (box.height / 2 - 4) });
+  const all = [side(from, points[0]), ...points, side(to, points.at(-1))];
+  const bends = all.slice(1).map(({ x, y }, at) => `C${(all[at].x + x) / 2} ${all[at].y} ${(all[at].x + x) / 2} ${y} ${x} ${y}`);
+  return `M${all[0].x} ${all[0].y} ${bends.join(" ")}`;
+}
+
 // An arrow between rows passes behind other boxes. Only a blocked one has a label, at a free place.
-function straight(arrow, from, to, taken) {
-  const isBlocked = arrow.calls[0].is_blocked;
+function direct(arrow, from, to, taken, foreign) {
   // Arrows between the same boxes bend differently.
   const bend = { passed: 14, unanswered: 30, blocked: 70, excused: 110 }[arrow.outcome] / Math.hypot(to.x - from.x, to.y - from.y);
   const middle = { x: (from.x + to.x) / 2 - (to.y - from.y) * bend, y: (from.y + to.y) / 2 + (to.x - from.x) * bend };
   const points = [border(from, middle), middle, border(to, middle)];
-  if (!isBlocked) return { points };
+  const path = `M${points[0].x} ${points[0].y} Q${middle.x} ${middle.y} ${points[2].x} ${points[2].y}`;
+  if (!arrow.calls[0].is_blocked) return { path };
   const along = (part, axis) => (1 - part) ** 2 * points[0][axis] + 2 * part * (1 - part) * middle[axis] + part ** 2 * points[2][axis];
   const tried = Array.from({ length: 49 }, (_, at) => 0.5 + (at % 2 ? 1 : -1) * at * 0.01).map((part) => ({ ...sizeOf(arrow), x: along(part, "x"), y: along(part, "y") }));
-  const isFree = (one) => taken.every((other) => Math.abs(one.x - other.x) * 2 > one.width + other.width || Math.abs(one.y - other.y) * 2 > one.height + other.height);
-  taken.push(tried.find(isFree) ?? tried[0]);
-  return { ...taken.at(-1), points };
+  const freeOf = (others) => (one) => others.every((other) => Math.abs(one.x - other.x) * 2 > one.width + other.width || Math.abs(one.y - other.y) * 2 > one.height + other.height);
+  taken.push(tried.find(freeOf([...taken, ...foreign])) ?? tried.find(freeOf(taken)) ?? tried[0]);
+  return { ...taken.at(-1), path };
 }
 
 function border({ x, y, width, height }, towards) {

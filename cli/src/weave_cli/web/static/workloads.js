@@ -27,7 +27,7 @@ export function workloads(talks, { survey, point }) {
         </select>
       </label>
       <label>Around
-        <select @change=${(event) => survey({ namespace: event.target.value })}>
+        <select @change=${(event) => survey({ namespace: event.target.value, open: new Map() })}>
           <option value="" ?selected=${!namespace}>all namespaces</option>
           ${[...new Set([...(drawing?.namespaces ?? []), namespace])].filter(Boolean).map((name) => html`<option value=${name} ?selected=${name === namespace}>${name}</option>`)}
         </select>
@@ -83,7 +83,7 @@ function shownOf(talks) {
 
 function picture({ groups, boxes, arrows }, { open, focus, chosen, touched }, point) {
   const arrow = arrows.find(({ id }) => id === chosen);
-  const near = arrow ? [arrow] : arrows.filter(({ from, to }) => [from.id, to.id].includes(touched));
+  const near = arrow ? [arrow] : arrows.filter(({ id, from, to }) => [id, from.id, to.id].includes(touched));
   const lit = new Set(near.flatMap(({ id, from, to }) => [id, from.id, to.id]));
   const dimmed = (id) => (lit.size && !lit.has(id) ? "dimmed" : "");
   const choose = (id, changes) => (event) => {
@@ -92,47 +92,53 @@ function picture({ groups, boxes, arrows }, { open, focus, chosen, touched }, po
     point({ chosen: "", touched: "", ...changes });
     // Another element stands for it now.
     if (event.type === "keydown") document.querySelector(`.talks [data-id="${CSS.escape(id)}"]`)?.focus({ preventScroll: true });
-    else document.querySelector(".talks svg")?.focus({ preventScroll: true, focusVisible: false });
+    else document.querySelector(".talks svg")?.focus({ preventScroll: true });
   };
   const toggle = ({ id, name }, isOpen) => choose(id, { open: new Map(open).set(name, isOpen), focus: "" });
   const ofArrow = ({ id }) => choose(id, { chosen: id === chosen ? "" : id });
   const ofBox = (box) => (box.members ? toggle(box, true) : choose(box.id, { focus: box.id === focus ? "" : box.id }));
-  // Among lines without labels, those of the box under the pointer stand out.
-  const touch = (id) => (arrows.some((each) => !each.width) ? () => point({ touched: id }) : null);
+  // The arrows of what is under the pointer stand out.
+  const touch = (id) => () => id !== touched && point({ touched: id });
+  // Other lines pass behind an open group.
+  const isOfGroup = ({ from, to }) => from.group || to.group;
+  const line = (each) => {
+    const look = each.width || lit.has(each.id) ? each.outcome : "faint";
+    return each.path ? svg`<path class="line ${look} ${dimmed(each.id)}" d=${each.path} marker-end="url(#head-${look})" @click=${ofArrow(each)}></path>` : nothing;
+  };
   return html`
     <div class="talks" role="region" aria-label="Map of workloads">
       <svg tabindex="0" role="group" aria-label="Arrow keys move the map, plus and minus zoom it, and 0 fits it"
         @wheel=${onWheel} @pointerdown=${onPointer} @pointermove=${onPointer} @keydown=${onKey} @focusin=${onFocus}>
         <defs>
-          ${["passed", "unanswered"].map((name) => svg`
+          ${["passed", "unanswered", "faint"].map((name) => svg`
             <marker id="head-${name}" class=${name} viewBox="0 0 8 8" refX="8" refY="4" markerWidth="9" markerHeight="9" markerUnits="userSpaceOnUse" orient="auto">
               <path d="M0 0 L8 4 L0 8 Z"></path></marker>`)}
           ${["blocked", "excused"].map((name) => svg`
             <marker id="head-${name}" class=${name} viewBox="0 0 4 12" refX="5" refY="6" markerWidth="4" markerHeight="14" markerUnits="userSpaceOnUse" orient="auto">
               <path d="M0 0 H4 V12 H0 Z"></path></marker>`)}
         </defs>
+        ${arrows.filter((each) => !isOfGroup(each)).map(line)}
         ${groups.map((group) => svg`<g class="group">${frame(group)}</g>`)}
-        ${arrows.filter((each) => each.points).map((each) => svg`
-          <path class="line ${each.outcome} ${dimmed(each.id)} ${each.width || lit.has(each.id) ? "" : "faint"}" d=${curve(each.points)}
-            marker-end="url(#head-${each.outcome})" @click=${ofArrow(each)}></path>`)}
+        ${arrows.filter(isOfGroup).map(line)}
         ${groups.map((group) => svg`
-          <g class="title" role="button" tabindex="0" data-id=${group.id} aria-expanded="true" aria-label=${group.name} @click=${toggle(group, false)} @keydown=${toggle(group, false)}>
+          <g class="title" role="button" tabindex="0" data-id=${group.id} data-name=${group.name} aria-expanded="true" aria-label=${group.name} @click=${toggle(group, false)} @keydown=${toggle(group, false)}>
             ${frame(group.title)}<text x=${group.title.x} y=${group.title.y}>− ${group.name}</text>
           </g>`)}
         ${boxes.map((box) => svg`
-          <g class="box ${box.kind} ${box.members ? "closed" : ""} ${dimmed(box.id)}" role="button" tabindex="0" data-id=${box.id} aria-label=${fullName(box)}
-            aria-expanded=${box.members ? "false" : nothing} aria-pressed=${box.members ? nothing : box.id === focus}
-            @click=${ofBox(box)} @keydown=${ofBox(box)} @mouseenter=${touch(box.id)} @mouseleave=${touch("")}>
+          <g class="box ${box.kind} ${box.members ? "closed" : ""} ${dimmed(box.id)}" role="button" tabindex="0" data-id=${box.id} data-name=${fullName(box)}
+            aria-label=${box.members ? `${box.name}, ${box.members}` : fullName(box)} aria-expanded=${box.members ? "false" : nothing} aria-pressed=${box.members ? nothing : box.id === focus}
+            @click=${ofBox(box)} @keydown=${ofBox(box)} @mousemove=${touch(box.id)} @mouseleave=${touch("")}>
             ${frame(box)}
             ${box.members
-              ? svg`<text x=${box.x} y=${box.y - LINE / 2}>+ ${box.name}</text><text class="members" x=${box.x} y=${box.y + LINE / 2 + 1}>${box.members}</text>`
+              ? svg`<text x=${box.x} y=${box.y - LINE / 2}>+ ${box.name}</text> <text class="members" x=${box.x} y=${box.y + LINE / 2 + 1}>${box.members}</text>`
               : svg`<text x=${box.x} y=${box.y}>${box.name}</text>`}
           </g>`)}
         ${arrows.filter((each) => each.width).map((each) => svg`
           <g class="arrow ${each.outcome} ${dimmed(each.id)}" role="button" tabindex="0" data-id=${each.id} aria-pressed=${each.id === chosen}
-            aria-label="${fullName(each.from)} to ${fullName(each.to)}, ${each.outcome}: ${each.lines.join(" ")}" @click=${ofArrow(each)} @keydown=${ofArrow(each)}>
+            aria-label="${fullName(each.from)} to ${fullName(each.to)}, ${each.outcome}: ${each.lines.join(" ")}" @click=${ofArrow(each)} @keydown=${ofArrow(each)}
+            @mousemove=${touch(each.id)} @mouseleave=${touch("")}>
             ${frame(each)}
-            ${each.lines.map((line, at) => svg`<text x=${each.x} y=${each.y + (at - (each.lines.length - 1) / 2) * LINE}>${line}</text>`)}
+            ${each.lines.map((text, at) => svg`<text x=${each.x} y=${each.y + (at - (each.lines.length - 1) / 2) * LINE}>${text}</text> `)}
           </g>`)}
       </svg>
       ${arrow ? html`
@@ -145,22 +151,13 @@ function picture({ groups, boxes, arrows }, { open, focus, chosen, touched }, po
 
 const frame = ({ x, y, width, height }) => svg`<rect x=${x - width / 2} y=${y - height / 2} width=${width} height=${height} rx="5"></rect>`;
 
-function curve([first, ...others]) {
-  const end = others.pop();
-  const bends = others.map((point, at) => {
-    const next = others[at + 1];
-    return `Q${point.x} ${point.y} ${next ? `${(point.x + next.x) / 2} ${(point.y + next.y) / 2}` : `${end.x} ${end.y}`}`;
-  });
-  return `M${first.x} ${first.y} ${bends.join(" ") || `L${end.x} ${end.y}`}`;
-}
-
 function details({ from, to, ports, more_ports: more, suggested }) {
   const isOpen = ports.some((port) => !port.reasons.length);
   return html`
     <h3>${fullName(from)} to ${fullName(to)}</h3>
     <ul>
       ${ports.map(({ port, connections, blocked, unanswered, last_s: time, reasons, ends, excuses, commands }) => html`
-        <li>Port ${port}${ends ? `, with ${ends}` : ""}:
+        <li>Port ${port}${ends ? ` (${ends})` : ""}:
           ${blocked ? html`<span class=${excuses.length ? "fair" : "bad"}>${count(blocked)} blocked</span>` : counted(connections, "connection")}${unanswered ? `, ${count(unanswered)} without an answer` : ""},
           last at ${new Date(time * 1000).toLocaleString("en-GB")}.
           ${excuses.length ? `No fault of a policy: ${excuses.join("; ")}` : `Now: ${reasons.join("; ") || "no policy decides"}`}.
