@@ -352,6 +352,20 @@ async def test_map_of_a_node_shows_rules_and_keeps_names_as_text(browser: Browse
         assert await browser.evaluate("document.querySelectorAll('img').length") == 0
 
 
+async def test_map_may_be_the_first_thing_that_is_drawn(browser: Browser, monkeypatch) -> None:
+    answer, is_drawn = Server._answer, asyncio.Event()
+
+    async def pods_come_late(server, question):
+        if question[0] in ("pods", "flows"):
+            await is_drawn.wait()
+        return await answer(server, question)
+
+    monkeypatch.setattr(Server, "_answer", pods_come_late)
+    async with opened(browser, 3):
+        is_drawn.set()
+        assert await browser.evaluate("document.querySelectorAll('.talks .box').length") == 3
+
+
 async def test_nothing_runs_out_of_its_card(browser: Browser) -> None:
     async with opened(browser, 3):
         await browser.until("document.querySelector('.minutes figcaption')")

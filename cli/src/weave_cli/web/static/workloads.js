@@ -10,6 +10,8 @@ const PERIODS = new Map([[60, "hour"], [1440, "day"], [11520, "8 days"]]);
 const MOST_NAMED = 20;
 // What the page needs around the picture, in pixels.
 const AROUND = { width: 80, height: 260 };
+// That of `main` in style.css.
+const WIDEST = 1600;
 // The page is drawn often, and a layout takes a moment.
 let last = {};
 
@@ -72,7 +74,7 @@ function controls({ drawing, focus }, { boxes }, point) {
 function shownOf(talks) {
   if (["drawing", "hasRoutine", "open", "focus"].every((name) => last[name] === talks[name])) return last.shown;
   const { boxes, arrows } = folded(talks);
-  const room = { width: Math.max(300, document.querySelector("main").clientWidth - AROUND.width), height: Math.max(300, innerHeight - AROUND.height) };
+  const room = { width: Math.max(300, Math.min(innerWidth, WIDEST) - AROUND.width), height: Math.max(300, innerHeight - AROUND.height) };
   const shown = boxes.length ? placed(boxes, arrows, room) : null;
   const opened = shown?.groups.filter(({ name }) => talks.open.get(name) && !last.open?.get(name)) ?? [];
   // By then the picture is in the page.
