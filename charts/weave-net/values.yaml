@@ -88,7 +88,7 @@ networkPolicy:
   record: []
   # Egress policies also judge the connections of a pod to its own node.
   strictNodeEgress: false
-  # The resolvers whose answers open the `domainNames` of policies: addresses, and Services as `namespace/name`.
+  # The resolvers whose answers open the `domainNames` of policies and give names to recorded connections: addresses, and Services as `namespace/name`.
   nameServers: [kube-system/kube-dns, 169.254.20.10, 169.254.25.10]
   # How long the address of a domain name stays open after its TTL.
   nameGrace: 60s

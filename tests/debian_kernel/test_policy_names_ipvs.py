@@ -27,7 +27,7 @@ SERVICE, BACKEND, CLIENT = "10.96.0.10", "10.33.0.1", "10.32.0.1"
 @contextlib.contextmanager
 def behind_ipvs():
     with netns("node") as node, netns("pod") as pod, netns("dns") as dns:
-        for space, device, address in ((pod, "pod", CLIENT), (dns, "dns", BACKEND)):
+        for space, device, address in ((pod, "vethwepl1", CLIENT), (dns, "vethwepl2", BACKEND)):
             join(node, space, device, "eth0")
             node.run("ip", "address", "add", f"{address}00/24", "dev", device)
             space.run("ip", "address", "add", f"{address}/24", "dev", "eth0")

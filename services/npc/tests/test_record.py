@@ -2,6 +2,7 @@
 
 import pytest
 
+from services.npc.tests.core.test_names_in_the_table import policy
 from services.npc.tests.fake_connections import enforcement
 from weave_npc.core.growth import LIFE_S, Growth, Reading
 from weave_npc.core.record import edges
@@ -144,3 +145,48 @@ def test_edges_of_departed_pods_are_judged_by_their_labels(enforcement):
 
     assert verdicts == [True, False, False, False]
     assert judge.decide(edge(edges.UNKNOWN, pod("db"))) is None
+
+
+def outside(number, domain):
+    return Party(Kind.OUTSIDE, address=f"198.18.{number >> 8}.{number & 255}", domain=domain)
+
+
+def test_name_with_ever_new_addresses_keeps_its_name_and_leaves_room():
+    ledger, summed = Ledger(), edge(pod("web"), Party(Kind.OTHER, domain="cdn.example"))
+    for number in range(5000):
+        ledger.add(edge(pod("web"), outside(number, "cdn.example")), Counts(answered=1))
+
+    others = edge(pod("web"), outside(1, "git.example")), edge(*next(iter(ledger.edges))[:2], 22)
+    for each in others:
+        ledger.add(each, Counts(answered=1))
+
+    assert len(ledger.edges) == edges.MOST_OF_NAME + 3
+    assert ledger.edges.keys() >= set(others)
+    total = Period()
+    total.add(files.decode(files.encode(Period(ledger)))[0], ["shop"])
+    assert total.ledger.edges == ledger.edges
+    assert total.ledger.edges[summed].answered == 5000 - edges.MOST_OF_NAME
+    assert not summed.may_concern(["other"])
+
+
+def test_scan_of_addresses_takes_no_name_and_names_have_a_limit():
+    ledger = Ledger()
+    for domain in ("", "n{}.example"):
+        for number in range(5000):
+            ledger.add(edge(pod("web"), outside(number, domain.format(number))), Counts(answered=1))
+
+    assert edge(pod("web"), Party(Kind.OTHER, domain="n0.example")) in ledger.edges
+    assert len(ledger.edges) == 2 * edges.MOST_ANSWERED + 1
+    assert sum(each.answered for each in ledger.edges.values()) == 10_000
+
+
+def test_edges_are_judged_by_their_names_for_a_policy_that_is_not_enforced(enforcement):
+    judge = Judge(enforcement.world, "n1", [policy("web", ["*.example.org"])])
+
+    def verdict(destination):
+        decision = judge.decide(edge(pod("web"), destination, 443))
+        return decision and decision.allowed
+
+    names = "git.example.org", "git.example.com", ""
+    assert [verdict(outside(1, each)) for each in names] == [True, False, False]
+    assert [verdict(Party(Kind.OTHER, domain=each)) for each in names] == [True, None, None]

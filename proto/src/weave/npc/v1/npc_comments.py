@@ -120,7 +120,7 @@ COMMENTS = {
     (4, 23, 3, 0, 2, 3): ' "Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job" or "Pod".\n',
     (4, 23, 3, 0, 2, 4): ' At most 32, without those that differ between the pods or the revisions of a workload.\n',
     (4, 23, 3, 0, 2, 5): ' Of a node, or outside.\n',
-    (4, 23, 3, 0, 2, 6): ' As in Flow.End.\n',
+    (4, 23, 3, 0, 2, 6): ' As in Flow.End. If an address has several names, each has an edge. These edges share the\n connections, so one may have none. "other" with a domain sums up further addresses of that\n name, and its edges keep their ports.\n',
     (4, 23, 3, 1): ' Connections to one port, after the DNAT of Services.\n',
     (4, 23, 3, 1, 2, 0): ' Positions in `parties`, from 0.\n',
     (4, 23, 3, 1, 2, 2): ' As in Flow. If the ends are on two nodes, both may have the same connections.\n',

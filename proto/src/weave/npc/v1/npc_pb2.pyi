@@ -1166,7 +1166,10 @@ class Record(_message.Message):
         address: _builtins.str
         """Of a node, or outside."""
         domain: _builtins.str
-        """As in Flow.End."""
+        """As in Flow.End. If an address has several names, each has an edge. These edges share the
+        connections, so one may have none. "other" with a domain sums up further addresses of that
+        name, and its edges keep their ports.
+        """
         @_builtins.property
         def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
             """At most 32, without those that differ between the pods or the revisions of a workload."""

@@ -108,16 +108,15 @@ def chains(reading: Reading) -> dict[str, BaseChain]:
     is_dns = expressions.payload(_TRANSPORT, 0, 2) + _is(_DNS)
     is_leased = is_dns + _lease_key() + expressions.is_known(_LEASE)
     has_priority = expressions.meta(_META_PRIORITY) + expressions.compare(_NOT_EQUAL, bytes(4))
-    is_untracked = expressions.tracking(_CT_STATE) + expressions.has_bits(_word(_UNTRACKED))
     hook = (
         is_leased + decide(Code.GOTO, _RESOLVERS),
         has_priority + decide(Code.GOTO, _FROM_NPC),
     )
-    answers = expressions.is_reply(), is_untracked + expressions.is_local()
+    answers = replies()
     later = (
         expressions.payload(_TRANSPORT, 0, 2) + expressions.compare(_NOT_EQUAL, _DNS) + _ACCEPT,
         expressions.meta(_META_MARK) + _is(_word(READ)) + _mark(0) + _ACCEPT,
-        _is_empty() + _ACCEPT,
+        is_empty() + _ACCEPT,
         *(expressions.is_protocol(_UDP) + is_dns + e + decide(Code.GOTO, _MISSED) for e in answers),
     )
     return {
@@ -184,7 +183,13 @@ def _note() -> Iterator[bytes]:
     yield from (each + expressions.refresh(UNREAD) + _ACCEPT for each in keys)
 
 
-def _is_empty() -> bytes:
+def replies() -> tuple[bytes, bytes]:
+    """The packet is the reply of a connection, or comes from an untracked cache on this node."""
+    is_untracked = expressions.tracking(_CT_STATE) + expressions.has_bits(_word(_UNTRACKED))
+    return expressions.is_reply(), is_untracked + expressions.is_local()
+
+
+def is_empty() -> bytes:
     """Most lookups of a pod try its search domains first, and get no record."""
     return expressions.is_protocol(_UDP) + expressions.payload(_TRANSPORT, 14, 2) + _is(bytes(2))
 
@@ -194,7 +199,7 @@ def _mark(value: int) -> bytes:
 
 
 def _hold(reading: Reading) -> Iterator[bytes]:
-    yield _is_empty() + _ACCEPT
+    yield is_empty() + _ACCEPT
     queue, short = (_queue(reading.queue + n, is_own=reading.has_own_queue) for n in (0, 1))
     from_node = expressions.is_protocol(_UDP) + expressions.meta(_META_DEVICE) + _is(bytes(4))
     flags = expressions.payload(_TRANSPORT, 13, 1)

@@ -1,34 +1,20 @@
-"""Reads the packets that policies dropped from the kernel's log
-(linux/netfilter/nfnetlink_log.h)."""
+"""Reads the packets that policies dropped from the kernel's log."""
 
 from __future__ import annotations
 
 import errno
-import socket
 import struct
 from dataclasses import dataclass
 
 from weave_model.prefix import Prefix
-from weave_netlink import wire
-from weave_netlink.buffers import set_buffer
-from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError
-from weave_netlink.wire import Message, Request
 from weave_npc.core.enforcement.compiler import STAGED
 from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.base import LOG_GROUP
 from weave_npc.kernel.expressions import PROTOCOLS
+from weave_npc.kernel.packet_log import PacketLog
 
-_SUBSYSTEM = 4
-_PACKET, _CONFIG = _SUBSYSTEM << 8, _SUBSYSTEM << 8 | 1
-_COMMAND, _MODE, _TIMEOUT = 1, 2, 4
-_BIND, _COPY_PACKET = 1, 2
-_PAYLOAD, _PREFIX = 9, 10
-# The kernel gathers messages for this long, in hundredths of a second.
-_GATHER = 10
-_COPIED_BYTES = 96
-_BUFFER_BYTES = 4 << 20
-_READ_BYTES = 1 << 17
+_COPIED_BYTES, _GATHER_S = 96, 0.1
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 
 
@@ -43,65 +29,25 @@ class Drop:
     flow: Flow
 
 
-class DropLog:
-    """Listens in the network namespace of the thread that created it. Never blocks."""
+class DropLog(PacketLog):
+    """The group of the table of the policies."""
 
     def __init__(self) -> None:
-        """Raises NetlinkError if another program already listens."""
-        kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC
-        self._socket = socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER)
-        try:
-            set_buffer(self._socket, socket.SO_RCVBUF, _BUFFER_BYTES)
-            self._socket.bind((0, 0))
-            self._configure(wire.u8(_COMMAND, _BIND))
-            copied = struct.pack(">IBx", _COPIED_BYTES, _COPY_PACKET)
-            self._configure(wire.attribute(_MODE, copied))
-            self._configure(wire.attribute(_TIMEOUT, struct.pack(">I", _GATHER)))
-        except BaseException:
-            self._socket.close()
-            raise
-        self._socket.setblocking(False)
-
-    def fileno(self) -> int:
-        """The file descriptor, to wait for drops."""
-        return self._socket.fileno()
-
-    def close(self) -> None:
-        """Closes the socket."""
-        self._socket.close()
+        super().__init__(LOG_GROUP, _COPIED_BYTES, _GATHER_S)
 
     def read(self) -> list[Drop]:
         """The drops that have arrived. The kernel counts those that were lost on the way."""
         try:
-            datagram = self._socket.recv(_READ_BYTES)
-        except BlockingIOError:
-            return []
+            packets = self.packets()
         except OSError as error:
             if error.errno == errno.ENOBUFS:
                 return []
             raise
-        found = map(decode, wire.split_messages(datagram))
-        return [drop for drop in found if drop is not None]
-
-    def _configure(self, attribute: bytes) -> None:
-        payload = struct.pack(">BBH", 0, 0, LOG_GROUP) + attribute
-        request = Request(_CONFIG, 0, payload, "log of dropped packets")
-        self._socket.send(wire.frame(request, 1, wire.NLM_F_ACK))
-        for message in wire.split_messages(self._socket.recv(_READ_BYTES)):
-            if message.kind == wire.NLMSG_ERROR and (code := -wire.read_s32(message.payload)):
-                raise NetlinkError(code, request.subject, "")
-
-
-def decode(message: Message) -> Drop | None:
-    """One packet; None for one that cannot be read."""
-    if message.kind != _PACKET:
-        return None
-    attributes = wire.parse_attributes(message.payload, 4)
-    flow = flow_of(attributes.get(_PAYLOAD, b""))
-    prefix = wire.read_text(attributes.get(_PREFIX, b""))
-    if flow is None or prefix not in {STAGED, *Direction}:
-        return None
-    return Drop(None if prefix == STAGED else Direction(prefix), flow)
+        return [
+            Drop(None if prefix == STAGED else Direction(prefix), flow)
+            for prefix, packet in packets
+            if prefix in {STAGED, *Direction} and (flow := flow_of(packet))
+        ]
 
 
 def flow_of(packet: bytes) -> Flow | None:

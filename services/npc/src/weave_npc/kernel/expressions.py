@@ -251,10 +251,10 @@ def is_protocol(number: int) -> bytes:
     return meta(_L4PROTO) + compare(_EQUAL, bytes([number]))
 
 
-def limit(packets_per_second: int, burst: int, *, is_over: bool = False) -> bytes:
-    """No more than so many packets pass on to the next expression, or only the others."""
-    rate, second = packets_per_second.to_bytes(8, "big"), (1).to_bytes(8, "big")
-    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, burst), big(4, 0)
+def limit(per_second: int, burst: int, *, is_over: bool = False, in_bytes: bool = False) -> bytes:
+    """No more than so many packets or bytes pass on to the next expression, or only the others."""
+    rate, second = per_second.to_bytes(8, "big"), (1).to_bytes(8, "big")
+    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, burst), big(4, in_bytes)
     return expression("limit", *parts, big(5, is_over))
 
 

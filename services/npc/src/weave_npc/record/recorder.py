@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from contextlib import aclosing, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from weave_kubernetes.api import ApiClient
 from weave_model.prefix import Prefix
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -18,8 +19,9 @@ from weave_npc.core.facts import Pod
 from weave_npc.core.growth import LIFE_S, Growth
 from weave_npc.core.record.edges import Counts, Edge
 from weave_npc.core.record.parties import Ends, Parties
-from weave_npc.core.record.periods import ALL, KEPT_S, Covered, Period, Span, gaps
+from weave_npc.core.record.periods import ALL, KEPT_S, Covered, Period, Span, gaps, includes
 from weave_npc.kernel.connections import Alike
+from weave_npc.record.answer_copies import AnswerCopies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
 from weave_npc.record.table import Counters, RecordTable
@@ -60,13 +62,13 @@ class Recorder:
         folder: Path,
         enforcement: Enforcement,
         cutter: Cutter,
-        open_table: Callable[[], RecordTable] = RecordTable,
+        api: ApiClient,
     ) -> None:
         self._config = config
         self._enforcement = enforcement
         self._world = enforcement.world
         self._cutter = cutter
-        self._table = open_table()
+        self._table = RecordTable()
         self._files = RecordFiles(folder)
         self._folder = folder
         self._turn = asyncio.Lock()
@@ -81,11 +83,14 @@ class Recorder:
         self._departed: dict[Prefix, tuple[Pod, float]] = {}
         self._nodes = set(self._world.nodes)
         self._wanted: tuple[str, ...] = ()
+        self._name_servers: tuple[str, ...] = ()
+        self._answers = AnswerCopies(config, api, self._world, self._recorded_at)
+        self._world.recorded_names = self._answers.names_of
 
-    def want(self, namespaces: tuple[str, ...]) -> None:
-        """Takes the value of the option record. Never blocks."""
-        if namespaces != self._wanted:
-            self._wanted = namespaces
+    def want(self, namespaces: tuple[str, ...], name_servers: tuple[str, ...]) -> None:
+        """Takes the values of the options record and name-servers. Never blocks."""
+        if (namespaces, name_servers) != (self._wanted, self._name_servers):
+            self._wanted, self._name_servers = namespaces, name_servers
             self._world.on_departure = self._remember if namespaces else None
             self._has_news.set()
 
@@ -103,6 +108,7 @@ class Recorder:
     async def close(self, *, remove_table: bool) -> None:
         """Stores what is known. The table goes on counting, unless `remove_table` is set."""
         async with self._turn:
+            self._answers.stop(forgets=remove_table)
             with closing(self._table), suppress(OSError):
                 await in_thread(self._table.remove if remove_table else self._save)
 
@@ -123,6 +129,8 @@ class Recorder:
         return Excerpt(since_s, until_s, gaps(found.covered, namespaces, since_s, until_s), found)
 
     async def _step(self) -> None:
+        if self._wanted:
+            await self._answers.follow(self._name_servers, self._enforcement.local_pods())
         start_s = time.monotonic()
         with self._saving.attempt():
             await self._turn_over()
@@ -152,14 +160,18 @@ class Recorder:
             self._point.save(self._config.run_dir)
 
     async def _stop(self) -> None:
+        self._answers.stop(forgets=True)
         await in_thread(self._table.remove)
         self._point = Checkpoint()
         with suppress(OSError):
             self._folder.rmdir()
 
     async def _read(self) -> None:
+        local = self._enforcement.local_pods().items()
+        gone = self._answers.gone({a for a, p in local if includes(self._wanted, p.key.namespace)})
         # A stop between the reading and its sums would store a checkpoint without them.
         await uninterrupted(self._read_counters())
+        self._answers.forget(gone)
         self._note_losses()
         if not self._has_open_ones:
             await self._add_open_ones()
@@ -177,6 +189,7 @@ class Recorder:
             self._period.cover(Covered(max(point.read_s, now_s - LIFE_S), now_s, wanted))
         self._has_open_ones &= point.namespaces == wanted
         point.read_s, point.namespaces, point.growths = now_s, wanted, growths
+        await self._answers.catch_up()
         await self._add_counted(found)
 
     def _begin(self, wanted: tuple[str, ...]) -> Checkpoint:
@@ -195,8 +208,8 @@ class Recorder:
         # Answers first, because they decide which limit an edge counts for.
         for field, listed in zip(found._fields, found, strict=True):
             for number, each in enumerate(listed, 1):
-                counts = Counts(int(each.last_s + offset_s), **{field: each.packets})
-                self._add(parties.edge(Ends(*each[:5])), counts)
+                for edge, share in parties.edges(Ends(*each[:5]), each.packets):
+                    self._add(edge, Counts(int(each.last_s + offset_s), **{field: share}))
                 if number % _AT_ONCE == 0:
                     await asyncio.sleep(0)
 
@@ -207,7 +220,7 @@ class Recorder:
             async for part in parts:
                 parties = self._parties()
                 for ends, count in _working(part):
-                    found[parties.edge(ends)] += count
+                    found.update(dict(parties.edges(ends, count, is_open=True)))
         for edge, count in found.items():
             self._add(edge, Counts(int(time.time()), open=count))
 
@@ -226,6 +239,12 @@ class Recorder:
         departed = {address: pod for address, (pod, _) in self._departed.items()}
         local = self._enforcement.local_pods()
         return Parties(self._world, self._config.kube_node, local, departed)
+
+    def _recorded_at(self, address: Prefix) -> Pod | None:
+        """A copy of an answer may be read after its pod has ended."""
+        departed, _ = self._departed.get(address, (None, 0))
+        pod = next(iter(self._world.pods_at(address)), departed)
+        return pod if pod and includes(self._wanted, pod.key.namespace) else None
 
     def _remember(self, pod: Pod) -> None:
         self._departed |= dict.fromkeys(pod.addresses, (pod, time.monotonic()))

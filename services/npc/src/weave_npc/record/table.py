@@ -25,6 +25,7 @@ from weave_npc.kernel import base, blocked, expressions
 from weave_npc.kernel.base import BaseChain
 from weave_npc.kernel.expressions import PROTOCOLS, RECORDED_LABEL
 from weave_npc.kernel.tally import Counted, Tally
+from weave_npc.record import answer_rules
 
 TABLE = "weave-record"
 # Of the pods of this node as clients, and as servers. So no flood from outside fills the first.
@@ -103,6 +104,7 @@ def _requests(messages: Messages) -> Iterator[Request]:
     yield messages.table()
     for tally in tallies:
         yield from tally.sets(messages)
+    yield from answer_rules.sets(messages)
     chains = {tally.name: BaseChain(tuple(tally.rules())) for tally in tallies}
     yield from base.writing(messages, chains | _chains())
 
@@ -142,4 +144,5 @@ def _chains() -> dict[str, BaseChain]:
     )
     places = {"to-links": base.BEFORE_PODS, "to-programs": base.BEFORE_PROGRAMS}
     hooks = {name: BaseChain(hook, (at, priority + 1)) for name, (at, priority) in places.items()}
-    return {"answer": BaseChain(answer), "sort": BaseChain(sort), **hooks}
+    counting = {"answer": BaseChain(answer), "sort": BaseChain(sort), **hooks}
+    return counting | answer_rules.chains(to_pod)

@@ -94,7 +94,7 @@ class PolicyNode:
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
         self.values = ChartValues(config, api)
         self.drops = Drops(self.enforcement, kernel.drop_log, kernel.blocked)
-        self.recording = Recording(config, self.enforcement, self.cutter, self._pod_ranges)
+        self.recording = Recording(config, api, self.enforcement, self.cutter, self._pod_ranges)
         self._config = config
         self._events = EventWriter(api, self.name)
         self.gaps = Gaps(self._events, self.name)
@@ -122,7 +122,7 @@ class PolicyNode:
             tasks.create_task(self.writer.run())
             tasks.create_task(self.drops.run())
             tasks.create_task(self.cutter.run())
-            self.recording.follow(self.values.record, tasks)
+            self.recording.follow(self.values, tasks)
             events = self._events
             tasks.create_task(events.run())
             policies, world = self.cluster.policies, self.enforcement.world
@@ -195,7 +195,7 @@ class PolicyNode:
         if self.names:
             self.names.trust(self.values.name_servers)
         if self._is_loaded:
-            self.recording.follow(self.values.record, self._tasks)
+            self.recording.follow(self.values, self._tasks)
 
     def _pod_ranges(self) -> Iterable[Prefix]:
         rings = self.pods.directory.documents.rings.values()

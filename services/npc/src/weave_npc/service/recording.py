@@ -10,10 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from weave.npc.v1 import npc_pb2 as pb
+from weave_kubernetes.api import ApiClient
 from weave_model.prefix import Prefix
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.policy import Policy
+from weave_npc.service.chart_values import ChartValues
 from weave_npc.table.cutter import Cutter
 from weave_runtime.cancelling import in_thread_until_cancelled
 from weave_runtime.messages import write_time
@@ -31,11 +33,13 @@ class Recording:
     def __init__(
         self,
         config: Config,
+        api: ApiClient,
         enforcement: Enforcement,
         cutter: Cutter,
         pod_ranges: Callable[[], Iterable[Prefix]],
     ) -> None:
         self._config = config
+        self._api = api
         self._enforcement = enforcement
         self._cutter = cutter
         self._pod_ranges = pod_ranges
@@ -44,16 +48,17 @@ class Recording:
         # Each answer needs memory for the whole record.
         self._answering = asyncio.Lock()
 
-    def follow(self, namespaces: tuple[str, ...], tasks: asyncio.TaskGroup) -> None:
-        """Takes the value of the option record. Never blocks."""
-        self._namespaces, folder = namespaces, self._config.state_dir / FOLDER
-        if self._recorder is None and (namespaces or folder.exists()):
+    def follow(self, values: ChartValues, tasks: asyncio.TaskGroup) -> None:
+        """Takes the present values. Never blocks."""
+        self._namespaces, folder = values.record, self._config.state_dir / FOLDER
+        if self._recorder is None and (values.record or folder.exists()):
             from weave_npc.record.recorder import Recorder
 
-            self._recorder = Recorder(self._config, folder, self._enforcement, self._cutter)
+            parts = self._enforcement, self._cutter, self._api
+            self._recorder = Recorder(self._config, folder, *parts)
             tasks.create_task(self._recorder.run())
         if self._recorder is not None:
-            self._recorder.want(namespaces)
+            self._recorder.want(values.record, values.name_servers)
 
     async def close(self, *, remove_table: bool) -> None:
         """As `Recorder.close`."""

@@ -16,7 +16,6 @@ from weave_model.errors import DomainError
 from weave_npc.config import Config
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.publisher_annotation import annotate
-from weave_npc.record.table import RecordTable
 from weave_npc.table.fallback_file import FallbackFile
 from weave_runtime import removal
 from weave_runtime.process import Supervisor
@@ -31,6 +30,8 @@ log = logging.getLogger(__name__)
 async def clean(config: Config, _supervisor: Supervisor) -> None:
     """Removes the table and the state. A failure is only logged, because the network of the node
     must start."""
+    from weave_npc.record.table import RecordTable
+
     is_settled = await _remove_annotation(config)
     try:
         FallbackFile(config.run_dir).remove()

@@ -35,6 +35,8 @@ class World:
         # The policies with domain names, also staged ones.
         self.naming: dict[PolicyRef, Policy] = {}
         self.lookups = Lookups()
+        # As `lookups.names_of`, for recorded pods. They only describe, and no verdict asks them.
+        self.recorded_names: Callable[[Prefix, Prefix], list[str]] = lambda _pod, _address: []
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
         # Gets each pod before it is replaced or removed.

@@ -180,6 +180,10 @@ class Lookups:
             if names.matches(name)
         )
 
+    def all(self) -> Iterator[Lookup]:
+        """All lookups, the oldest of each pod first."""
+        return (each for book in self._books.values() for each in book.until_s)
+
     def allowed(self) -> Iterator[Allowed]:
         """All allowed lookups."""
         for book in self._books.values():
@@ -303,7 +307,7 @@ class Lookups:
 
     def clear(self) -> None:
         """Forgets all lookups."""
-        for lookup in [each for book in self._books.values() for each in book.until_s]:
+        for lookup in list(self.all()):
             self._remove(lookup)
         self.closed.clear()
 

@@ -6,7 +6,7 @@ import bisect
 import itertools
 import re
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from weave_model.metadata_services import METADATA_SERVICES
@@ -83,10 +83,14 @@ class Reader:
         """Learns from the answers that a packet completes."""
         taught = Taught()
         if (asker := self._lookups.asker(packet.pod)) is not None:
-            pod = self._pod(asker, now_s)
-            for message in _messages(pod, packet):
-                self._learn(asker, pod, message, now_s, taught)
+            for answer, cost in self._answers(pod := self._pod(asker, now_s), packet):
+                self._learn(asker, pod, answer, cost, now_s, taught)
         return taught
+
+    def answers_in(self, packet: Packet, now_s: float) -> list[Answer]:
+        """The answers that a packet completes. Nothing is learned from them."""
+        asker = self._lookups.asker(packet.pod)
+        return [each for each, _ in self._answers(self._pod(asker, now_s), packet)] if asker else []
 
     def times(self, answer: Answer, name: str, now_s: float) -> dict[Prefix, float]:
         """When each address expires that an answer may open for a name."""
@@ -121,7 +125,7 @@ class Reader:
     def learn_for_all(self, answer: Answer, now_s: float) -> None:
         """Takes an answer that an unknown pod has got. It counts against no pod's limits."""
         askers = self._lookups.askers.values()
-        for name in self._names(answer):
+        for name in self.names(answer):
             if any(asker.may_reach(name) for asker in askers):
                 for address, until_s in self.times(answer, name, now_s).items():
                     lookup = Lookup(DELETED_PODS, name, address)
@@ -145,20 +149,25 @@ class Reader:
         pod.counted_s = now_s
         return pod
 
-    def _learn(self, asker: Asker, pod: _Pod, message: bytes, now_s: float, taught: Taught) -> None:
-        if pod.budget < 1:
-            self.unread += 1
-            return
-        self.answers += 1
-        pod.budget -= 1 + len(message) // _BYTES_PER_ANSWER
-        answer = read_answer(message)
-        if answer is None:
-            return
-        names = self._names(answer)
+    def _answers(self, pod: _Pod, packet: Packet) -> Iterator[tuple[Answer, int]]:
+        """Each with what it has cost the pod."""
+        for message in _messages(pod, packet):
+            if pod.budget < 1:
+                self.unread += 1
+                continue
+            self.answers += 1
+            pod.budget -= (cost := 1 + len(message) // _BYTES_PER_ANSWER)
+            if (answer := read_answer(message)) is not None:
+                yield answer, cost
+
+    def _learn(
+        self, asker: Asker, pod: _Pod, answer: Answer, cost: int, now_s: float, taught: Taught
+    ) -> None:
+        names = self.names(answer)
         allowed = list(filter(asker.may_reach, names))
         # The others are for staged policies. The first target is the name that people know.
         counted = allowed or names[:1] + names[:0:-1]
-        pod.budget -= (len(counted) - 1) * (1 + len(message) // _BYTES_PER_ANSWER)
+        pod.budget -= (len(counted) - 1) * cost
         for name in counted:
             until_s = self.times(answer, name, now_s)
             if allowed:
@@ -176,9 +185,12 @@ class Reader:
         taught.addresses.update(until_s)
         taught.opened.update(a for a in until_s if not self._lookups.is_open(asker, name, a))
 
-    def _names(self, answer: Answer) -> tuple[str, ...]:
-        """The cluster's DNS makes such chains for ExternalName Services and `autopath`. In any
-        other one, the owner of the first name may have written all records."""
+    def names(self, answer: Answer) -> tuple[str, ...]:
+        """The names by which a rule can allow the addresses.
+
+        The cluster's DNS makes such chains for ExternalName Services and `autopath`. In any
+        other one, the owner of the first name may have written all records.
+        """
         is_of_cluster = answer.name.endswith(self._cluster_suffix)
         return (answer.name, *answer.targets) if is_of_cluster else (answer.name,)
 

@@ -12,6 +12,8 @@ from typing import NamedTuple
 MOST_ANSWERED, MOST_FAILED = 2000, 200
 # For each workload as a destination, of each kind of source that is no pod.
 MOST_CLIENTS = 200
+# For each workload, domain name and port. Beyond it, connections keep the name, but no address.
+MOST_OF_NAME = 200
 # From the first number on, only workloads with few edges get more.
 CROWDED, FULL, _FEW = 20_000, 30_000, 50
 
@@ -24,7 +26,7 @@ class Kind(enum.StrEnum):
     OUTSIDE = "outside"
     # An address of the pod network without a known pod.
     UNKNOWN = "unknown"
-    # The destinations beyond a limit.
+    # The destinations beyond a limit. With a domain, only those of that name.
     OTHER = "other"
 
 
@@ -62,7 +64,7 @@ class Edge(NamedTuple):
     def may_concern(self, namespaces: Collection[str]) -> bool:
         """Whether a pod of one of them is at an end, or may be."""
         known = {end.namespace for end in (self.source, self.destination) if end.kind is Kind.POD}
-        return not known or self.destination.kind is Kind.OTHER or not known.isdisjoint(namespaces)
+        return not known or self.destination == OTHER or not known.isdisjoint(namespaces)
 
 
 @dataclass(slots=True)
@@ -74,6 +76,11 @@ class Counts:
     passed: int = 0
     blocked: int = 0
     open: int = 0
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether there were connections, and none had an answer."""
+        return bool(self.passed or self.blocked) and not (self.answered or self.open)
 
     def add(self, other: Counts) -> None:
         """Adds those of another time."""
@@ -93,12 +100,12 @@ class Ledger:
     def add(self, edge: Edge, counts: Counts) -> None:
         """`counts` stays the caller's."""
         if edge not in self.edges:
-            edge = self._place(edge, is_answered=bool(counts.answered or counts.open))
+            edge = self._place(edge, is_answered=not counts.has_failed)
         self.edges.setdefault(edge, Counts()).add(counts)
 
     def restore(self, edge: Edge, counts: Counts) -> None:
         """Puts an edge back that a ledger has had. It counts for the limits, but ignores them."""
-        self._place(edge, is_answered=bool(counts.answered or counts.open))
+        self._place(edge, is_answered=not counts.has_failed)
         self.edges[edge] = counts
 
     def _place(self, edge: Edge, *, is_answered: bool) -> Edge:
@@ -106,9 +113,17 @@ class Ledger:
         if len(self.edges) >= FULL:
             return Edge(UNKNOWN, OTHER, edge.direction)
         owner = source if source.kind is Kind.POD else destination
-        account = source.kind, destination.kind is Kind.OUTSIDE, *owner[:4], is_answered
-        if self._takes(account, source.kind, is_answered):
+        # The cluster, outside addresses, and names without addresses each have their limits.
+        reach = destination.kind if destination.kind is Kind.OUTSIDE or destination.domain else None
+        account = source.kind, reach, *owner[:4], is_answered
+        of_name = *account, destination.domain, edge.protocol, edge.port
+        is_full = destination.address and self._used[of_name] >= MOST_OF_NAME
+        if not is_full and self._takes(account, source.kind, is_answered):
+            self._used.update([of_name] if destination.domain else [])
             return edge
+        if destination.domain and destination.address:
+            named = edge._replace(destination=OTHER._replace(domain=destination.domain), via="")
+            return named if named in self.edges else self._place(named, is_answered=is_answered)
         if source.kind is not Kind.POD:
             # All clients of a public server are one edge, which keeps its port.
             vague = edge._replace(source=Party(source.kind), via="")

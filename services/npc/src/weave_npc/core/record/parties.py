@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
@@ -56,16 +56,37 @@ class Parties:
         self._local = local
         self._departed = departed
         self._known: dict[Prefix, tuple[Party, bool]] = {}
+        self._names: dict[tuple[Prefix, ...], list[str]] = {}
         self._nodes: dict[Prefix, Node] | None = None
 
-    def edge(self, ends: Ends) -> Edge:
-        """The edge of these connections."""
+    def edges(self, ends: Ends, count: int, *, is_open: bool = False) -> Iterator[tuple[Edge, int]]:
+        """The edges of these connections, each with its share of them.
+
+        Nothing tells for which name of an address a pod has connected. So each name gets an edge.
+        The older ones get one connection while there are enough, and the newest gets the rest.
+        """
+        edge, names = self._edge(ends), list[str]()
+        if ends.destination and edge.destination.kind is Kind.OUTSIDE:
+            names = self._names_of(ends.source, ends.destination)
+        # An open connection is found in each period, and must not wander between the names.
+        for number, name in enumerate(sorted(names) if is_open else names):
+            share = int(number < count) if number else max(1, count + 1 - len(names))
+            yield edge._replace(destination=edge.destination._replace(domain=name)), share
+        if not names:
+            yield edge, count
+
+    def _names_of(self, *pair: Prefix) -> list[str]:
+        """The same for the first packets of connections and for their answers."""
+        if pair not in self._names:
+            # Policies may have read answers before the recording began.
+            earlier = self._world.lookups.names_of(*pair)[:1]
+            self._names[pair] = self._world.recorded_names(*pair) or earlier
+        return self._names[pair]
+
+    def _edge(self, ends: Ends) -> Edge:
         source, is_from_here = self._at(ends.source)
         target, is_to_here = self._at(ends.destination) if ends.destination else (OTHER, False)
         direction = ("local" if is_to_here else "egress") if is_from_here else "ingress"
-        if ends.destination and target.kind is Kind.OUTSIDE:
-            names = self._world.lookups.names_of(ends.source, ends.destination)
-            target = next((target._replace(domain=name) for name in names), target)
         via = ""
         if ends.asked and ends.asked != ends.destination:
             via = VIA_NODE if self._at(ends.asked)[0].kind is Kind.NODE else _text(ends.asked)

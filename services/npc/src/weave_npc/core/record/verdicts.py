@@ -18,6 +18,9 @@ from weave_npc.core.verdicts.explain import judgement_text
 from weave_npc.core.verdicts.regions import spare_addresses
 from weave_npc.core.verdicts.verdict import Decision, Flow, decide
 
+# RFC 5737: no host has it.
+_EXAMPLE = "198.51.100.1"
+
 
 class Judge:
     """Copies the facts at once. Afterwards another thread may use it."""
@@ -33,7 +36,11 @@ class Judge:
         self._spare: dict[Family, list[Prefix]] = {}
 
     def decide(self, edge: Edge) -> Decision | None:
-        """None: an end is not known."""
+        """None: an end is not known. Without its addresses, only a rule with its name is sure."""
+        if edge.destination.domain and not edge.destination.address:
+            example = edge.destination._replace(address=_EXAMPLE)
+            found = self.decide(edge._replace(destination=example))
+            return found if found and any(each.domain for each in found.judgements) else None
         ends = edge.source, edge.destination
         if not all(end.kind is Kind.POD or end.address for end in ends):
             return None

@@ -54,6 +54,11 @@ def flow_text(world: World, flow: Flow, destination: str = "") -> str:
 
 def looked_up(world: World, flow: Flow) -> str:
     """The name that the source has looked up last for the destination. Empty: unknown."""
+    ends = flow.source, flow.destination
+    return _read_for_policies(world, flow) or next(iter(world.recorded_names(*ends)), "")
+
+
+def _read_for_policies(world: World, flow: Flow) -> str:
     return next(iter(flow.names or world.lookups.names_of(flow.source, flow.destination)), "")
 
 
@@ -119,7 +124,7 @@ def _distance(miss: NearMiss) -> tuple[int, PolicyRef, int]:
 
 def _listing(world: World, flow: Flow, judgement: Judgement) -> Iterator[NearMiss]:
     """The rules that list the name of the destination, and still do not allow the flow."""
-    name = looked_up(world, flow)
+    name = _read_for_policies(world, flow)
     if not name or not (pods := world.pods_at(flow.source)):
         return
     staged = any(world.policies[ref].is_staged for ref in judgement.policies)
