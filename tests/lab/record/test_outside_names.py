@@ -1,5 +1,6 @@
 """The record and `weave flows` name outside servers, without a policy that has domain names."""
 
+import contextlib
 import json
 import socket
 import time
@@ -28,6 +29,7 @@ from tests.lab.domain_names.domains import (
 from tests.lab.record.test_record import has_table, records, turn
 from tests.lab.spaces import host
 from tests.waiting import wait_until
+from weave_client import Node
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -238,3 +240,24 @@ def test_flood_of_one_pod_costs_another_no_name(site):
             wanted[name_in(named[0]), named[1][-1]] = 1
 
     assert recorded(site, pod) == wanted
+
+
+def test_entry_of_conntrack_that_outlives_its_pod_is_no_open_connection(site):
+    gone, living = add_pod(site, "gone"), add_pod(site, "living")
+    server = site.resolver.address
+    with contextlib.ExitStack() as stack:
+        for pod in (gone, living):
+            stack.enter_context(open_socket(pod, server, socket.SOCK_STREAM)).connect((server, 53))
+        site.delete_pod(gone)
+        # The next process knows nothing of the pod, and looks for open connections at once.
+        far = site.resolver.node
+        asked = ["weave", "policy", "explain", f"default/{gone.name}", "outside"]
+        wait_until(lambda: "there is no running pod" in far.exec(asked).stderr)
+        far.stop("npc")
+        far.start("npc")
+        wait_until(lambda: "has all policy rules" in far.exec(["weave", "policy", "verify"]).stdout)
+
+        wait_until(lambda: any(e.open and e.source.name == living.name for e in edges(site, 1)))
+
+    with Node(far.layout.run_dir) as node:
+        assert [e for e in node.record().edges if e.open and e.source.kind == "unknown"] == []

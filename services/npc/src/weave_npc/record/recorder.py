@@ -220,7 +220,9 @@ class Recorder:
             async for part in parts:
                 parties = self._parties()
                 for ends, count in _working(part):
-                    found.update(dict(parties.edges(ends, count, is_open=True)))
+                    # An entry of conntrack can outlive the pod at its other end by days.
+                    if not any(map(parties.is_vacant, filter(None, ends[:2]))):
+                        found.update(dict(parties.edges(ends, count, is_open=True)))
         for edge, count in found.items():
             self._add(edge, Counts(int(time.time()), open=count))
 

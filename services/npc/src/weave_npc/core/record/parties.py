@@ -75,6 +75,11 @@ class Parties:
         if not names:
             yield edge, count
 
+    def is_vacant(self, address: Prefix) -> bool:
+        """Whether it is an address for pods that nothing has now."""
+        is_taken = address in self._local or self._world.pods_at(address) or self._node_at(address)
+        return not is_taken and self._world.pod_space.contains(address)
+
     def _names_of(self, *pair: Prefix) -> list[str]:
         """The same for the first packets of connections and for their answers."""
         if pair not in self._names:
