@@ -18,7 +18,7 @@ from bench.throughput import Way
 from weave_lab import Lab, LabSpec, Node, Pod
 from weave_lab.layout import NETNS_ROOT
 
-_RESOLVER = "10.99.0.254"
+RESOLVER = "10.99.0.254"
 _GROUP = "/apis/policy.networking.k8s.io"
 _LOOKUPS = 100
 # It answers `7-9.DOMAIN` with 198.18.7.9.
@@ -59,7 +59,7 @@ _NAMES = {
 def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
     """From a lab of two nodes. Only the first one has a pod that the policy selects."""
     tell("lookups with domain names in a policy")
-    environment = {"EXPECT_NPC": "true", "WEAVE_NAME_SERVERS": _RESOLVER}
+    environment = {"EXPECT_NPC": "true", "WEAVE_NAME_SERVERS": RESOLVER}
     with Lab.create(LabSpec("b-lookups", 2, environment=environment, host="kubernetes")) as lab:
         for folder, name in ((_GROUP, "v1alpha2"), ("/api/v1/namespaces", "default")):
             write(lab.node("n1"), "POST", [{"metadata": {"name": name}}], folder=folder)
@@ -70,7 +70,7 @@ def rows(rounds: int, tell: Callable[[str], None]) -> list[Row]:
         _put_policy(first)
         selected, beside = _add(first, "selected"), _add(first, "beside")
         elsewhere = _add(second, "elsewhere")
-        with _resolver(lab):
+        with resolver(lab):
             found = [_delay(what, selected, elsewhere, rounds) for what in _NAMES]
             _must_be_learned(first)
             found.append(_delay(next(iter(_NAMES)), beside, elsewhere, rounds))
@@ -87,7 +87,7 @@ def _delay(what: str, ours: Pod, reference: Pod, rounds: int) -> Row:
     for number in range(rounds):
         names = [_NAMES[what].format(number, each) for each in range(_LOOKUPS)]
         for asker in (ours, reference):
-            done = asker.exec([sys.executable, "-c", _CLIENT, _RESOLVER, *names])
+            done = asker.exec([sys.executable, "-c", _CLIENT, RESOLVER, *names])
             if done.returncode:
                 raise BenchError(f"a lookup of {asker.name} failed: {done.stderr}")
             seconds[asker.name] += json.loads(done.stdout)
@@ -122,7 +122,8 @@ def _put_policy(node: Node) -> None:
 
 
 @contextmanager
-def _resolver(lab: Lab) -> Iterator[None]:
+def resolver(lab: Lab) -> Iterator[None]:
+    """Runs a resolver at `RESOLVER`, on the network between the nodes."""
     enter = "nsenter", f"--net={NETNS_ROOT / lab.layout.wire_netns}"
     command = [*enter, sys.executable, "-c", _SERVER]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
