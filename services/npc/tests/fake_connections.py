@@ -58,6 +58,9 @@ class Names:
     def name(self, place: Place) -> str:
         return self._known.get(place, "")
 
+    def owner(self, address: Prefix) -> str:
+        return ""
+
 
 class Counters:
     """Those of blocked connections."""

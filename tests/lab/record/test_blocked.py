@@ -52,7 +52,7 @@ def test_blocked_call_has_its_remedy_until_a_policy_allows_it(site, db):
         assert (blame.ALLOWED_NOW in done.stdout, ALLOW in done.stderr) == (True, False)
 
 
-def test_call_to_an_address_without_a_pod_has_no_remedy(site, db):
+def test_call_to_an_address_or_a_service_without_a_pod_has_no_remedy(site, db):
     turn(site, "default")
     late = site.add_pod("n1", "late", "late")
     egress = {"policyTypes": ["Egress"], "egress": [{"ports": [{"port": 53}]}]}
@@ -65,6 +65,14 @@ def test_call_to_an_address_without_a_pod_has_no_remedy(site, db):
     for words in ("flows --dropped --pod=default/late", "flows --dropped --since=1h"):
         wait_until(lambda words=words: blame.NO_POD in weave(late, words).stdout)
         assert ALLOW not in weave(late, words).stderr
+
+    service = {"metadata": {"namespace": "default", "name": "empty"}}
+    service["spec"] = {"clusterIPs": ["10.96.0.10"], "ports": [{"port": 80}]}
+    site.request("POST", "/api/v1/namespaces/default/services", service)
+    assert call(late, "10.96.0.10", [80], 0.2) == {"TimeoutError": 1}
+    words = "flows --dropped --pod=default/late"
+    wait_until(lambda: "Service default/empty had no ready pod" in weave(late, words).stdout)
+    assert ALLOW not in weave(late, words).stderr
 
 
 def test_dry_run_fails_only_for_a_recorded_call(site, db):

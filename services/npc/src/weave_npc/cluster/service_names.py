@@ -11,6 +11,7 @@ from typing import NamedTuple
 import msgspec
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_model.prefix import Prefix
 from weave_npc.cluster.objects import Metadata, ObjectCodec, hosts
 from weave_npc.core.verdicts.observation import Place
 
@@ -55,6 +56,7 @@ class _Found(NamedTuple):
     name: str
     places: tuple[Place, ...]
     node_ports: tuple[int, ...]
+    cluster_ips: tuple[Prefix, ...]
 
 
 class ServiceNames:
@@ -65,6 +67,7 @@ class ServiceNames:
         # Several Services can have one external address, each with other ports.
         self._by_place: dict[Place, str] = {}
         self._by_node_port: dict[int, str] = {}
+        self._by_cluster_ip: dict[Prefix, str] = {}
         self._next_s = -math.inf
 
     async def learn(self, places: Iterable[Place]) -> None:
@@ -88,6 +91,11 @@ class ServiceNames:
             return
         self._by_place = {place: each.name for each in services for place in each.places}
         self._by_node_port = {port: each.name for each in services for port in each.node_ports}
+        self._by_cluster_ip = {ip: each.name for each in services for ip in each.cluster_ips}
+
+    def owner(self, address: Prefix) -> str:
+        """The Service with this cluster IP; empty: none is known."""
+        return self._by_cluster_ip.get(address, "")
 
     def name(self, place: Place) -> str:
         """`shop/db`; empty: unknown."""
@@ -100,4 +108,5 @@ def _found(raw: _Service) -> _Found:
     ports = spec.ports or ()
     places = tuple(Place(address, each.port) for address in hosts(texts) for each in ports)
     node_ports = tuple(each.node_port for each in ports if each.node_port)
-    return _Found(f"{raw.metadata.namespace}/{raw.metadata.name}", places, node_ports)
+    name = f"{raw.metadata.namespace}/{raw.metadata.name}"
+    return _Found(name, places, node_ports, tuple(hosts(spec.cluster or ())))

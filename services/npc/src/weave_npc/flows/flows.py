@@ -19,7 +19,7 @@ from weave_model.prefix import Prefix
 from weave_npc.cluster.service_names import ServiceNames
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod, PodKey
-from weave_npc.core.verdicts.observation import Amount, Observed, Observer, Seen, State
+from weave_npc.core.verdicts.observation import Amount, Observed, Observer, Place, Seen, State
 from weave_npc.flows.blocked_counts import Watched
 from weave_npc.flows.drops import Blocked, Drops
 from weave_npc.kernel.connections import Alike, NewConnections
@@ -99,7 +99,8 @@ class Flows:
             if number % _AT_ONCE == 0:
                 await asyncio.sleep(0)
         left_out = counts.total() - sum(each.amount.connections for each in flows)
-        return Found([*flows, *self._latest_drops(observer, question)], left_out)
+        drops = await self._with_services(list(self._latest_drops(observer, question)), names)
+        return Found([*flows, *drops], left_out)
 
     async def follow(self, question: Question) -> AsyncIterator[Found]:
         """New and blocked connections from now on. Raises the same errors, and Exhausted for too
@@ -127,9 +128,22 @@ class Flows:
                     for seen, count in counts.items()
                 ]
                 blocked = self._new_drops(observer, dropped, question, addresses)
-                flows, left_out = flows + blocked.flows, left_out + blocked.left_out
+                flows += await self._with_services(blocked.flows, names)
+                left_out += blocked.left_out
                 if flows or left_out:
                     yield Found(flows, left_out)
+
+    async def _with_services(self, drops: list[Observed], names: ServiceNames) -> list[Observed]:
+        """A blocked packet still has a cluster IP if kube-proxy has found no pod for it."""
+        ends = (each.destination for each in drops)
+        is_inside = self._enforcement.world.is_inside
+        await names.learn([Place(e.address, e.port) for e in ends if not is_inside(e.address)])
+        return [
+            replace(each, service=each.destination._replace(name=name, domain=""))
+            if (name := names.owner(each.destination.address))
+            else each
+            for each in drops
+        ]
 
     def _leave(self) -> None:
         self._followers -= 1
