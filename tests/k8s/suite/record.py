@@ -282,21 +282,22 @@ def add_a_workload(cluster, shell, folder):
 
 
 def assert_map_shows_the_application(cluster, picture):
-    """build/screenshots/workloads.png is the picture of the README."""
-
     async def look(page):
         async with browser.started() as chromium:
             await chromium.open(page)
             await chromium.resize(1400, 760)
-            await chromium.until("document.querySelectorAll('.talks .arrow.blocked').length")
+            await chromium.until("document.querySelector('.talks .arrow.blocked')")
+            await chromium.click(".zoom button")
+            await chromium.until("document.querySelector('.box[data-name=\"shop/web\"]')")
+            assert not await chromium.evaluate("!!document.querySelector('.partial')")
             await chromium.picture(picture, is_whole=False)
-            boxes = "[...document.querySelectorAll('.talks .box')].map((e) => e.ariaLabel)"
+            boxes = "[...document.querySelectorAll('.talks .box')].map((e) => e.dataset.name)"
             return await chromium.evaluate(boxes), chromium.errors
 
     with started(cluster, "web") as web:
         boxes, errors = asyncio.run(look(read_until(web, r"http://\S+")))
 
-    assert {*shop.PORTS, "shop/report", SERVER} <= set(boxes)
+    assert {*shop.PORTS, "shop/report", "pay.example.org", "API server"} <= set(boxes)
     assert errors == []
 
 
