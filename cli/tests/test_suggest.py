@@ -36,6 +36,7 @@ from weave_cli.record.joining import join
 from weave_cli.suggest.needs import Subnets
 from weave_cli.suggest.policies import Block
 from weave_cli.suggest.selectors import Selector
+from weave_client import Party
 from weave_model.workloads import JOB_NAME
 
 
@@ -484,13 +485,12 @@ def test_ingress_only_leaves_egress_open(facts):
     assert not allows(text, pod("web"), pod("new"))
 
 
-def test_default_deny_is_last_and_has_the_only_rule_for_dns(facts):
+def test_default_deny_leaves_dns_to_a_new_workload(facts):
     add_dns(facts)
     dns = pod("coredns", {"k8s-app": "kube-dns"}, namespace="kube-system")
 
     text = text_of(facts, edge(pod("web"), pod("db")), default_deny=True)
 
-    assert (applied(text)[-1].name, text.count("kube-dns")) == ("suggested-default-deny", 1)
     assert allows(text, pod("new"), dns, 53, "UDP")
     assert allows(text, pod("web"), pod("db"))
     assert not allows(text, pod("new"), GIT)
@@ -605,3 +605,26 @@ def test_policy_for_one_call_or_for_several_workloads_gets_no_rule(facts, name, 
 def test_subnet_in_the_pod_cidr_is_refused(facts):
     with pytest.raises(Unusable, match="pod CIDR"):
         made(facts, subnets=Subnets((Block.of("10.32.0.0/24"),)))
+
+
+def test_no_call_is_blocked_while_kubectl_applies_one_policy_after_the_other(facts):
+    add_dns(facts)
+    dns = pod("coredns", {"k8s-app": "kube-dns"}, namespace="kube-system")
+    calls = edge(pod("web"), pod("db")), edge(pod("web"), GIT), edge(pod("web"), dns, 53, "UDP")
+
+    documents = text_of(facts, *calls, api_version=VERSION, default_deny=True).split("---")
+
+    for count in range(len(documents) + 1):
+        text = "---".join(documents[:count])
+        assert all(allows(text, e.source, e.destination, e.port, e.protocol) for e in calls)
+
+
+def test_name_without_a_share_of_the_connections_or_without_addresses_gets_its_rule(facts):
+    shared = edge(pod("web"), outside(GIT.address, "cdn.example"), answered=0)
+    crowded = edge(pod("web"), Party("other", domain="s3.example"))
+
+    text = text_of(facts, shared, crowded, api_version=VERSION)
+
+    for name in ("cdn.example", "s3.example"):
+        assert allows(text, pod("web"), outside("203.0.113.9", name))
+    assert "(too many addresses; use --names)" in remarks(facts, crowded)

@@ -208,3 +208,14 @@ def test_file_goes_from_ingress_to_addresses_to_names():
 def test_unreadable_file_is_refused_with_its_line(spec, cause):
     with pytest.raises(Unusable, match=f"^shop.yaml: {cause}"):
         PolicyFile("shop.yaml", (HEAD + spec).encode(), "shop")
+
+
+@pytest.mark.parametrize("start", ["", "---\n", "# License\n\n---\n"])
+def test_new_rules_for_names_come_before_the_policies_that_close_egress(start):
+    before = (start + HEAD + SPECS["empty"]).encode()
+    call = edge(DB, outside("203.0.113.1", "git.example"))
+
+    after = updated(before, call, directions=["egress"], api_version=VERSION)
+
+    assert after.startswith(start.encode())
+    assert [each.name for each in applied(in_shop(after))][:2] == ["suggested-shop.db", "db"]

@@ -69,6 +69,7 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
         e
         for e in joined.links
         if e.connections and e.is_allowed is None and e.source.kind in (POD, UNKNOWN)
+        if not (e.destination.domain and wishes.api_version)
     ]
     assert joined.period
     head = [

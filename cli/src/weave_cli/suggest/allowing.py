@@ -96,7 +96,11 @@ class Allower:
             seen = (
                 e.destination for e in self._joined.links if e.destination.domain == target.domain
             )
-            who = Who(ADDRESSES, tuple({Block.of(e.address): None for e in seen}), target.domain)
+            who = Who(
+                ADDRESSES,
+                tuple({Block.of(e.address): None for e in seen if e.address}),
+                target.domain,
+            )
         return [need._replace(who=who) if need.link else need for need in needs]
 
     def _public(self, block: Block) -> Block:

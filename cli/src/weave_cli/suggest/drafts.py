@@ -113,14 +113,10 @@ class Drafts:
         self.tied: dict[Workload, Policy] = {}
 
     def deny_by_default(self, namespace: str, dns: Sequence[Need], ways: Collection[str]) -> None:
-        """Call it first, because other policies then need no rule for DNS."""
+        """The other new policies keep their rules for DNS, because kubectl applies this last."""
         own, everything = stranger(namespace), Selector(())
         whole = [e for e in self._own.listed if e.subject == subject_of(namespace, everything)]
         self._add(Policies(self._known, whole), own, everything, DEFAULT_DENY, dns, ways)
-        for draft in self.listed:
-            if draft.added and draft.base in (None, *whole):
-                namespace = draft.raw["metadata"].get("namespace", namespace)
-                self._own = Policies(self._known, [*self._own.listed, _fixed(draft, namespace)])
 
     def complete(self, own: Workload, needs: Sequence[Need], ways: Collection[str]) -> None:
         """Afterwards the workload is isolated in these directions, and has what it needs."""
@@ -160,7 +156,10 @@ class Drafts:
             )
             if lacking := tuple(ends):
                 rest = need._replace(who=need.who._replace(ends=lacking))
-                (named if by_name else plain[need.direction]).append(rest)
+                if by_name:
+                    named.append(rest)
+                elif not isinstance(lacking[0], str):
+                    plain[need.direction].append(rest)
         homes = self._homes(own, selector, PLAIN)
         for direction, lacks in plain.items():
             if lacks or not present.isolating(own, direction):
@@ -182,7 +181,7 @@ class Drafts:
         return [
             self._of[policy]
             for policy in self._own.selecting(own)
-            if policy in self._of and policy.is_editable and policy.kind == kind
+            if policy.is_editable and policy.kind == kind
             if kind == PLAIN or (policy.is_admin and policy.priority == LAST_PRIORITY)
             if policy.subject == subject and not policy.is_for_one_call
         ]
@@ -199,10 +198,6 @@ class Drafts:
                 raw["metadata"]["annotations"] = {STAGE: "true"}
         self.listed.append(Draft(raw))
         return self.listed[-1]
-
-
-def _fixed(draft: Draft, namespace: str) -> Policy:
-    return Policy(draft.result(), namespace)
 
 
 def _takes(draft: Draft, direction: str) -> bool:

@@ -27,6 +27,8 @@ _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (b"", "utf-8"),
 )
+# Comments before the marker of the first document are about the whole file.
+_HEAD = re.compile(r"([ \t]*(#.*|\r)?\n)*(?=---)")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#[^\r\n]*")
 
 
@@ -61,8 +63,8 @@ class PolicyFile:
     def changed(self, suggestion: Suggestion) -> bytes:
         """The file after a suggestion that has begun with its policies."""
         drafts, text = suggestion.drafts[: len(self.policies)], self._text
-        new = suggestion.text(only_new=True)
-        if not new and not any(each.added or each.removed for each in drafts):
+        first, last = suggestion.text(CLUSTER), suggestion.text(PLAIN)
+        if not first and not last and not any(each.added or each.removed for each in drafts):
             return self._mark + text.encode(self._encoding, "surrogateescape")
         text += self._newline * (bool(text) and not text.endswith("\n"))
         text = self._edited(
@@ -73,7 +75,11 @@ class PolicyFile:
         for draft, (raw, node, _) in zip(drafts, self._objects(text), strict=True):
             if raw != draft.result():
                 raise self._error(node, "this command cannot change a policy with this layout")
-        text += new.replace("\n", self._newline)
+        # The names must be open before a NetworkPolicy closes egress.
+        at = head.end() if (head := _HEAD.match(text)) else 0
+        first += "---\n" * bool(first and not text.startswith("---", at))
+        first, last = (each.replace("\n", self._newline) for each in (first, last))
+        text = f"{text[:at]}{first}{text[at:]}{last}"
         return self._mark + text.encode(self._encoding, "surrogateescape")
 
     def _edited(self, text: str, edit: Callable[[str, int, Any], Iterator[_Edit]]) -> str:

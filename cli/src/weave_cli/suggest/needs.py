@@ -161,12 +161,13 @@ class Advisor:
         ]
 
     def _obstacle(self, link: Link) -> str:
-        if not link.connections:
+        # One of several names of an address may have got no share of its connections.
+        if not link.connections and (link.blocked or link.unanswered):
             return "was blocked" if link.blocked else "got no answer"
         if link.is_allowed is False:
             return "a policy denies it now"
         if link.destination.kind == OTHER:
-            return "too many destinations"
+            return "" if link.destination.domain else "too many destinations"
         ends = link.source, link.destination
         if not all(end.kind in (POD, NODE, OUTSIDE) for end in ends):
             return "no pod is known at the address"
@@ -227,6 +228,9 @@ class Advisor:
             return self._api(target.address)
         if target.kind == NODE:
             return self.nodes
+        if target.kind == OTHER and target.domain:
+            # The name has had more addresses than the record lists.
+            return Who(ADDRESSES, (target.domain,), target.domain)
         return Who(ADDRESSES, _blocks(filter(None, [target.address])), target.domain)
 
     def _api(self, *former: str) -> Who:

@@ -49,7 +49,7 @@ def document(raw: Object, notes: Mapping[tuple[str, int], str] | None = None) ->
     yield "---"
     selector = spec.get("subject", {}).get("pods", spec).get("podSelector")
     if selector == {}:
-        yield comment("It selects all pods. Other policies may rely on its rules.")
+        yield comment("It selects all pods, also those of a new workload.")
     elif selector and (doubt := Selector(tuple(sorted(_labels(selector)))).doubt):
         yield comment(doubt)
     yield from _block({**raw, "spec": spec})

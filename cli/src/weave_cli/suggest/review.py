@@ -108,6 +108,8 @@ class Review:
                 self._ageing[cause][f"{own}{what}"] = None
             if hits:
                 link = link if not need.obstacle else None
+            elif isinstance(end, str):
+                need = need._replace(obstacle=need.obstacle or "too many addresses; use --names")
         is_closed = self._result.isolating(own, need.direction)
         if need.obstacle and link and is_closed and (link.connections or not link.excuse):
             self._left_out[own].append(need)

@@ -39,10 +39,13 @@ class Suggestion:
     notes: list[dict[tuple[str, int], str]]
     remarks: list[str]
 
-    def text(self, *, only_new: bool = False) -> str:
-        """The policies as YAML, in an order that follows from their names."""
-        both = zip(self.drafts, self.notes, strict=True)
-        found = [(e.result(with_titles=True), n) for e, n in both if not (only_new and e.base)]
+    def text(self, new_of_kind: str = "") -> str:
+        """All policies as YAML, or the new ones of a kind. kubectl applies them in this order."""
+        found = [
+            (draft.result(with_titles=True), notes)
+            for draft, notes in zip(self.drafts, self.notes, strict=True)
+            if not new_of_kind or (draft.base is None and draft.raw["kind"] == new_of_kind)
+        ]
         found.sort(key=lambda each: _order(each[0]))
         return "".join(f"{line}\n" for each in found for line in policy_text.document(*each))
 
@@ -64,10 +67,10 @@ def suggest(
 
     def completed(start: Sequence[Policy]) -> tuple[Drafts, list[Policy]]:
         made = Drafts(Policies(known, start), foreign, wishes.api_version)
-        for namespace in wishes.namespaces if wishes.default_deny else ():
-            made.deny_by_default(namespace, advisor.dns(), wishes.directions)
         for workload, listed in needs.items():
             made.complete(workload, listed, wishes.directions)
+        for namespace in wishes.namespaces if wishes.default_deny else ():
+            made.deny_by_default(namespace, advisor.dns(), wishes.directions)
         return made, [Policy(e.result(), e.base.namespace if e.base else "") for e in made.listed]
 
     drafts, parsed = completed(own)
@@ -127,6 +130,7 @@ def _unused(draft: Draft, policy: Policy, review: Review, wishes: Wishes) -> Ite
 
 
 def _order(raw: Raw) -> tuple[object, ...]:
+    """Each policy must be there before another one closes what it allows."""
     metadata = raw["metadata"]
     is_last = metadata["name"].startswith(DEFAULT_DENY)
-    return is_last, raw["kind"] == CLUSTER, metadata.get("namespace", ""), metadata["name"]
+    return is_last, raw["kind"] != CLUSTER, metadata.get("namespace", ""), metadata["name"]
