@@ -14,7 +14,7 @@ from weave_model.prefix import Prefix
 from weave_npc.config import Config
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod
-from weave_npc.core.names.lookups import Lookup
+from weave_npc.core.names.lookups import Allowed, Lookup
 from weave_npc.core.names.packets import read_packet
 from weave_npc.core.record.names import RecordedNames
 from weave_npc.domain_names.name_servers import NameServers
@@ -42,7 +42,7 @@ class AnswerCopies:
     def __init__(
         self, config: Config, api: ApiClient, world: World, pod_at: Callable[[Prefix], Pod | None]
     ) -> None:
-        self._names = RecordedNames(world, config.cluster_domain)
+        self._names = RecordedNames(world, config.cluster_domain, config.name_grace.total_seconds())
         self._pod_at = pod_at
         self._servers = NameServers(api, ())
         self._listed: Sequence[str] = ()
@@ -80,6 +80,13 @@ class AnswerCopies:
         with suppress(OSError):
             self._read()
         return self._names.used(pod, address)
+
+    def lookups_of(self, address: Prefix) -> list[tuple[Allowed, float]]:
+        """Those of the pod with this address, on the clock of the event loop."""
+        with suppress(OSError):
+            self._read()
+        pod = self._pod_at(address)
+        return self._names.of_pod(pod, time.monotonic()) if pod else []
 
     async def catch_up(self) -> None:
         """Reads the copies that wait."""

@@ -86,6 +86,7 @@ class Recorder:
         self._name_servers: tuple[str, ...] = ()
         self._answers = AnswerCopies(config, api, self._world, self._recorded_at)
         self._world.recorded_names = self._answers.names_of
+        self._world.recorded_lookups = self._answers.lookups_of
 
     def want(self, namespaces: tuple[str, ...], name_servers: tuple[str, ...]) -> None:
         """Takes the values of the options record and name-servers. Never blocks."""

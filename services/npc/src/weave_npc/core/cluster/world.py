@@ -9,7 +9,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.cluster.membership import Membership, Move
 from weave_npc.core.cluster.overlay_addresses import OverlayAddresses
 from weave_npc.core.facts import ISOLATED, OPEN, Labels, Namespace, Node, Pod, PodKey
-from weave_npc.core.names.lookups import Lookups
+from weave_npc.core.names.lookups import Allowed, Lookups
 from weave_npc.core.policies.policy import (
     Direction,
     Networks,
@@ -37,6 +37,8 @@ class World:
         self.lookups = Lookups()
         # As `lookups.names_of`, for recorded pods. They only describe, and no verdict asks them.
         self.recorded_names: Callable[[Prefix, Prefix], list[str]] = lambda _pod, _address: []
+        # What a recorded pod has looked up, each with its end. Its first policy begins with these.
+        self.recorded_lookups: Callable[[Prefix], Iterable[tuple[Allowed, float]]] = lambda _: ()
         self.nodes: dict[str, Node] = {}
         self.policies: dict[PolicyRef, Policy] = {}
         # Gets each pod before it is replaced or removed.

@@ -164,7 +164,7 @@ class Lookups:
     def answers_of(self, pod: Prefix, name: str) -> list[Prefix]:
         """The addresses that a pod got for a name, without the expired ones."""
         asker = self._askers.get(pod)
-        found = self._lookups_of(asker.addresses[0]) if asker else ()
+        found = self.lookups_of(asker.addresses[0]) if asker else ()
         return [each.address for each, s in found if each.name == name and s != _EXPIRED]
 
     def is_open(self, asker: Asker, name: str, address: Prefix) -> bool:
@@ -218,7 +218,7 @@ class Lookups:
         self._serials.setdefault(asker.addresses[0], next(self._numbers))
         moving = [
             (lookup, until_s)
-            for lookup, until_s in self._lookups_of(asker.addresses[0])
+            for lookup, until_s in self.lookups_of(asker.addresses[0])
             if asker.may_reach(lookup.name) != self._at[lookup.address][lookup].is_allowed
         ]
         # First, so that none of them counts against a limit where it does not stay.
@@ -232,7 +232,7 @@ class Lookups:
         for address in asker.addresses:
             self._askers.pop(address, None)
             self._serials.pop(address, None)
-        found = self._lookups_of(asker.addresses[0])
+        found = self.lookups_of(asker.addresses[0])
         allowed = [(each, s) for each, s in found if self._at[each.address][each].is_allowed]
         for lookup, _ in found:
             self._remove(lookup)
@@ -322,7 +322,8 @@ class Lookups:
         pairs = ((was, self._state(lookup)) for lookup, was in before.items())
         return [(was, now) for was, now in pairs if was != now]
 
-    def _lookups_of(self, pod: Prefix) -> list[tuple[Lookup, float]]:
+    def lookups_of(self, pod: Prefix) -> list[tuple[Lookup, float]]:
+        """Those of the pod with this first address, each with the time when it expires."""
         books = (self._books.get((pod, is_allowed)) for is_allowed in (True, False))
         return [each for book in books if book is not None for each in book.until_s.items()]
 

@@ -1,7 +1,7 @@
-"""The names for which recorded pods have got addresses. They open nothing.
+"""The names for which recorded pods have got addresses. They open nothing by themselves.
 
-A client may keep an address for days, so a name has no TTL here. It stays until its pod ends, or
-until a limit takes what the pod has used least recently.
+A client may keep an address for days, so a name outlasts its TTL here. It stays until its pod ends,
+or until a limit takes what the pod has used least recently.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from itertools import chain
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod
-from weave_npc.core.names.lookups import Asker, Limits, Lookup, Lookups
+from weave_npc.core.names.lookups import Allowed, Asker, Limits, Lookup, Lookups
 from weave_npc.core.names.messages import Answer
 from weave_npc.core.names.packets import Packet
 from weave_npc.core.names.reader import Reader
@@ -27,7 +27,7 @@ _ANSWERS_PER_S = 5000
 class RecordedNames:
     """Apart from `world.lookups`, which decide what policies open and cut."""
 
-    def __init__(self, world: World, cluster_domain: str) -> None:
+    def __init__(self, world: World, cluster_domain: str, grace_s: float = 0) -> None:
         self._world = world
         self._suffix = f".{cluster_domain}"
         self._lookups = Lookups(LIMITS)
@@ -35,7 +35,7 @@ class RecordedNames:
             self._lookups,
             world.is_inside,
             cluster_domain=cluster_domain,
-            grace_s=0,
+            grace_s=grace_s,
             answers_per_s=_ANSWERS_PER_S,
         )
         # By the first address of each pod.
@@ -48,7 +48,7 @@ class RecordedNames:
         for answer in self.reader.answers_in(packet, now_s):
             name = self._name(packet.pod, answer)
             times = self.reader.times(answer, name, now_s)
-            outside = {each: now_s for each in times if not self._world.is_inside(each)}
+            outside = {each: s for each, s in times.items() if not self._world.is_inside(each)}
             if self._lookups.learn(packet.pod, name, outside):
                 found += (Lookup(pod.addresses[0], name, each) for each in outside)
         return found
@@ -64,6 +64,12 @@ class RecordedNames:
         for name in reversed(names):
             self._lookups.learn(pod, name, {address: 0})
         return names
+
+    def of_pod(self, pod: Pod, now_s: float) -> list[tuple[Allowed, float]]:
+        """Its lookups with their ends, as a policy would have them if it had read the answers."""
+        is_known = self.uids.get(pod.addresses[0]) == pod.uid
+        found = self._lookups.lookups_of(pod.addresses[0]) if is_known else ()
+        return [(Allowed(lookup, until_s > now_s), until_s) for lookup, until_s in found]
 
     def __iter__(self) -> Iterator[Lookup]:
         return self._lookups.all()
