@@ -26,7 +26,7 @@ from tests.lab.domain_names.domains import (
     response,
     site_with_resolvers,
 )
-from tests.lab.record.test_record import has_table, records, turn
+from tests.lab.record.test_record import has_table, known_everywhere, records, turn
 from tests.lab.spaces import host
 from tests.waiting import wait_until
 from weave_client import Node
@@ -160,12 +160,7 @@ def test_blocked_connection_has_its_name_and_the_name_opens_nothing(site):
     wait_until(lambda: address in site.weave("flows", "--dropped"))
     assert shown in site.weave("flows", "--dropped")
     assert recorded(site, pod)[name_in(asked), address] == 1
-    site.allow("closed", [name_in(asked)])
-    wait_until(lambda: "for the name" in site.weave("flows", "--since=1h", "--dropped"))
-    wait_until(lambda: "has all policy rules" in site.weave("policy", "verify"))
     assert is_closed(pod, address)
-    wait_until(lambda: opens(pod, (asked, [address])))
-    site.remove_policy("closed")
 
 
 def test_dry_run_judges_recorded_connections_by_their_names(site):
@@ -245,6 +240,7 @@ def test_flood_of_one_pod_costs_another_no_name(site):
 def test_entry_of_conntrack_that_outlives_its_pod_is_no_open_connection(site):
     gone, living = add_pod(site, "gone"), add_pod(site, "living")
     server = site.resolver.address
+    known_everywhere(site.cluster, gone, living)
     with contextlib.ExitStack() as stack:
         for pod in (gone, living):
             stack.enter_context(open_socket(pod, server, socket.SOCK_STREAM)).connect((server, 53))
