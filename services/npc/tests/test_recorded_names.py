@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from services.npc.tests.core.test_answers import answer, datagram, response
+from services.npc.tests.core.test_answers import SYN, answer, datagram, framed, response, segment
 from services.npc.tests.fake_connections import DB, OUTSIDE, WEB, enforcement
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import Protocol
@@ -93,6 +93,19 @@ def test_next_pod_at_an_address_inherits_no_name(enforcement, names, tell):
     names.read(following, datagram(answer("chat.example", OUTSIDE), POD), 9)
 
     assert names.used(POD, SERVER) == ["chat.example"]
+
+
+def test_answer_over_tcp_gives_a_name_but_nothing_to_a_policy(enforcement, names, tell):
+    pod, again = enforcement.local_pods()[POD], RecordedNames(enforcement.world, "cluster.local")
+    for packet in (segment(0, flags=SYN), segment(1, framed(answer("tcp.example", OUTSIDE)))):
+        names.read(pod, packet._replace(pod=POD), 0)
+    tell(answer("udp.example", OUTSIDE))
+    for _, name, address, is_sure in names:
+        again.restore(pod, name, address, is_sure=is_sure)
+
+    for each in (names, again):
+        assert each.used(POD, SERVER) == ["udp.example", "tcp.example"]
+        assert [found.lookup.name for found, _ in each.of_pod(pod, 1)] == ["udp.example"]
 
 
 @pytest.mark.parametrize(("count", "shares"), [(1, [1, 0, 0]), (2, [1, 1, 0]), (9, [7, 1, 1])])

@@ -14,18 +14,18 @@ from weave_model.prefix import Prefix
 from weave_npc.config import Config
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod
-from weave_npc.core.names.lookups import Allowed, Lookup
+from weave_npc.core.names.lookups import Allowed
 from weave_npc.core.names.packets import read_packet
-from weave_npc.core.record.names import RecordedNames
+from weave_npc.core.record.names import Learned, RecordedNames
 from weave_npc.domain_names.name_servers import NameServers
 from weave_npc.kernel.packet_log import PacketLog
 from weave_npc.record.answer_rules import COPIED_BYTES, LOG_GROUP
 from weave_runtime.journal import Journal
 from weave_runtime.retried import Retried
 
-# Each line has the uid of a pod, a name and an address. Another form needs another name.
+# Each line is a `Learned`. Another form needs another name.
 NAME = "npc/record-names-1.jsonl"
-_Line = tuple[str, str, str]
+_Line = tuple[str, str, str, bool]
 # Copies wait in the socket, because waking npc for each one would cost more than reading it.
 _PAUSE_S = 0.25
 # Then other work of the event loop has its turn. A full socket takes fewer turns than these.
@@ -140,23 +140,24 @@ class AnswerCopies:
             is_drained = not copies
             for packet in filter(None, (read_packet(data) for _, data in copies)):
                 if packet.resolver in self._trusted and (pod := self._pod_at(packet.pod)):
-                    new += self._lines(self._names.read(pod, packet, now_s))
+                    new += _lines(self._names.read(pod, packet, now_s))
         if new:
             self._save(new)
         return is_drained
 
     def _restore(self, pods: Iterable[Pod]) -> None:
         by_uid = {each.uid: each for each in pods}
-        for uid, name, address in self._journal.read(_Line):
+        for uid, name, address, is_sure in self._journal.read(_Line):
             with suppress(KeyError, ValueError):
-                self._names.restore(by_uid[uid], name, Prefix.parse(address))
+                self._names.restore(by_uid[uid], name, Prefix.parse(address), is_sure=is_sure)
 
     def _save(self, new: Iterable[_Line], *, tries_again: bool = False) -> None:
-        self._journal.save(new, lambda: self._lines(self._names), tries_again=tries_again)
-
-    def _lines(self, lookups: Iterable[Lookup]) -> Iterator[_Line]:
-        return ((self._names.uids[pod], name, str(address)) for pod, name, address in lookups)
+        self._journal.save(new, lambda: _lines(self._names), tries_again=tries_again)
 
     def _forget_all(self) -> None:
         self._names.forget(list(self._names.uids))
         self._journal.remove()
+
+
+def _lines(learned: Iterable[Learned]) -> Iterator[_Line]:
+    return ((uid, name, str(address), is_sure) for uid, name, address, is_sure in learned)

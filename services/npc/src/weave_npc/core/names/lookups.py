@@ -180,10 +180,6 @@ class Lookups:
             if names.matches(name)
         )
 
-    def all(self) -> Iterator[Lookup]:
-        """All lookups, the oldest of each pod first."""
-        return (each for book in self._books.values() for each in book.until_s)
-
     def allowed(self) -> Iterator[Allowed]:
         """All allowed lookups."""
         for book in self._books.values():
@@ -307,7 +303,7 @@ class Lookups:
 
     def clear(self) -> None:
         """Forgets all lookups."""
-        for lookup in list(self.all()):
+        for lookup in [each for book in self._books.values() for each in book.until_s]:
             self._remove(lookup)
         self.closed.clear()
 
