@@ -1,6 +1,7 @@
 """The first policy with domain names knows the lookups that a recorded pod has made before."""
 
 import socket
+import time
 
 import pytest
 
@@ -33,6 +34,8 @@ def test_connections_go_on_and_only_current_answers_for_listed_names_open():
         with open_socket(pod, in_use, socket.SOCK_STREAM) as running:
             running.connect((in_use, PORT))
             edges(site)
+            # npc has read the answers. Now their grace ends.
+            time.sleep(1)
 
             site.allow("caller", ["*.example.org"])
 
