@@ -623,8 +623,23 @@ def test_name_without_a_share_of_the_connections_or_without_addresses_gets_its_r
     shared = edge(pod("web"), outside(GIT.address, "cdn.example"), answered=0)
     crowded = edge(pod("web"), Party("other", domain="s3.example"))
 
-    text = text_of(facts, shared, crowded, api_version=VERSION)
+    refused = edge(pod("web"), GIT, unanswered=1)
+    assert "cdn.example" not in text_of(facts, shared, refused, api_version=VERSION)
+
+    text = text_of(facts, edge(pod("web"), GIT), shared, crowded, api_version=VERSION)
 
     for name in ("cdn.example", "s3.example"):
         assert allows(text, pod("web"), outside("203.0.113.9", name))
     assert "(too many addresses; use --names)" in remarks(facts, crowded)
+
+
+def test_unknown_end_makes_the_result_incomplete_unless_a_rule_has_it(facts):
+    add_dns(facts)
+    dns = pod("coredns", {"k8s-app": "kube-dns"}, namespace="kube-system")
+    crowded = edge(pod("web"), Party("other", domain="s3.example"))
+
+    for port in (53, 9153):
+        found = made(facts, edge(Party("unknown"), dns, port), namespaces=["kube-system"])
+        assert found.is_whole is (port == 53)
+    assert made(facts, crowded, api_version=VERSION).is_whole
+    assert not made(facts, crowded).is_whole

@@ -47,7 +47,7 @@ def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
         answer = node.npc.DryRun(request, timeout=_TIMEOUT_S)
     record = read_record(answer.record)
     if arguments.recorded:
-        return "", breaking.show("\n".join(answer.policies), [record], limit)
+        return "", breaking.show("\n".join(answer.policies), documents, [record], limit)
     joined = join([record])
     has_changes = bool(answer.differences or answer.connections or listing.turned(joined))
     if answer.is_incomplete and not has_changes:

@@ -76,7 +76,7 @@ def dry_run(agents: Agents, options: argparse.Namespace) -> int:
         silent = set(agents.nodes) - {each.node for each in tried.records}
         missing = {node: tried.missing.get(node, TOO_OLD) for node in sorted(silent)}
         text = "\n".join(tried.paragraphs)
-        return breaking.show(text, tried.records, options.limit, missing, _born(agents))
+        return breaking.show(text, documents, tried.records, options.limit, missing, _born(agents))
     for paragraph in tried.paragraphs:
         say(f"{paragraph}\n")
     if tried.paragraphs:

@@ -20,7 +20,7 @@ from weave_cli.failure import Unusable
 from weave_cli.kubernetes_yaml import MAX_BYTES
 from weave_cli.record import listing, words
 from weave_cli.record.blame import excused
-from weave_cli.record.joining import POD, UNKNOWN, Joined
+from weave_cli.record.joining import Joined
 from weave_cli.suggest.editing import PolicyFile
 from weave_cli.suggest.needs import Subnets, without_named
 from weave_cli.suggest.policies import CLUSTER, EGRESS, INGRESS, PLAIN, Policy
@@ -64,19 +64,12 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
     links = without_named(tried.joined.links, joined.links)
     tried = tried._replace(joined=replace(tried.joined, links=links))
     lost = [e for e in listing.turned(tried.joined) if e.connections and not e.is_allowed]
-    # The dry run cannot judge them, but no rule has them.
-    unknown = [
-        e
-        for e in joined.links
-        if e.connections and e.is_allowed is None and e.source.kind in (POD, UNKNOWN)
-        if not (e.destination.domain and wishes.api_version)
-    ]
     assert joined.period
     head = [
         f"Policies for {words.few(namespaces)}, from the connections {words.period(joined.period)}."
     ]
     head += (f"Note: {each}" for each in remarks)
-    head += (*made.remarks, *_verdict(tried, is_fine=not lost, is_whole=not unknown))
+    head += (*made.remarks, *_verdict(tried, is_fine=not lost, is_whole=made.is_whole))
     for line in head:
         warn(printable(line))
     if file is None:
@@ -86,7 +79,7 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
     else:
         _write(options.update, before, after)
         warn(f"{options.update} is {'unchanged' if after == before else 'updated'}.")
-    return 2 if missing or tried.missing or unknown else int(bool(lost))
+    return 2 if missing or tried.missing or not made.is_whole else int(bool(lost))
 
 
 def _record(

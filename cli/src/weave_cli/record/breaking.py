@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import datetime as dt
+import json
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
+from weave.npc.v1 import npc_pb2
 from weave_cli.record import listing, words
 from weave_cli.record.joining import ALL, join
 from weave_cli.terminal import say, warn
@@ -16,12 +19,13 @@ from weave_client import Record
 HELP = "list only recorded calls that would break. Exit status 0: none, 1: some, 2: cannot tell"
 # A line of a dry run. Only its text names the policies that npc has found in the documents.
 _POLICY = re.compile(
-    r"^\w*NetworkPolicy (?:(\S+)/)?\S+: (?:new|changed|unchanged|deleted)$", re.MULTILINE
+    r"^\w*NetworkPolicy (?:(\S+)/)?(\S+): (?:new|changed|unchanged|deleted)$", re.MULTILINE
 )
 
 
 def show(
     text: str,
+    documents: Sequence[npc_pb2.DryRunRequest.Document],
     records: Sequence[Record],
     limit: int,
     missing: Mapping[str, str] | None = None,
@@ -39,7 +43,10 @@ def show(
         say(line)
     notes = [*listing.outcomes(replace(joined, links=unjudged), limit)]
     notes += (f"note: {each}" for each in joined.remarks)
-    concerned = {namespace or ALL for namespace in _POLICY.findall(text)}
+    subjects = _subjects(documents)
+    concerned = {
+        namespace or subjects.get(name) or ALL for namespace, name in _POLICY.findall(text)
+    }
     doubts = [f"no record came from {words.few(list(missing))}"] if missing else []
     if off := {e for r in records if ALL not in r.namespaces for e in concerned - {*r.namespaces}}:
         where = "some namespaces" if ALL in off else words.few(sorted(off))
@@ -56,6 +63,22 @@ def show(
     for line in notes:
         warn(printable(line))
     return 1 if broken else 2 if doubts else 0
+
+
+def _subjects(documents: Sequence[npc_pb2.DryRunRequest.Document]) -> dict[str, str]:
+    """For each ClusterNetworkPolicy, the namespace that its subject names."""
+    # Most commands of a node do without this package.
+    from weave_cli.suggest.policies import CLUSTER, Policy
+
+    found = {}
+    for whole in (json.loads(each.object) for each in documents):
+        if not isinstance(whole, dict):
+            continue
+        for raw in whole.get("items") or [whole]:
+            with suppress(ValueError):
+                if raw.get("kind") == CLUSTER:
+                    found[raw["metadata"]["name"]] = Policy(raw).namespace
+    return found
 
 
 def _is_idle(record: Record) -> bool:

@@ -144,11 +144,12 @@ class _Boxes:
         self._clients = {e.source.address for e in links if e.source.kind == OUTSIDE}
         servers = (e.destination for e in links if e.destination.kind == OUTSIDE)
         self._servers = {e.address for e in servers if not e.domain} - self._services.keys()
+        self._webhooks = {each[:2] for each in facts.webhooks}
         self._doors = [
             each
             for each in facts.services
             if (each.is_exposed and not each.is_local)
-            or (each.namespace, each.name) in facts.webhooks
+            or (each.namespace, each.name) in self._webhooks
         ]
 
     def source(self, link: Link) -> Box:
@@ -163,7 +164,7 @@ class _Boxes:
             return _box(end)
         for door in self._doors:
             if (link.protocol, link.port) in door.ports_of(server, running):
-                if (door.namespace, door.name) in self._facts.webhooks:
+                if (door.namespace, door.name) in self._webhooks:
                     return _API_SERVER
                 if not link.is_like_probe:
                     return Box(_CLIENT, "", "through a node")
@@ -176,7 +177,7 @@ class _Boxes:
             return _API_SERVER
         if service := self._services.get(end.address):
             return Box("service", service.namespace, f"Service {service.name}")
-        if end.kind == OUTSIDE:
+        if end.kind == OUTSIDE or end.domain:
             is_crowded = len(self._servers) > _MOST_OUTSIDE
             name = "addresses without a name" if is_crowded else words.party(end)
             return Box(OUTSIDE, "", end.domain or name)

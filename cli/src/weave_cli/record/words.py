@@ -27,7 +27,7 @@ def party(end: Party) -> str:
     if end.name:
         return f"node {end.name}"
     # The pod chooses the domain name, so the address stays beside it.
-    named = f"{end.domain} ({end.address})" if end.domain else end.address
+    named = f"{end.domain} ({end.address or 'further addresses'})" if end.domain else end.address
     return named or _VAGUE.get(end.kind, end.kind)
 
 

@@ -88,6 +88,7 @@ class Advisor:
                 numbers = {number for protocol, number in ports if protocol == "UDP"}
                 self._resolvers[name] = who, [(p, n) for n in numbers for p in ("TCP", "UDP")]
         self._tunnels = [e for e in known.running if e[:2] == ("kube-system", _TUNNEL)]
+        self._working = {_call(link) for link in joined.links if link.connections}
         self._links: defaultdict[tuple[str, Workload], list[Link]] = defaultdict(list)
         for link in (*without_named(joined.links, joined.links), *_other_ways(joined.links, known)):
             self._links[INGRESS, known.of(link.destination)].append(link)
@@ -162,7 +163,8 @@ class Advisor:
 
     def _obstacle(self, link: Link) -> str:
         # One of several names of an address may have got no share of its connections.
-        if not link.connections and (link.blocked or link.unanswered):
+        is_sharing = not (link.blocked or link.unanswered) and _call(link) in self._working
+        if not link.connections and not is_sharing:
             return "was blocked" if link.blocked else "got no answer"
         if link.is_allowed is False:
             return "a policy denies it now"

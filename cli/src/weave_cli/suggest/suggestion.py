@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from weave_cli.record.facts import Facts
-from weave_cli.record.joining import Joined
+from weave_cli.record.joining import POD, UNKNOWN, Joined, Link
 from weave_cli.suggest import policy_text
 from weave_cli.suggest.drafts import DEFAULT_DENY, Draft, Drafts, stranger
-from weave_cli.suggest.needs import API_TITLE, NODES_TITLE, Advisor, Subnets
-from weave_cli.suggest.policies import CLUSTER, WAYS, Block, Policies, Policy
+from weave_cli.suggest.needs import ANY_POD, API_TITLE, NODES_TITLE, Advisor, Subnets
+from weave_cli.suggest.policies import CLUSTER, EGRESS, INGRESS, WAYS, Block, Policies, Policy
 from weave_cli.suggest.review import Review
 from weave_cli.suggest.rules import LAST_PRIORITY, Raw
 from weave_cli.suggest.wider import wider
@@ -38,6 +38,8 @@ class Suggestion:
     drafts: list[Draft]
     notes: list[dict[tuple[str, int], str]]
     remarks: list[str]
+    # False: a connection with an unknown end has no rule, and no dry run can judge it.
+    is_whole: bool
 
     def text(self, new_of_kind: str = "") -> str:
         """All policies as YAML, or the new ones of a kind. kubectl applies them in this order."""
@@ -80,7 +82,8 @@ def suggest(
     by_hand = {str(each) for each in written}
     compared = [*written, *(each for each in others if str(each) not in by_hand)]
     dns = {stranger(namespace): advisor.dns() for namespace in wishes.namespaces}
-    review = Review(Policies(known, parsed), needs | dns)
+    result = Policies(known, parsed)
+    review = Review(result, needs | dns)
     remarks = [
         *review.missing(facts, advisor, wishes.namespaces),
         *review.ageing(),
@@ -99,7 +102,9 @@ def suggest(
         review.counts(policy) if wishes.counts and not draft.removed else {}
         for draft, policy in zip(drafts.listed, parsed, strict=True)
     ]
-    return Suggestion(drafts.listed, notes, remarks)
+    unjudged = (link for link in joined.links if link.connections and link.is_allowed is None)
+    is_whole = not any(_is_lost(result, link) for link in unjudged)
+    return Suggestion(drafts.listed, notes, remarks, is_whole)
 
 
 def subnets_of(policies: Sequence[Policy], given: Subnets) -> Subnets:
@@ -112,6 +117,15 @@ def subnets_of(policies: Sequence[Policy], given: Subnets) -> Subnets:
     # The rule for the API server may have had the subnet of the nodes.
     own = () if given.nodes else tuple(each for each in former(API_TITLE) if each not in nodes)
     return Subnets(nodes, given.control_plane or own)
+
+
+def _is_lost(result: Policies, link: Link) -> bool:
+    source, target, port = link.source, link.destination, (link.protocol, link.port)
+    if source.kind == UNKNOWN and target.kind == POD:
+        return not result.hits(result.known.of(target), INGRESS, ANY_POD, port)
+    if source.kind == POD and target.domain:
+        return not result.hits(result.known.of(source), EGRESS, target.domain, port)
+    return source.kind in (POD, UNKNOWN)
 
 
 def _unused(draft: Draft, policy: Policy, review: Review, wishes: Wishes) -> Iterator[str]:
