@@ -33,10 +33,12 @@ from weave_npc.core.record.periods import Covered, Period, Span
 from weave_npc.domain_names.times_file import TimesFile
 from weave_npc.pods import pod_space
 from weave_npc.pods.marks_file import MarksFile
+from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges, live_settings
+from weave_runtime.journal import Journal
 from weave_runtime.testing.store import FakeStore
 
 MAPS = "/api/v1/namespaces/ns/configmaps"
@@ -45,6 +47,7 @@ RANGES = Prefix.parse("10.32.0.0/12"), Prefix.parse("fd00::/64")
 MARK = Mark(7, {("shop", "job", "uid-job"): (Prefix.parse("10.40.0.3"),)}, (1, 2), 6, (1, 3))
 SETTINGS = live_settings.Settings({"egress": "shop/*=192.0.2.10", "staging": "admin"}, 7)
 LOOKUP = Lookup(Prefix.parse("10.32.0.2"), "example.org", Prefix.parse("2001:db8::1"))
+RECORDED_NAME = "uid-web", LOOKUP.name, str(LOOKUP.address), True
 OLD_RANGES = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
 CLUSTER_RANGES = cluster_ranges.ClusterRanges(
     RANGES, (Prefix.parse("10.43.0.0/16"),), (("service-overlap", "Services are inside"),)
@@ -165,6 +168,7 @@ def files(folder):
     lookups.adopt([Allowed(LOOKUP, is_open=True)], 90.5)
     TimesFile(folder, lookups).save()
     CHECKPOINT.save(folder)
+    Journal(folder / answer_copies.NAME, "").save([RECORDED_NAME], lambda: [RECORDED_NAME])
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 

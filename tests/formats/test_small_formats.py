@@ -26,10 +26,12 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
 from weave_npc.domain_names import times_file
 from weave_npc.pods import marks_file, pod_space
+from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
 from weave_router.migration import ranges
 from weave_runtime import cluster_ranges, conflists, live_settings, problem_file
+from weave_runtime.journal import Journal
 from weave_runtime.testing.store import FakeStore
 
 of_each_release = each_sample("small")
@@ -100,6 +102,15 @@ def test_chart_values_and_times_of_lookups_are_read(folder):
 
     is_stored, empty = (folder / live_settings.NAME).exists(), (live_settings.Settings(), {})
     assert found == ((given.SETTINGS, {given.LOOKUP: 90.5}) if is_stored else empty)
+
+
+@of_each_release
+def test_recorded_names_are_read(folder):
+    path = folder / answer_copies.NAME
+
+    found = list(Journal(path, "").read(answer_copies._Line))
+
+    assert found == [given.RECORDED_NAME] * path.exists()
 
 
 @of_each_release

@@ -12,6 +12,7 @@ from weave_kubernetes.api import ApiClient
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
 from weave_npc.cluster.events import EventWriter, Notice
+from weave_npc.cluster.name_servers import NameServers
 from weave_npc.cluster.objects import PolicyObject
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -21,7 +22,6 @@ from weave_npc.core.names.pace import quiet_for_s
 from weave_npc.core.names.reader import Reader
 from weave_npc.domain_names.answer_listener import AnswerListener
 from weave_npc.domain_names.keeper import Keeper
-from weave_npc.domain_names.name_servers import NameServers
 from weave_npc.domain_names.times_file import TimesFile
 from weave_npc.kernel import answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
