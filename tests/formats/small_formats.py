@@ -168,7 +168,9 @@ def files(folder):
     lookups.adopt([Allowed(LOOKUP, is_open=True)], 90.5)
     TimesFile(folder, lookups).save()
     CHECKPOINT.save(folder)
-    Journal(folder / answer_copies.NAME, "").save([RECORDED_NAME], lambda: [RECORDED_NAME])
+    Journal(folder / answer_copies.NAME, "").save(
+        [RECORDED_NAME], lambda: [RECORDED_NAME], tries_again=False
+    )
     found = (path for path in folder.rglob("*") if path.is_file())
     return {str(path.relative_to(folder)): path.read_text() for path in found}
 
