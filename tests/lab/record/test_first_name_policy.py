@@ -42,3 +42,7 @@ def test_connections_go_on_and_only_current_answers_for_listed_names_open():
             wait_until(lambda: is_closed(pod, unlisted))
             assert (connects(pod, current), is_closed(pod, expired)) == (True, True)
             assert echoes(running)
+
+        site.allow("caller", ["*.example.org", "*.example.com"], method="PUT")
+
+        wait_until(lambda: connects(pod, unlisted))

@@ -313,10 +313,10 @@ class Enforcement:
         for addresses, asker in new.items():
             if old.get(addresses) != asker:
                 lookups.put_asker(asker)
-            if addresses not in old:
                 # Otherwise the policy would end the connections to the names that it allows.
                 for found, until_s in self.world.recorded_lookups(addresses[0]):
-                    if asker.may_reach(found.lookup.name):
+                    name, former = found.lookup.name, old.get(addresses)
+                    if asker.may_reach(name) and not (former and former.may_reach(name)):
                         lookups.adopt([found], until_s)
         self._note(self._sets.move_askers(had, lookups.askers))
         self._follow_lookups()
