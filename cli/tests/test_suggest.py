@@ -34,7 +34,7 @@ from weave_cli.failure import Unusable
 from weave_cli.record.facts import Facts
 from weave_cli.record.joining import join
 from weave_cli.suggest.needs import Subnets
-from weave_cli.suggest.policies import Block
+from weave_cli.suggest.policies import Block, Policy
 from weave_cli.suggest.selectors import Selector
 from weave_client import Party
 from weave_model.workloads import JOB_NAME
@@ -643,3 +643,83 @@ def test_unknown_end_makes_the_result_incomplete_unless_a_rule_has_it(facts):
         assert found.is_whole is (port == 53)
     assert made(facts, crowded, api_version=VERSION).is_whole
     assert not made(facts, crowded).is_whole
+
+
+@pytest.mark.parametrize("version", ["", VERSION])
+def test_rules_do_not_rely_on_a_policy_that_allows_all_egress(facts, version):
+    others = [policy("chart", {"app": "web"}, egress=[{}])]
+
+    assert allows(
+        text_of(facts, edge(pod("web"), GIT), others=others, api_version=version), pod("web"), GIT
+    )
+
+
+def test_pass_rule_of_an_administrator_keeps_names_out(facts):
+    others = [admin("own", 10, egress=[{"action": "Pass", "to": [{"networks": ["0.0.0.0/0"]}]}])]
+
+    found = made(facts, edge(pod("web"), GIT), others=others, api_version=VERSION)
+
+    assert allows(found.text(), pod("web"), GIT, others=others)
+    assert any("a Pass rule of ClusterNetworkPolicy own" in each for each in found.remarks)
+
+
+def test_rule_for_some_pods_does_not_stand_for_the_others(facts):
+    primary, replica = (pod("db", {"app": "db", "role": e}) for e in ("primary", "replica"))
+    rule = {"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]}
+    own = [policy("primary", primary.labels, ingress=[rule])]
+
+    text = text_of(facts, edge(pod("web"), primary), edge(pod("web"), replica), own=own)
+
+    assert allows(text, pod("web"), replica)
+
+
+def test_service_of_one_pod_is_seen(facts):
+    one = {"statefulset.kubernetes.io/pod-name": "kafka-0"}
+    add_pod(facts, "kafka-0", {"app": "kafka"} | one)
+    service(facts, "shop", "kafka-0", one, 9094, 9094, type="LoadBalancer")
+    kafka = pod("kafka", controller="StatefulSet")
+
+    text = text_of(facts, edge(outside("203.0.113.1"), kafka, 9094))
+
+    assert allows(text, outside("203.0.113.2"), kafka, 9094)
+
+
+def test_prune_keeps_what_it_cannot_judge_and_leaves_no_empty_peer(facts):
+    names = [{"domainNames": [each]} for each in (GIT.domain, "old.example")]
+    cluster = admin(
+        "web", 5, egress=[{"action": "Accept", "to": e} for e in (names, [{"nodes": {}}])]
+    ).raw
+    subject = {"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": "shop"}}}
+    cluster = Policy(cluster | {"spec": cluster["spec"] | {"subject": subject}})
+    by_job = policy(
+        "db",
+        {"app": "db"},
+        ingress=[{"from": [{"podSelector": {"matchLabels": {"job-name": "a"}}}]}],
+    )
+
+    found = made(
+        facts, edge(pod("web"), GIT), edge(pod("db"), GIT), own=[cluster, by_job], prune=True
+    )
+
+    assert [e["to"] for e in found.drafts[0].result()["spec"]["egress"]] == [
+        names[:1],
+        [{"nodes": {}}],
+    ]
+    assert found.drafts[1].result() == by_job.raw
+
+
+def test_workload_without_a_component_is_told_from_one_with_it(facts):
+    main, worker = pod("api"), pod("api-worker", {"app": "api", "component": "worker"})
+
+    text = text_of(facts, edge(main, pod("db")), edge(worker, pod("queue")))
+
+    assert (allows(text, main, pod("db")), allows(text, worker, pod("db"))) == (True, False)
+
+
+def test_default_deny_names_the_pods_for_which_it_opens_dns(facts):
+    add_dns(facts)
+    closed = [policy("vault", {"app": "db"}, egress=[])]
+
+    found = remarks(facts, edge(pod("web"), pod("db")), others=closed, default_deny=True)
+
+    assert "also allows DNS for shop/db," in found

@@ -129,6 +129,7 @@ def test_deny_of_an_administrator_is_named(tier, present):
     [
         ("web", "shop/serch", "no workload"),
         ("web", "10.96.0.5", "shop/svc/find"),
+        ("web", "find.shop.svc.cluster.local", "shop/svc/find"),
         ("web", "10.32.0.9", "pod CIDR"),
         ("git.example", "web", "only TO"),
         ("web", "a/b/c", "use \\[NAMESPACE"),

@@ -20,6 +20,7 @@ from cli.tests.suggesting import (
 )
 from weave_cli.failure import Unusable
 from weave_cli.suggest.editing import PolicyFile
+from weave_model.workloads import JOB_NAME
 
 WEB, DB, CART = map(pod, ("web", "db", "cart"))
 HEAD = """\
@@ -201,6 +202,7 @@ def test_file_goes_from_ingress_to_addresses_to_names():
         ("spec:\n  podSelector:\n    matchLabels: {a: 1}\n", "line 7: Expected `str`"),
         ("spec:\n  podSelector: {{ .Values.pods }}\n", "line 6: .*template"),
         ("---\njust text\n", "line 6: .*no kind"),
+        (f"spec: {{}}  # closed---\n{HEAD}", "line 7: a second `apiVersion`"),
         ("spec: {}\n\0", "line 6: a control character"),
         (f"---\n{HEAD}", "line 7: a second NetworkPolicy shop/db"),
     ],
@@ -219,3 +221,32 @@ def test_new_rules_for_names_come_before_the_policies_that_close_egress(start):
 
     assert after.startswith(start.encode())
     assert [each.name for each in applied(in_shop(after))][:2] == ["suggested-shop.db", "db"]
+
+
+def test_workloads_with_one_selector_keep_each_others_rules():
+    calls = [edge(pod(name, {}, "CronJob"), to) for name, to in (("a", DB), ("b", CART))]
+    first = text_of(shop(), *calls, directions=["ingress"]).encode()
+
+    after = updated(first, *calls, directions=["ingress", "egress"])
+
+    job = pod("a", {JOB_NAME: "a-1"})
+    assert allows(after.decode(), job, DB)
+    assert allows(after.decode(), job, CART)
+    assert updated(after, *calls, directions=["ingress", "egress"]) == after
+
+
+def test_rules_go_to_the_suggested_policy_before_that_of_a_person():
+    before = text_of(shop(), edge(WEB, DB)) + f"---\n{HEAD}{SPECS['empty']}"
+
+    after = updated(before.encode(), edge(CART, DB)).decode()
+
+    assert HEAD + SPECS["empty"] in after
+
+
+def test_prune_keeps_the_rule_without_which_egress_would_be_open():
+    spec = "spec:\n  podSelector: {matchLabels: {app: db}}\n"
+    spec += "  egress: [{ports: [{port: 1}]}, {ports: [{port: 2}]}]\n"
+
+    after = updated((HEAD + spec).encode(), edge(WEB, DB), directions=["egress"], prune=True)
+
+    assert not allows(in_shop(after), DB, outside("203.0.113.1"), 1)

@@ -10,8 +10,9 @@ import grpc
 import msgspec
 
 from weave.npc.v1 import npc_pb2
+from weave_cli import breaking
 from weave_cli.failure import Unusable
-from weave_cli.record import breaking, listing
+from weave_cli.record import listing
 from weave_cli.record.joining import join
 from weave_client import Node, Record, ServiceError, errors_of, read_record
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from weave_cli import dry_run, policy, staged
+from weave_cli import breaking, dry_run, policy, staged
 from weave_cli.completion import offer_files
 from weave_cli.flows import FORMATS
-from weave_cli.record import breaking
 from weave_cli.record.listing import RAW
 from weave_cli.verbs import add_verb
 

@@ -53,5 +53,6 @@ def allow(agents: Agents, options: argparse.Namespace) -> int:
     made = allower.allow(source, destination, port)
     for line in (*(f"Note: {each}" for each in remarks), *made.remarks):
         warn(printable(line))
-    say("\n".join(made.lines))
+    # The file to which the user appends this may lack its last line break.
+    say("\n".join(["", *made.lines]))
     return int(not made.is_enough)

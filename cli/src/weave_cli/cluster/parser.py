@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from weave_cli import breaking
 from weave_cli.cluster import check, questions, record, report, status, web
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.cleanup import add_cleanup
@@ -14,7 +15,6 @@ from weave_cli.cluster.policy_writing import add_policy_writing
 from weave_cli.cluster.switch import add_switch
 from weave_cli.flows import FORMATS
 from weave_cli.migration.parser import add_migration
-from weave_cli.record import breaking
 from weave_cli.record.listing import duration
 from weave_cli.strict_parser import StrictParser
 from weave_model.version import VERSION

@@ -110,9 +110,9 @@ def _wishes(
     remarks: list[str],
 ) -> Wishes:
     """A file keeps the choices that it was written with."""
-    written = [each for each in own if each.is_suggested and each.namespace in namespaces]
-    written = [each for each in written if not each.is_for_one_call]
-    has_names = options.names or any(each.kind == CLUSTER for each in written)
+    written = [each for each in own if each.namespace in namespaces and not each.is_for_one_call]
+    has_names = options.names or any(e.kind == CLUSTER and e.is_suggested for e in written)
+    written = [each for each in written if each.is_suggested] or written
     is_ingress = options.ingress_only
     may_stay = options.update and written and not (has_names or options.egress or is_ingress)
     if may_stay and not any(EGRESS in each.directions for each in written):

@@ -16,9 +16,9 @@ from weave_cli.cluster.web_proxy import Proxy
 from weave_cli.failure import Unusable
 from weave_cli.kubectl import Kubectl
 from weave_cli.record.blame import excused
-from weave_cli.record.drawing import Drawing, draw, period_of
 from weave_cli.record.facts import Facts
 from weave_cli.terminal import say, warn
+from weave_cli.web.drawing import Drawing, draw, period_of
 from weave_kubernetes.answers import Object
 
 _ADDRESS = re.compile(r"http://127\.0\.0\.1:(?P<port>\d+)/(?P<key>[\w-]+)/")

@@ -25,6 +25,8 @@ class Running:
     probed: set[int] | None = None
     # The ports of the pods to which a hostPort leads.
     host_ports: set[Port] = field(default_factory=set)
+    # All labels of each pod. A Service may select one pod, or one revision.
+    pods: list[Labels] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,7 @@ class Service:
     def ports_of(self, workload: Workload, running: Running) -> dict[Port, int]:
         """Those of a workload that are behind this Service, each with its node port."""
         wanted = self.selector.items()
-        is_behind = wanted and any(wanted <= each.items() for each in running.labels)
+        is_behind = wanted and any(wanted <= each.items() for each in running.pods)
         if not is_behind or workload.namespace != self.namespace:
             return {}
         both = zip(self.targets_in(running), self.node_ports, strict=True)
@@ -85,6 +87,7 @@ class Facts:
         """Takes a pod of which nothing else is known."""
         workload = workload_of(namespace, pod, labels)
         running = self.running[workload]
+        running.pods.append(labels)
         if (stable := stable_labels(workload, labels)) not in running.labels:
             running.labels.append(stable)
         return running

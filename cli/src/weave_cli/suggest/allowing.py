@@ -17,6 +17,7 @@ from weave_cli.suggest.drafts import Draft, Drafts
 from weave_cli.suggest.needs import ADDRESSES, ANYONE, Advisor, Need, Subnets, Who
 from weave_cli.suggest.policies import (
     CALL_PREFIX,
+    CLUSTER,
     DENY,
     EGRESS,
     INGRESS,
@@ -26,6 +27,7 @@ from weave_cli.suggest.policies import (
     Policies,
     Policy,
     is_within,
+    with_example,
 )
 from weave_cli.suggest.rules import empty_name_policy, empty_policy, name_rules, plain_rules
 from weave_cli.suggest.suggestion import subnets_of
@@ -123,13 +125,13 @@ class Allower:
         self, made: Allowance, own: Workload, direction: str, far: Party, needs: list[Need]
     ) -> None:
         """The first of the needs is the call."""
-        forms = [*needs[0].who.ends, *[far.domain] * bool(far.domain)]
+        forms = [*with_example(needs[0].who.ends), *[far.domain] * bool(far.domain)]
         hit = self._present.deciding(own, direction, forms, needs[0].port)
         if hit and hit.rule.action == DENY:
             made.remarks.append(f"{hit.rule} denies the call, which an administrator must change.")
             made.is_enough = False
             return
-        drafts = self._policies(own, direction, far, needs)
+        drafts = list(self._policies(own, direction, far, needs))
         lines = [line for e in drafts for line in policy_text.document(e.result(with_titles=True))]
         if not self._present.isolating(own, direction):
             # The first policy of a pod would block all its other calls.
@@ -142,6 +144,11 @@ class Allower:
             raise Unusable(f"a policy for {own} would also close {closed}: give it its own label")
         if doubt := self._known.selectors.of(own).doubt:
             made.remarks.append(f"Will age: the selector of {own}. {doubt}")
+        if far.domain and not any(each.raw["kind"] == CLUSTER for each in drafts):
+            why = self._drafts.nameless.get(own, "no rule can have the name")
+            made.remarks.append(
+                f"Will age: {far.domain} gets its recorded addresses, because {why}."
+            )
         made.lines += lines
 
     def _policies(
@@ -151,7 +158,8 @@ class Allower:
         selector, isolating = self._known.selectors.of(own), self._present.isolating(own, direction)
         named = [each for each in needs if self._drafts.by_name(own, each)]
         if not named and not needs[0].who.ends:
-            raise Unusable(f"no rule can have the name {far.domain}, and no address is recorded")
+            why = self._drafts.nameless.get(own, "no rule can have the name")
+            raise Unusable(f"{far.domain}: {why}, and no address is recorded")
         # A second run prints the same, also after `kubectl apply`.
         rest = Policies(
             self._known, [each for each in isolating if each.name != CALL_PREFIX + name]

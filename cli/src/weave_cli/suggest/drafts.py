@@ -13,6 +13,7 @@ from weave_cli.suggest.policies import (
     CLUSTER,
     DENY,
     EGRESS,
+    PASS,
     PLAIN,
     PREFIX,
     STAGE,
@@ -25,6 +26,7 @@ from weave_cli.suggest.policies import (
     Policy,
     subject_of,
     value_at,
+    with_example,
 )
 from weave_cli.suggest.rules import (
     LAST_PRIORITY,
@@ -85,8 +87,13 @@ def allowing(
 ) -> list[Hit]:
     """A single address does not count beside its name, or `by_name`."""
     hits = policies.hits(own, need.direction, end, need.port)
-    named = policies.hits(own, EGRESS, need.who.title, need.port) if can_name(need) else []
+    named = _naming(policies, own, need)
     return named + [hit for hit in hits if not ((named or by_name) and is_single(hit))]
+
+
+def _naming(policies: Policies, own: Workload, need: Need) -> list[Hit]:
+    found = policies.hits(own, EGRESS, need.who.title, need.port) if can_name(need) else []
+    return [hit for hit in found if isinstance(hit.rule.peers[hit.peer], str)]
 
 
 def is_single(hit: Hit) -> bool:
@@ -109,8 +116,8 @@ class Drafts:
         plain = [each for each in own.listed if each.kind == PLAIN]
         self._is_staged = bool(plain) and all(e.annotations.get(STAGE) == "true" for e in plain)
         self.listed = list(self._of.values())
-        # Those that `domainNames` could free from a Deny rule.
-        self.tied: dict[Workload, Policy] = {}
+        # Those that get addresses in place of names, each with the cause.
+        self.nameless: dict[Workload, str] = {}
 
     def deny_by_default(self, namespace: str, dns: Sequence[Need], ways: Collection[str]) -> None:
         """The other new policies keep their rules for DNS, because kubectl applies this last."""
@@ -127,12 +134,20 @@ class Drafts:
         """Whether a new rule for it has a domain name."""
         if not (self._api_version and can_name(need)):
             return False
-        for policy in self._others.selecting(own):
+        ends = with_example(need.who.ends)
+        for policy in (each for each in self._others.selecting(own) if each.is_admin):
             denies = any((e.direction, e.action) == (EGRESS, DENY) for e in policy.rules)
+            hits = (
+                e for end in ends for e in policy.hits(self._known, own, EGRESS, end, need.port)
+            )
             # The order of policies with the same priority is not defined.
-            if policy.is_admin and policy.priority >= LAST_PRIORITY and denies:
-                self.tied[own] = policy
-        return own not in self.tied
+            if policy.priority >= LAST_PRIORITY and denies:
+                self.nameless[own] = (
+                    f"{policy} denies at priority {LAST_PRIORITY}, which rules for names have, too"
+                )
+            elif any(hit.rule.action == PASS for hit in hits):
+                self.nameless[own] = f"a Pass rule of {policy} skips the rules for names"
+        return own not in self.nameless
 
     def _add(
         self,
@@ -144,16 +159,22 @@ class Drafts:
         ways: Collection[str],
     ) -> None:
         plain, named = {each: list[Need]() for each in WAYS if each in ways}, list[Need]()
+        is_closed = {each: present.isolating(own, each) for each in plain}
+        # A new policy closes all of its pods, so a rule for only some of them is not enough.
+        whole = (
+            Policies(self._known, present.selecting_all(own))
+            if not all(is_closed.values())
+            else present
+        )
         # Many links have the same need.
         for need in dict.fromkeys(each._replace(link=None) for each in needs):
             if need.obstacle or need.direction not in ways:
                 continue
-            if can_name(need) and self._others.hits(own, EGRESS, need.who.title, need.port):
+            if _naming(self._others, own, need):
                 continue
             by_name = self.by_name(own, need)
-            ends = (
-                e for e in need.who.ends if not allowing(present, own, need, e, by_name=by_name)
-            )
+            base = present if is_closed[need.direction] else whole
+            ends = (e for e in need.who.ends if not allowing(base, own, need, e, by_name=by_name))
             if lacking := tuple(ends):
                 rest = need._replace(who=need.who._replace(ends=lacking))
                 if by_name:
@@ -162,25 +183,29 @@ class Drafts:
                     plain[need.direction].append(rest)
         homes = self._homes(own, selector, PLAIN)
         for direction, lacks in plain.items():
-            if lacks or not present.isolating(own, direction):
+            if lacks or not is_closed[direction]:
                 fitting = [each for each in homes if _takes(each, direction)]
                 if not fitting:
                     fitting = [self._new(own, selector, name, PLAIN)]
                     homes += fitting
-                fitting[0].added[direction] = plain_rules(self._known, own.namespace, lacks)
+                # Workloads with the same selector share a policy.
+                added = fitting[0].added.setdefault(direction, [])
+                added += [
+                    e for e in plain_rules(self._known, own.namespace, lacks) if e not in added
+                ]
         name = name.replace(PREFIX, f"{PREFIX}{own.namespace}.", 1)
         homes = self._homes(own, selector, CLUSTER) if named else []
         for rule in name_rules(named):
-            if not homes or _size(homes[-1]) >= MOST_ENTRIES:
-                homes.append(self._new(own, selector, name, CLUSTER))
-            homes[-1].added.setdefault(EGRESS, []).append(rule)
+            homes = [each for each in homes if _size(each) < MOST_ENTRIES]
+            homes = homes or [self._new(own, selector, name, CLUSTER)]
+            homes[0].added.setdefault(EGRESS, []).append(rule)
 
     def _homes(self, own: Workload, selector: Selector, kind: str) -> list[Draft]:
         """A rule in a policy of several workloads would open more than is needed."""
         subject = subject_of(own.namespace, selector)
         return [
             self._of[policy]
-            for policy in self._own.selecting(own)
+            for policy in sorted(self._own.selecting(own), key=lambda e: not e.is_suggested)
             if policy.is_editable and policy.kind == kind
             if kind == PLAIN or (policy.is_admin and policy.priority == LAST_PRIORITY)
             if policy.subject == subject and not policy.is_for_one_call

@@ -119,6 +119,10 @@ class PolicyFile:
             return
         if not isinstance(value, dict) or not isinstance(value.get("kind"), str):
             raise self._error(node, "this is no Kubernetes object, because it has no kind")
+        keys = [key for key, _ in node.value] if isinstance(node, yaml.MappingNode) else []
+        for at, key in enumerate(keys):
+            if key.value in (each.value for each in keys[:at]):
+                raise self._error(key, f"a second `{key.value}`; a line with --- may be missing")
         if value["kind"] in (PLAIN, CLUSTER):
             yield value, node
         elif isinstance(value.get("items"), list):

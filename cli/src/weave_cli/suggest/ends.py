@@ -60,6 +60,12 @@ class Ends:
 
     def server(self, word: str, port: Port, remarks: list[str]) -> tuple[Party, Port]:
         """For TO. Policies see the port behind a Service, so that of a Service is translated."""
+        for each in (each for each in self._facts.services if each.selector):
+            if f"{word}.".startswith(f"{each.name}.{each.namespace}.svc."):
+                name = f"{each.namespace}/svc/{each.name}"
+                raise Unusable(
+                    f"{word} is a Service, which no domain name opens: name it as {name}"
+                )
         if party := self._other(word):
             return party, port
         namespace, kind, name = _parts(word, self._default)

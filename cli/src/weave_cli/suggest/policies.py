@@ -26,7 +26,7 @@ PLAIN, CLUSTER = "NetworkPolicy", "ClusterNetworkPolicy"
 INGRESS, EGRESS = "ingress", "egress"
 # The key of the peers in a rule.
 WAYS = {INGRESS: "from", EGRESS: "to"}
-ACCEPT, DENY = "Accept", "Deny"
+ACCEPT, DENY, PASS = "Accept", "Deny", "Pass"
 STAGE = "policy.weave-net.io/stage"
 # So `kubectl apply` replaces no policy that a person has written.
 PREFIX = "suggested-"
@@ -72,6 +72,11 @@ def is_within(inner: Network, outer: Network) -> bool:
 
 # The other end of a connection. A text is a domain name.
 End = Workload | Block | str
+
+
+def with_example(ends: Sequence[End]) -> Sequence[End]:
+    """An outside server whose addresses are not known has one of RFC 5737."""
+    return [each for each in ends if not isinstance(each, str)] or [Block.of("198.51.100.1")]
 
 
 class _Strict(msgspec.Struct, rename="camel", forbid_unknown_fields=True, kw_only=True):
@@ -191,6 +196,8 @@ class Rule:
     # None: all. A selector of nodes is missing.
     peers: dict[Path, Selector | Block | str | None]
     ports: dict[Path, Ports]
+    # It selects nodes or single pods, so workloads do not tell whether it is used.
+    is_opaque: bool
 
     def __str__(self) -> str:
         return f"{self.direction} rule {self.at + 1} of {self.policy}"
@@ -271,7 +278,13 @@ class Policy:
         except ValueError as error:
             raise ValueError(f"{error} - at `$.spec.{direction}[{at}]`") from error
         ports = dict(_ports(rule)) or {(): Ports()}
-        return Rule(self, direction, at, rule.action, peers if listed else {(): None}, ports)
+        is_opaque = any(each.nodes is not None for each in listed or ()) or any(
+            isinstance(each, Selector) and each.is_per_pod
+            for each in (self.subject, *peers.values())
+        )
+        return Rule(
+            self, direction, at, rule.action, peers if listed else {(): None}, ports, is_opaque
+        )
 
 
 class Policies:
@@ -292,14 +305,14 @@ class Policies:
             self._selecting[own] = sorted(found, key=lambda each: (each.priority, each.name))
         return self._selecting[own]
 
+    def selecting_all(self, own: Workload) -> list[Policy]:
+        """Those that select all of its pods."""
+        labels = self.known.labels(own)
+        return [each for each in self.selecting(own) if all(map(each.subject.matches, labels))]
+
     def isolating(self, own: Workload, direction: str) -> list[Policy]:
         """The NetworkPolicies that deny its pods whatever no rule allows."""
-        return [
-            policy
-            for policy in self.selecting(own)
-            if policy.kind == PLAIN and direction in policy.directions
-            if all(map(policy.subject.matches, self.known.labels(own)))
-        ]
+        return [e for e in self.selecting_all(own) if e.kind == PLAIN and direction in e.directions]
 
     def hits(self, own: Workload, direction: str, end: End, port: Port) -> list[Hit]:
         """Those in all rules that accept, but not in the Baseline tier."""

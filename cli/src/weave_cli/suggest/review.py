@@ -55,14 +55,17 @@ class Review:
 
     def is_idle(self, policy: Policy) -> bool:
         """Whether it selects no known workload. Nothing then tells which rules it needs."""
-        return policy not in self._selecting
+        return policy not in self._selecting and not policy.subject.is_per_pod
 
     def unused(self, policy: Policy) -> Iterator[tuple[Path, str]]:
         """Whole rules, or single peers and ports, each with a text."""
-        for rule in (each for each in policy.rules if each.action == ACCEPT):
+        for rule in (each for each in policy.rules if each.action == ACCEPT and not each.is_opaque):
             start = "spec", rule.direction, rule.at
             parts = [*rule.peers, *rule.ports] if self._used[rule] else [()]
-            for path in (each for each in parts if each not in self._used[rule]):
+            # A peer without any of its names or networks would not be valid.
+            near = {each[:2] for each in self._used[rule]}
+            unused = (e if e[:2] in near else e[:2] for e in parts if e not in self._used[rule])
+            for path in dict.fromkeys(unused):
                 shown = policy_text.inline(value_at(policy.raw, (*start, *path)))
                 yield (*start, *path), f"{'a part of ' * bool(path)}{rule}: {shown}"
 

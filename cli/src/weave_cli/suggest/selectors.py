@@ -10,7 +10,7 @@ from functools import cache, partial
 from typing import Generic, TypeVar
 
 from weave_cli.record.facts import Labels
-from weave_model.workloads import JOB_NAME, Workload
+from weave_model.workloads import JOB_NAME, Workload, stable_labels
 
 T = TypeVar("T")
 
@@ -50,9 +50,17 @@ class Selector:
             return "The pods have no stable label. Give them one, and select by it."
         if JOB_NAME in dict(self.labels):
             return "A Job with another name will not match. Give the pods a label of their own."
+        if lacking := ", ".join(key for key in self.absent if key in IDENTITY):
+            return f"Check that the next release does not add {lacking}."
         doubtful = (k for k, v in self.labels if k not in IDENTITY or _GENERATED.search(v))
         keys = ", ".join(doubtful)
         return keys and f"Check that the next release or run keeps the value of {keys}."
+
+    @property
+    def is_per_pod(self) -> bool:
+        """Whether it needs a label that differs between the pods of a workload."""
+        keys = {key for key, _ in (*self.labels, *self.among)}.union(self.present) - {JOB_NAME}
+        return len(stable_labels(Workload("", "", ""), dict.fromkeys(keys, ""))) < len(keys)
 
     def matches(self, labels: Labels) -> bool:
         """Whether it selects a pod."""
@@ -138,6 +146,9 @@ class Selectors:
         for key in lasting:
             added = _pairs(common, [*dict(chosen.labels), key])
             chosen = narrowed(chosen, replace(chosen, labels=added))
+        for key in (e for e in IDENTITY if chosen.labels and not any(e in each for each in own)):
+            # Helm charts often give only the further workloads a component.
+            chosen = narrowed(chosen, replace(chosen, absent=(*chosen.absent, key)))
         if not chosen.labels:
             # Without a label of its own, a workload is what the others are not.
             had = {key for each in own for key in each}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from weave_cli.record.facts import Facts
@@ -10,11 +10,12 @@ from weave_cli.record.joining import POD, UNKNOWN, Joined, Link
 from weave_cli.suggest import policy_text
 from weave_cli.suggest.drafts import DEFAULT_DENY, Draft, Drafts, stranger
 from weave_cli.suggest.needs import ANY_POD, API_TITLE, NODES_TITLE, Advisor, Subnets
-from weave_cli.suggest.policies import CLUSTER, EGRESS, INGRESS, WAYS, Block, Policies, Policy
+from weave_cli.suggest.policies import CLUSTER, EGRESS, INGRESS, WAYS, Block, Path, Policies, Policy
 from weave_cli.suggest.review import Review
-from weave_cli.suggest.rules import LAST_PRIORITY, Raw
+from weave_cli.suggest.rules import Raw
 from weave_cli.suggest.wider import wider
 from weave_cli.suggest.workloads import Workloads
+from weave_model.workloads import Workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,12 +89,13 @@ def suggest(
         *review.missing(facts, advisor, wishes.namespaces),
         *review.ageing(),
         *(
-            f"{workload} gets addresses in place of names, because {policy} denies at priority "
-            f"{LAST_PRIORITY}, and a rule for names could come before it. Give it a lower number."
-            for workload, policy in drafts.tied.items()
+            f"{own} gets addresses in place of names, because {why}."
+            for own, why in drafts.nameless.items()
         ),
         *wider(Policies(known, needed), Policies(known, compared), wishes.namespaces),
     ]
+    if wishes.default_deny and (opened := _with_new_dns(present, result, advisor, needs)):
+        remarks.append(f"--default-deny also allows DNS for {', '.join(opened)}, which had none.")
     for draft, policy in zip(drafts.listed, parsed, strict=True):
         if draft.base and policy.namespace in wishes.namespaces:
             remarks += _unused(draft, policy, review, wishes)
@@ -119,6 +121,16 @@ def subnets_of(policies: Sequence[Policy], given: Subnets) -> Subnets:
     return Subnets(nodes, given.control_plane or own)
 
 
+def _with_new_dns(
+    before: Policies, after: Policies, advisor: Advisor, workloads: Iterable[Workload]
+) -> list[str]:
+    def has_dns(policies: Policies, own: Workload) -> bool:
+        return any(policies.hits(own, EGRESS, e.who.ends[0], e.port) for e in advisor.dns())
+
+    closed = (each for each in workloads if before.isolating(each, EGRESS))
+    return [str(each) for each in closed if has_dns(after, each) and not has_dns(before, each)]
+
+
 def _is_lost(result: Policies, link: Link) -> bool:
     source, target, port = link.source, link.destination, (link.protocol, link.port)
     if source.kind == UNKNOWN and target.kind == POD:
@@ -136,11 +148,22 @@ def _unused(draft: Draft, policy: Policy, review: Review, wishes: Wishes) -> Ite
     for path, text in review.unused(policy):
         if path[1] not in wishes.directions:
             continue
-        if wishes.prune and is_editable:
+        if wishes.prune and _opens_egress(draft, path):
+            yield f"Unused, but egress would be open without it; add policyTypes: {text}"
+        elif wishes.prune and is_editable:
             draft.removed.add(path)
             yield f"Removed: {text}"
         else:
             yield f"Unused{'' if is_editable else ', in a document with an alias'}: {text}"
+
+
+def _opens_egress(draft: Draft, path: Path) -> bool:
+    """Without `policyTypes`, a NetworkPolicy restricts egress only while it has a rule for it."""
+    spec = draft.raw["spec"]
+    if draft.raw["kind"] == CLUSTER or spec.get("policyTypes") or path[1:2] != (EGRESS,):
+        return False
+    others = {("spec", EGRESS, at) for at in range(len(spec[EGRESS]))} - {path}
+    return len(path) == 3 and not draft.added.get(EGRESS) and others <= draft.removed
 
 
 def _order(raw: Raw) -> tuple[object, ...]:

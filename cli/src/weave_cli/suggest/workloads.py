@@ -92,7 +92,7 @@ class Workloads:
     def services(self, name: Workload) -> list[tuple[Service, dict[Port, int]]]:
         """Those that lead to its running pods, each as `Service.ports_of` has it."""
         running = self.running.get(name, Running())
-        found = sorted(self._services[name.namespace].find(running.labels))
+        found = sorted(self._services[name.namespace].find(running.pods))
         services = (self._facts.services[at] for at in found)
         return [(each, ports) for each in services if (ports := each.ports_of(name, running))]
 
@@ -165,4 +165,5 @@ def _together(parts: Sequence[Running]) -> Running:
         {name: port for each in parts for name, port in each.named_ports.items()},
         set[int]().union(*probed) if probed else None,
         {port for each in parts for port in each.host_ports},
+        [labels for each in parts for labels in each.pods],
     )

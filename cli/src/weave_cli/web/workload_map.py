@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Sequence
 
 from weave_cli.record.blame import excused
-from weave_cli.record.drawing import Drawing, draw, period_of
 from weave_cli.record.facts import Facts
 from weave_cli.record.joining import join
+from weave_cli.web.drawing import Drawing, draw, period_of
 from weave_cli.web.model import Node
 from weave_cli.web.source import Source
 
