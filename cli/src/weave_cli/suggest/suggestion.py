@@ -142,7 +142,7 @@ def _is_lost(result: Policies, link: Link) -> bool:
 
 def _unused(draft: Draft, policy: Policy, review: Review, wishes: Wishes) -> Iterator[str]:
     if review.is_idle(policy):
-        yield f"Unused: {policy} selects no known pod. Delete it if its workload is gone."
+        yield f"Unused: {policy} selects no known pod. Keep it if that is a Job that runs again."
         return
     is_editable = draft.base and draft.base.is_editable
     for path, text in review.unused(policy):
