@@ -105,7 +105,7 @@ class _Handler(BaseHTTPRequestHandler):
         if self.command == "GET":
             self.wfile.write(body)
 
-    do_HEAD = do_GET  # noqa: N815
+    do_HEAD = do_GET  # noqa: N815 - http.server looks for this name
 
     def log_message(self, *_: object) -> None:
         """Each path has the key."""

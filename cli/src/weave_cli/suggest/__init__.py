@@ -1,1 +1,1 @@
-"""Policies from the record: what workloads need, what exists, and the text of the difference."""
+"""Compares the recorded calls with the present policies, and writes the missing rules."""

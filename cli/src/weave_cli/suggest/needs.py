@@ -203,7 +203,7 @@ class Advisor:
             wide = Who(ANYONE, tuple(map(self._without_pods, ranges)))
         else:
             wide = Who(ANYONE, self.anyone if is_shared or (is_visit and is_next_one) else ())
-        # A policy that lists its clients is somebody's decision.
+        # If a present policy allows only certain clients, the new rule must not allow all.
         is_listed = source.kind == NODE or (
             source.address and self._present.hits(own, INGRESS, Block.of(source.address), port)
         )

@@ -1,4 +1,4 @@
-"""What a reader of suggested policies must know: what is unused, missing, or will age."""
+"""Finds the rules that are unused, are missing, or may not fit the next pod."""
 
 from __future__ import annotations
 
