@@ -16,7 +16,7 @@ def balance(node):
     """What kube-proxy does in the mode `ipvs`."""
     space = host(node)
     for service, server in zip(SERVICES, SERVER, strict=True):
-        space.run("ip", "address", "add", service, "dev", "lo")
+        space.add_loopback_address(service)
         virtual, real = (f"[{a}]:{PORT}" if ":" in a else f"{a}:{PORT}" for a in (service, server))
         space.run("ipvsadm", "-A", "-t", virtual, "-s", "rr")
         space.run("ipvsadm", "-a", "-t", virtual, "-r", real, "-m")

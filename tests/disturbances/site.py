@@ -223,7 +223,7 @@ class Site:
         for network in domains.OUTSIDE.values():
             self.wire.run("ip", "route", "add", "local", str(network), "dev", "lo")
         for address in (*egress_lab.SERVER, *NAMED):
-            self.wire.run("ip", "address", "add", address, "dev", "lo")
+            self.wire.add_loopback_address(address)
         traffic.serve(self.wire, (*egress_lab.SERVER, *NAMED))
         for pod in self.pods.values():
             traffic.serve(inside(pod), pod.addresses)

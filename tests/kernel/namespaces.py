@@ -81,6 +81,11 @@ class Netns:
         self.run("ip", "link", "set", device, "addrgenmode", "none")
         self.run("ip", "link", "set", device, "up")
 
+    def add_loopback_address(self, address: str) -> None:
+        """Puts an address on `lo`, ready for `bind`. Without `nodad`, an IPv6 address is
+        tentative even there, until a worker of the kernel has run."""
+        self.run("ip", "address", "replace", address, "dev", "lo", *["nodad"] * (":" in address))
+
     def set_sysctl(self, path: str, value: str) -> None:
         """Sets a sysctl of this namespace."""
         self.call(lambda: _write_sysctl(path, value))

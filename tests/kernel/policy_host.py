@@ -109,7 +109,7 @@ def policy_host(addresses: list[str]) -> Iterator[PolicyHost]:
         # The packets of these tests have no checksums.
         space.set_sysctl("net/netfilter/nf_conntrack_checksum", "0")
         for address in addresses:
-            space.run("ip", "address", "add", address, "dev", "lo")
+            space.add_loopback_address(address)
         for gateway, option in (("169.254.1.1", "-4"), ("fe80::1", "-6")):
             space.run("ip", "neigh", "add", gateway, "lladdr", _MAC_OUT, "dev", "out")
             space.run(

@@ -144,12 +144,10 @@ def test_node_port_reaches_a_network_of_the_host_inside_the_pod_cidr(whole, a, h
     inside = "fd00:32::77:1" if ":" in hosts else "10.32.77.1"
     before = a.inputs
     with contextlib.ExitStack() as stack:
-        for space, added in (
-            (whole.outsider, ("address", inside, "dev", "lo")),
-            (a.netns, ("route", inside, "via", f"{hosts}200")),
-        ):
-            space.run("ip", added[0], "add", *added[1:])
-            stack.callback(space.run, "ip", added[0], "delete", *added[1:])
+        whole.outsider.add_loopback_address(inside)
+        stack.callback(whole.outsider.run, "ip", "address", "delete", inside, "dev", "lo")
+        a.netns.run("ip", "route", "add", inside, "via", f"{hosts}200")
+        stack.callback(a.netns.run, "ip", "route", "delete", inside, "via", f"{hosts}200")
         a.inputs = replace(before, host_routes=frozenset([HostRoute(Prefix.parse(inside), "eth0")]))
         stack.callback(setattr, a, "inputs", before)
         a.reconcile()

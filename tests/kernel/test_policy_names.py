@@ -43,7 +43,7 @@ KEY = next(iter(PODS))
 def node():
     with netns("names") as made:
         for address in (*PODS[KEY], *READING.resolvers):
-            made.run("ip", "address", "add", write_address(address), "dev", "lo")
+            made.add_loopback_address(write_address(address))
         yield made
 
 

@@ -230,7 +230,7 @@ def outside(lab: Lab) -> Iterator[Capture]:
     """Runs the server, and yields the capture."""
     server = Server(wire(lab).call)
     for address in SERVER:
-        wire(lab).run("ip", "address", "replace", address, "dev", "lo")
+        wire(lab).add_loopback_address(address)
         server.serve_udp(address)
     with server.running(), contextlib.closing(Capture(lab)) as capture:
         yield capture

@@ -26,7 +26,7 @@ def running(egress_nodes):
             node.add_pod(f"pay-{node.name}")
         made.node("n1").add_pod("other")
         for address in SERVER:
-            wire(made).run("ip", "address", "add", address, "dev", "lo")
+            wire(made).add_loopback_address(address)
         with egress_lab.outside(made):
             yield made
 
