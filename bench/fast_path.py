@@ -20,7 +20,7 @@ from bench.plugin import BenchError
 from bench.throughput import PORT, Way
 from tests.fast_path import changes
 from weave_lab import Lab, LabSpec, Node
-from weave_router.kernel.flow_cache.library import Library
+from weave_router.features.fast_path.kernel.library import Library
 
 LAB = "bench-fast"
 PROGRAMS = Path(__file__).parents[1] / "services/router/bpf/build/flow_cache.o"

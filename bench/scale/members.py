@@ -18,9 +18,9 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import FIRST, Block, Genesis, Grant, Received, RingDocument
 from weave_model.version import VERSION
-from weave_router import codec
 from weave_router.core import naming
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.node import codec
 from weave_runtime.messages import read_prefix
 from weave_runtime.replication import NPC_AWAY
 

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 RARE = {"argparse", "cryptography.x509", "prometheus_client", "opentelemetry", "redis"}
-FAST_PATH = "weave_router.kernel.flow_cache.programs"
+FAST_PATH = "weave_router.features.fast_path.kernel.programs"
 GOSSIP = """
 import weave_gossip.kubernetes.cluster
 from weave_gossip.link.credentials import make_credentials

@@ -12,10 +12,10 @@ from weave_model.ring import Block, Claim, Ended, Epoch, Genesis, Grant, Receive
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
-from weave_router import codec
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.node import codec
 
 ONE, OTHER = PeerName.parse("02:00:00:00:00:01"), PeerName.parse("02:00:00:00:00:02")
 ADDRESSES = Prefix.parse("10.32.0.2"), Prefix.parse("fd00::2")

@@ -16,10 +16,10 @@ from tests.kernel.cluster import UNIVERSE4, UNIVERSE6, Cluster, Node
 from tests.kernel.process.running import root, running
 from tests.kernel.router_process import RouterProcess
 from tests.kernel.stand_ins import Facts
-from weave_router import codec
 from weave_router.core import naming
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.node import codec
 
 if TYPE_CHECKING:
     from weave.router.v1.router_pb2_grpc import RouterAsyncStub

@@ -166,8 +166,8 @@ def npc_and_sleeve():
 
 def groups():
     """The document of a node with members."""
-    from weave_router.core.planner.groups import Document
-    from weave_router.multicast import codec
+    from weave_router.features.multicast import codec
+    from weave_router.features.multicast.core.groups import Document
 
     address, *joined = map(Prefix.parse, ("10.32.0.9", "239.1.1.1", "ff15::1"))
     return codec.write(Document(address, tuple(joined))).hex()
@@ -176,8 +176,8 @@ def groups():
 def egress():
     """The document of a gateway with a pod, and a receipt."""
     from weave_model.peer import PeerName
-    from weave_router.core.planner.egress_gateways import Document
-    from weave_router.egress import codec
+    from weave_router.features.egress import codec
+    from weave_router.features.egress.core.gateways import Document
 
     address, pod = map(Prefix.parse, ("192.0.2.10", "fd00::2"))
     relays = frozenset({PeerName.parse("02:00:00:00:00:03")})
@@ -222,9 +222,9 @@ def record():
     else:
         frozen = ROOT / "services/gossip/tests/shell/frozen/protocol-1.json"
         sample["unsigned hello"] = json.loads(frozen.read_text())["hello"]
-    if importlib.util.find_spec("weave_router.multicast"):
+    if importlib.util.find_spec("weave_router.features.multicast"):
         sample["groups"] = groups()
-    if importlib.util.find_spec("weave_router.egress"):
+    if importlib.util.find_spec("weave_router.features.egress"):
         sample["egress"] = egress()
     if importlib.util.find_spec("weave_host"):
         sample["host"] = host()
@@ -234,7 +234,7 @@ def record():
     if importlib.util.find_spec("weave_npc.pods"):
         module = runpy.run_path(str(Path(__file__).with_name("added_formats.py")))
         sample |= {part: module[part]() for part in ("fields", "lookups")}
-    if importlib.util.find_spec("weave_router.policy_fallback"):
+    if importlib.util.find_spec("weave_router.reconcile.policy_fallback"):
         sample["fallback"] = fallback()
     if (ROOT / "services/sleeve/packets/held.h").exists():
         module = runpy.run_path(str(Path(__file__).with_name("definitions.py")))

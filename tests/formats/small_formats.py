@@ -36,7 +36,7 @@ from weave_npc.pods.marks_file import MarksFile
 from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
-from weave_router.migration import ranges
+from weave_router.features.migration import ranges
 from weave_runtime import cluster_ranges, live_settings
 from weave_runtime.journal import Journal
 from weave_runtime.testing.store import FakeStore

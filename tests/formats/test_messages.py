@@ -14,9 +14,9 @@ from weave_gossip.codec.frames import decode_document
 from weave_ipam.codec import documents as ipam
 from weave_ipam.core.documents import Unreadable
 from weave_model import wireguard
-from weave_router import codec as router
-from weave_router.egress import codec as egress
-from weave_router.multicast import codec as groups
+from weave_router.features.egress import codec as egress
+from weave_router.features.multicast import codec as groups
+from weave_router.node import codec as router
 from weave_runtime.store import unreadable
 
 READERS = {

@@ -1,7 +1,7 @@
 """The router's file with the ranges of an old network."""
 
 from weave_model.prefix import Prefix
-from weave_router.migration import ranges
+from weave_router.features.migration import ranges
 
 SAMPLE = b"10.244.0.0/16\nfd00:10::/56\n"
 

@@ -29,7 +29,7 @@ from weave_npc.pods import marks_file, pod_space
 from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
-from weave_router.migration import ranges
+from weave_router.features.migration import ranges
 from weave_runtime import cluster_ranges, conflists, live_settings, problem_file
 from weave_runtime.journal import Journal
 from weave_runtime.testing.store import FakeStore

@@ -13,7 +13,7 @@ from weave_ipam.codec import store as ipam
 from weave_ipam.core import records
 from weave_model.errors import DomainError
 from weave_npc.pods import admitted as npc
-from weave_router import records as router
+from weave_router.node import records as router
 from weave_runtime.store import Format, StoreError, open_store, unreadable
 from weave_runtime.testing.store import FakeStore
 

@@ -9,7 +9,7 @@ from tests.k8s.agents import report
 from tests.k8s.cluster import Cluster, wait
 from tests.k8s.traffic import PORT
 from tests.k8s.workload import Object, inside, running
-from weave_router.fast_path import PAUSE_S
+from weave_router.features.fast_path.feature import PAUSE_S
 
 # Some versions and modes of kube-proxy have this rule.
 _STRICT = (

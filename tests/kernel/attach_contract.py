@@ -13,8 +13,8 @@ from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
 from weave_router.core.attach import ports, sandbox
 from weave_router.core.changes.diff import diff
+from weave_router.core.errors import HostNamespace, InterfaceTaken, NoSuchNamespace
 from weave_router.core.planner import plan
-from weave_router.errors import HostNamespace, InterfaceTaken, NoSuchNamespace
 
 
 def test_attach_creates_the_objects_that_the_planner_expects(rig: Rig) -> None:

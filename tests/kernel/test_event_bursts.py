@@ -15,8 +15,8 @@ from weave_router.core.state import ROUTE_PROTOCOL
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.host.events import ROUTE_GROUPS, RouteEvents
 from weave_router.kernel.host.watch import Watch
-from weave_router.kernel_events import EVENTS_SETTLE_S
-from weave_router.settled import Settled
+from weave_router.reconcile.kernel_events import EVENTS_SETTLE_S
+from weave_router.reconcile.settled import Settled
 
 pytestmark = pytest.mark.kernel
 

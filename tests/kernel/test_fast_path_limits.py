@@ -19,11 +19,11 @@ from tests.lab.spaces import mac
 from tests.waiting import wait_until
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.planner import flow_cache
-from weave_router.core.planner.flow_cache import FlowCache, Found
 from weave_router.core.planner.peer_path import Path
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.kernel.flow_cache.layout import LEASE_NS
+from weave_router.features.fast_path.core import flow_cache
+from weave_router.features.fast_path.core.flow_cache import FlowCache, Found
+from weave_router.features.fast_path.kernel.layout import LEASE_NS
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.testing.paths import with_path
 

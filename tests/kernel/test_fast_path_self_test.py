@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.test_flow_cache import PROGRAMS
-from weave_router.kernel.flow_cache import samples, self_test
-from weave_router.kernel.flow_cache.library import Library
+from weave_router.features.fast_path.kernel import samples, self_test
+from weave_router.features.fast_path.kernel.library import Library
 
 pytestmark = pytest.mark.kernel
 

@@ -20,8 +20,8 @@ from tests.waiting import wait_until
 from weave_netlink import conntrack
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.core.planner.switches import TRACKING
-from weave_router.kernel.flow_cache.layout import LEASE_NS
-from weave_router.kernel.flow_cache.programs import remove_all
+from weave_router.features.fast_path.kernel.layout import LEASE_NS
+from weave_router.features.fast_path.kernel.programs import remove_all
 from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = [pytest.mark.kernel]

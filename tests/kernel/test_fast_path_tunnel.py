@@ -12,12 +12,12 @@ from tests.kernel.cluster import Cluster, Node, Pod, cluster
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.lab.spaces import exchange
 from tests.waiting import wait_until
-from weave_router.core.planner import flow_cache
-from weave_router.core.planner.flow_cache import Counters, FlowCache
-from weave_router.kernel.flow_cache import self_test
-from weave_router.kernel.flow_cache.layout import LEASE_NS
-from weave_router.kernel.flow_cache.library import Library
-from weave_router.kernel.flow_cache.places import Tcx
+from weave_router.features.fast_path.core import flow_cache
+from weave_router.features.fast_path.core.flow_cache import Counters, FlowCache
+from weave_router.features.fast_path.kernel import self_test
+from weave_router.features.fast_path.kernel.layout import LEASE_NS
+from weave_router.features.fast_path.kernel.library import Library
+from weave_router.features.fast_path.kernel.places import Tcx
 from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = pytest.mark.kernel

@@ -17,12 +17,12 @@ import pytest
 from tests.kernel.namespaces import netns
 from tests.kernel.packets import frame, udp6_packet, udp_packet, vxlan
 from weave_netlink.socket import NetlinkSocket
+from weave_router.features.fast_path.kernel import foreign, presence, self_test
+from weave_router.features.fast_path.kernel.layout import FIRST, PEER, Config, Connection, flow
+from weave_router.features.fast_path.kernel.library import EGRESS, Library, Loaded
+from weave_router.features.fast_path.kernel.places import Tcx
+from weave_router.features.fast_path.kernel.programs import Programs, remove_all
 from weave_router.kernel.firewall.nftables import Nftables
-from weave_router.kernel.flow_cache import foreign, presence, self_test
-from weave_router.kernel.flow_cache.layout import FIRST, PEER, Config, Connection, flow
-from weave_router.kernel.flow_cache.library import EGRESS, Library, Loaded
-from weave_router.kernel.flow_cache.places import Tcx
-from weave_router.kernel.flow_cache.programs import Programs, remove_all
 
 pytestmark = pytest.mark.kernel
 

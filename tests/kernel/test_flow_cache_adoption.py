@@ -11,8 +11,8 @@ import pytest
 
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.kernel.test_flow_cache_places import COUNTS, WANTED, Host, clsact, host, tcx
-from weave_router.kernel.flow_cache.layout import CONFIG_BYTES, FIRST, Config
-from weave_router.kernel.flow_cache.library import Attached, Library, Map
+from weave_router.features.fast_path.kernel.layout import CONFIG_BYTES, FIRST, Config
+from weave_router.features.fast_path.kernel.library import Attached, Library, Map
 
 # Fixtures.
 __all__ = ["clsact", "host", "tcx"]

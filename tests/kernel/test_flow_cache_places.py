@@ -14,12 +14,12 @@ from tests.kernel.namespaces import Netns, netns
 from tests.kernel.test_flow_cache import PROGRAMS
 from weave_model.prefix import Prefix
 from weave_netlink.socket import NetlinkSocket
-from weave_router.core.planner.flow_cache import FlowCache, Found
 from weave_router.core.planner.switches import TRACKING
+from weave_router.features.fast_path.core.flow_cache import FlowCache, Found
+from weave_router.features.fast_path.kernel.library import Library
+from weave_router.features.fast_path.kernel.places import Places, Tcx, choose
+from weave_router.features.fast_path.kernel.programs import Programs, remove_all
 from weave_router.kernel.firewall.nftables import Nftables
-from weave_router.kernel.flow_cache.library import Library
-from weave_router.kernel.flow_cache.places import Places, Tcx, choose
-from weave_router.kernel.flow_cache.programs import Programs, remove_all
 
 pytestmark = pytest.mark.kernel
 

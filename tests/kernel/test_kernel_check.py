@@ -11,7 +11,7 @@ from tests.kernel.namespaces import netns
 from weave_npc.kernel import features as npc
 from weave_router import kernel_check
 from weave_router.checks import kernel_options
-from weave_router.errors import KernelRefused
+from weave_router.core.errors import KernelRefused
 from weave_router.kernel.firewall import features
 
 pytestmark = pytest.mark.kernel

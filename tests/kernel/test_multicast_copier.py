@@ -13,7 +13,7 @@ _SETUP = """
 import os, socket, threading
 from pathlib import Path
 from services.router.tests.test_groups import MANY, OWN, P, PEERS, RING, Nftables, groups
-from weave_router.multicast import copier
+from weave_router.features.multicast import copier
 
 os.system("ip link set lo up; for i in $(seq 15); do ip link add type veth; done")
 nft = Nftables()

@@ -14,7 +14,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.table.old_bridge import why_unfiltered
 from weave_router.core.rules import ruleset
-from weave_router.core.rules.old_network import OldNetwork
+from weave_router.features.migration.core.rules import OldNetwork
 
 pytestmark = pytest.mark.kernel
 

@@ -14,10 +14,10 @@ from tests.kernel.hostile_packets import FEW_FRAGMENTS, REASSEMBLY, Reassembly, 
 from tests.waiting import wait_until
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import fragments
 from weave_router.core.settings import Settings
-from weave_router.limit_report import LimitReport
-from weave_router.limit_watch import LimitWatch
+from weave_router.features.limits.core import fragments
+from weave_router.features.limits.report import LimitReport
+from weave_router.features.limits.watch import LimitWatch
 from weave_router.node.node import Node as RouterNode
 
 pytestmark = pytest.mark.kernel

@@ -19,11 +19,11 @@ from tests.kernel.forgeries import PORT
 from tests.kernel.hostile_packets import REASSEMBLY, Reassembly, packets_counted
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules.shares import Holder, Pods, Stage
 from weave_router.core.settings import Settings
-from weave_router.crowding import Crowding
+from weave_router.features.limits.core.shares import Holder, Pods, Stage
+from weave_router.features.limits.crowding import Crowding
+from weave_router.features.limits.report import LimitReport
 from weave_router.kernel import sysctl
-from weave_router.limit_report import LimitReport
 from weave_router.node.node import Node as RouterNode
 
 pytestmark = pytest.mark.kernel

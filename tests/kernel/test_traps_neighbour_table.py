@@ -19,7 +19,7 @@ from tests.kernel.namespaces import Netns
 from tests.waiting import wait_until
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import limits
+from weave_router.features.limits.core import rules as limits
 
 pytestmark = pytest.mark.kernel
 

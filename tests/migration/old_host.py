@@ -9,16 +9,16 @@ from pathlib import Path
 from tests.kernel.namespaces import Netns
 from tests.migration import stand_in
 from weave_model.prefix import Prefix
-from weave_router.migration import ranges
+from weave_router.features.migration import ranges
 
 _REMOVE = """
 import sys
 from weave_model.prefix import Prefix
-from weave_router.migration.removal import remove
+from weave_router.features.migration.removal import remove
 print(*remove([Prefix.parse(sys.argv[1])], [Prefix.parse("192.0.2.2")])[1], sep="\\n", end="")
 """
 _REMOVE_K3S_POLICIES = """
-from weave_router.migration.removal import remove_k3s_policies
+from weave_router.features.migration.removal import remove_k3s_policies
 print(*remove_k3s_policies()[1], sep="\\n", end="")
 """
 

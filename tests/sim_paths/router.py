@@ -7,7 +7,6 @@ from tests.sim_paths import invariants
 from tests.sim_paths.network import UNIVERSE
 from weave_model.prefix import Family
 from weave_model.ring import OwnedBlock, RingView
-from weave_router import codec, documents
 from weave_router.core import naming
 from weave_router.core.paths import effects
 from weave_router.core.paths.peer_paths import PeerPaths
@@ -19,6 +18,7 @@ from weave_router.core.settings import Settings
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.underlay import Underlay, Uplink
 from weave_router.kernel.host.wireguard import WireguardDevices
+from weave_router.node import codec, documents
 from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
 

@@ -17,7 +17,7 @@ from weave_router.core.settings import Settings
 from weave_router.core.underlay import Underlay, Uplink
 from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
-from weave_router.path_report import PathReport
+from weave_router.reconcile.path_report import PathReport
 from weave_router.testing.wireguard import FakeWireguard
 
 B, C = NAMES[1], NAMES[2]

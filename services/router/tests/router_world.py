@@ -18,7 +18,7 @@ from weave_router.core.planner.inputs import Peer
 from weave_router.core.settings import Drift, FastPath
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import Binding
-from weave_router.records import Records
+from weave_router.node.records import Records
 from weave_router.router import Router
 from weave_router.testing.kernel import FakeKernel
 from weave_runtime.store import Store

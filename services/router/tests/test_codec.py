@@ -8,12 +8,12 @@ from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
-from weave_router import codec
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.trust import Consent
+from weave_router.node import codec
 
 NAME = "02:00:00:00:00:02"
 GOOD = Prefix.parse("10.99.0.2")

@@ -4,7 +4,7 @@ import pytest
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.host_ports import Forward
-from weave_router.kernel.firewall.crio import Mapping
+from weave_router.features.host_ports.crio import Mapping
 
 FIRST = "4a97e07446247e7a803929974838fbb00e3428b8cfd63747c458365885b78045"
 SECOND = "11c165bbe739916b980c2ae61b0a1faae0a7fb3571a3c37255e48181208760e6"

@@ -11,15 +11,15 @@ from services.router.tests.worlds import SELF, V4
 from weave_model.prefix import Family, Prefix
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.probe_place import ProbePlace, Trace
+from weave_router.core.errors import KernelRefused
 from weave_router.core.rules.packet_trace import Journey, Place
 from weave_router.core.settings import Settings
 from weave_router.core.state import LEGACY_CHAIN, Accept, Address, Link
 from weave_router.core.underlay import Underlay, Uplink
-from weave_router.errors import KernelRefused
 from weave_router.kernel.pod_link import PodLink
-from weave_router.locks import NamedLocks
 from weave_router.node.facts import OwnPeer
 from weave_router.node.node import Node
+from weave_router.reconcile.locks import NamedLocks
 from weave_router.testing.kernel import FakeKernel
 
 WALLS = [Accept("inet", name, "forward") for name in ("wall1", "wall2", "early")]

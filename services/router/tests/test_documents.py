@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_router import codec
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.node import codec
 
 _REACH = codec.write_reach(Reach({PeerName(b"node-2"): 1400}, complete=False)).SerializeToString()
 _ENDPOINT = codec.write_endpoint(

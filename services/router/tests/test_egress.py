@@ -21,10 +21,16 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.changes.diff import UpdateSets
+from weave_router.core.errors import KernelRefused
 from weave_router.core.paths.prober import SMALL_BYTES, Prober
 from weave_router.core.planner import plan
-from weave_router.core.planner.egress import Facts, Judge, Planner
-from weave_router.core.planner.egress_gateways import (
+from weave_router.core.planner.inputs import Inputs, Options, Peer
+from weave_router.core.rules.connections import Connection
+from weave_router.core.settings import Settings
+from weave_router.core.state import KernelState
+from weave_router.core.underlay import DeviceAddress
+from weave_router.features.egress import codec, keeper
+from weave_router.features.egress.core.gateways import (
     Contact,
     Document,
     Gateway,
@@ -33,13 +39,7 @@ from weave_router.core.planner.egress_gateways import (
     holders,
     rank_of_claim,
 )
-from weave_router.core.planner.inputs import Inputs, Options, Peer
-from weave_router.core.rules.connections import Connection
-from weave_router.core.settings import Settings
-from weave_router.core.state import KernelState
-from weave_router.core.underlay import DeviceAddress
-from weave_router.egress import codec, keeper
-from weave_router.errors import KernelRefused
+from weave_router.features.egress.core.plan import Facts, Judge, Planner
 from weave_router.testing.paths import with_peers
 
 _, B, C, D, _ = NAMES

@@ -22,7 +22,6 @@ from services.router.tests.router_world import OVERLAY, SECRET, World
 from services.router.tests.worlds import NAMES
 from weave.router.v1.router_pb2 import PATH_KIND_SLEEVE
 from weave_model.prefix import Prefix
-from weave_router import documents
 from weave_router.checks.tunnel_check import outer_ports
 from weave_router.core.changes.diff import Add, Change, Operation
 from weave_router.core.encryption import Mode, Offer, Stage
@@ -32,7 +31,8 @@ from weave_router.core.rules.closed_ports import TUNNEL_PORT, WIREGUARD_PORTS
 from weave_router.core.state import FdbEntry
 from weave_router.core.underlay import Uplink
 from weave_router.kernel.api import Failed
-from weave_router.service import write_path
+from weave_router.node import documents
+from weave_router.service.servicer import write_path
 from weave_router.testing.host import FakeHost
 from weave_router.testing.kernel import FakeKernel
 from weave_runtime.testing.store import MemoryBackend

@@ -12,8 +12,8 @@ import pytest
 from services.router.tests.router_world import KEY, POD, SANDBOX, WANTED, World, attach
 from weave_router.core.attach.attachments import Phase
 from weave_router.core.changes.diff import Add, Operation
+from weave_router.core.errors import KernelRefused
 from weave_router.core.state import Link, Route
-from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Failed
 
 

@@ -9,11 +9,12 @@ from weave_router.core import naming
 from weave_router.core.encryption import Mode
 from weave_router.core.paths.effects import ArrangeDevices, SendPortProbe
 from weave_router.core.paths.port_trials import Datagram
-from weave_router.core.planner import flow_cache, plan
+from weave_router.core.planner import plan
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.planner.underlay_search import Place
 from weave_router.core.state import FdbEntry, KernelState
 from weave_router.core.trust import Consent
+from weave_router.features.fast_path.core import flow_cache
 
 CURRENT, EARLIER = Endpoint((OVERLAY[B],), 1450, has_spare_port=True), Endpoint((), 1450)
 

@@ -13,16 +13,16 @@ from services.router.tests.router_world import WANTED, World, attach
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.errors import Conflict
 from weave_model.prefix import Family, Prefix
-from weave_router import fast_path
 from weave_router.core.changes.diff import Add, Operation
 from weave_router.core.encryption import Mode
-from weave_router.core.planner.flow_cache import FlowCache, wanted
+from weave_router.core.errors import KernelRefused
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.planner.switches import LATE_RESETS, LIBERAL, TRACKING
 from weave_router.core.settings import FastPath
 from weave_router.core.state import Sysctl
-from weave_router.errors import KernelRefused
+from weave_router.features.fast_path import feature as fast_path
+from weave_router.features.fast_path.core.flow_cache import FlowCache, wanted
 from weave_router.kernel.api import Failed
 from weave_router.testing.paths import with_path, with_peers, with_wireguard
 from weave_router.testing.sandboxes import FakeEvents

@@ -9,8 +9,8 @@ import pytest
 from weave.router.v1 import router_pb2 as pb
 from weave_model.errors import DomainError, Exhausted, Invalid, NotReady
 from weave_netlink.socket import TooMany
-from weave_router.answers.firewall_reader import FirewallReader
 from weave_router.kernel.firewall import table_messages
+from weave_router.service.answers.firewall_reader import FirewallReader
 
 
 async def test_tables_of_others_are_refused() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from weave_netlink.socket import NetlinkError
-from weave_router.kernel.flow_cache import presence, programs
+from weave_router.features.fast_path.kernel import presence, programs
 
 
 class SmallKernel:

@@ -13,12 +13,12 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.config import Config
-from weave_router.core.planner import groups
 from weave_router.core.settings import Settings
+from weave_router.features.limits.report import LimitReport
+from weave_router.features.multicast import codec
+from weave_router.features.multicast.core import groups
+from weave_router.features.multicast.feature import Multicast
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
-from weave_router.limit_report import LimitReport
-from weave_router.multicast import codec
-from weave_router.multicast.keeper import Multicast
 from weave_router.node.node import Node
 
 P = Prefix.parse

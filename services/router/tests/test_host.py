@@ -11,13 +11,13 @@ import pytest
 from services.router.tests.router_world import World
 from services.router.tests.worlds import NAMES
 from weave_model.prefix import Family, Prefix
-from weave_router import host
+from weave_router.core.errors import RangeOverlap, WeaveNetRuns
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.underlay import Way
-from weave_router.errors import RangeOverlap, WeaveNetRuns
 from weave_router.kernel.api import OldWeave
 from weave_router.kernel.event_source import Concern
+from weave_router.reconcile import host
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
 

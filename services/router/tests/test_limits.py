@@ -8,11 +8,11 @@ import pytest
 
 from weave_model.options import Spec
 from weave_model.prefix import Prefix
-from weave_router import limit_report
 from weave_router.core.rules import ruleset
-from weave_router.core.rules.incomplete import Reading, wasteful
 from weave_router.core.settings import Settings
-from weave_router.limit_report import LimitReport
+from weave_router.features.limits import report as limit_report
+from weave_router.features.limits.core.incomplete import Reading, wasteful
+from weave_router.features.limits.report import LimitReport
 from weave_router.node.node import Node
 
 A, B, A6 = bytes((10, 32, 0, 2)), bytes((10, 32, 0, 3)), bytes(16)

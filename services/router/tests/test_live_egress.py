@@ -3,8 +3,8 @@
 import asyncio
 
 from weave_model.egress import parse_entries
-from weave_router.chart_values import Setting
-from weave_router.egress.keeper import Egress
+from weave_router.features.egress.chart_values import Setting
+from weave_router.features.egress.keeper import Egress
 
 
 async def test_entries_that_the_kernel_refuses_leave_the_node_lagging(world, monkeypatch):

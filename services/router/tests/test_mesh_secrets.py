@@ -7,11 +7,11 @@ import pytest
 from services.router.tests.encryption import INNER, KEY, PEER, UNDERLAY, ends, path, poll
 from services.router.tests.router_world import SECRET, World
 from weave_model.errors import Conflict
-from weave_router import documents
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.shared_keys import NO_SECRET, MeshSecret
+from weave_router.node import documents
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
 

@@ -13,10 +13,10 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import Route
-from weave_router.crowding import Crowding
-from weave_router.metrics import RouterCollector
-from weave_router.problems import Problem
+from weave_router.features.limits.crowding import Crowding
+from weave_router.node.problems import Problem
 from weave_router.router import Router
+from weave_router.service.metrics import RouterCollector
 from weave_runtime.testing.waiting import eventually
 
 

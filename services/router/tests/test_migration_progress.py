@@ -9,10 +9,10 @@ import pytest
 from services.router.tests.router_world import World
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
+from weave_router.core.errors import RangeOverlap, WeaveNetRuns
 from weave_router.core.planner.overlap import HostRoute
-from weave_router.errors import RangeOverlap, WeaveNetRuns
+from weave_router.features.migration import ranges, removal
 from weave_router.kernel.api import OldWeave
-from weave_router.migration import ranges, removal
 
 OLD = (Prefix.parse("10.244.0.0/16"),)
 

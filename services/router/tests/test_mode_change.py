@@ -18,7 +18,7 @@ from weave_router.core.encryption import Mode, Offer
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.settings import Settings
 from weave_router.core.underlay import Uplink
-from weave_router.documents import endpoint
+from weave_router.node.documents import endpoint
 from weave_router.router import Router
 from weave_router.testing.host import FakeHost
 from weave_router.testing.kernel import FakeKernel

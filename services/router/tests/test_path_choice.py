@@ -12,7 +12,6 @@ from weave.router.v1 import documents_pb2
 from weave_model.errors import Invalid
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_router import codec
 from weave_router.core import naming
 from weave_router.core.paths import path_choice
 from weave_router.core.paths.liveness import State
@@ -22,6 +21,7 @@ from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import Route
+from weave_router.node import codec
 
 _TOO_NARROW = codec.write_reach(Reach({B: 67})).SerializeToString()
 

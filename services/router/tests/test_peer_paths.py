@@ -11,7 +11,6 @@ from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_model.prefix import Prefix
-from weave_router.codec import read_peer
 from weave_router.core import naming
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import Mode, Offer
@@ -25,8 +24,9 @@ from weave_router.core.planner.peer_path import Cause, Path, PathKind, PathState
 from weave_router.core.state import FdbEntry, KernelState, Link, LinkKind
 from weave_router.core.trust import Consent, Trust
 from weave_router.core.unencrypted import Reason
-from weave_router.path_report import PATIENCE_S
-from weave_router.service import write_path
+from weave_router.node.codec import read_peer
+from weave_router.reconcile.path_report import PATIENCE_S
+from weave_router.service.servicer import write_path
 
 RELAYED, DIRECT = Path(PathKind.RELAY, via=B), Path(PathKind.DIRECT, link="eth0")
 NEAR = {B: Endpoint((OVERLAY[B],), 1450, is_direct=True), C: Endpoint((OVERLAY[C],), 1450)}

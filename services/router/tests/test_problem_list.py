@@ -8,8 +8,8 @@ from weave_model.peer import PeerName
 from weave_model.problem import Severity
 from weave_router.core.planner.peer_path import Cause, Health, PathState, PeerPath
 from weave_router.node.mesh import Mesh
-from weave_router.problem_list import REMEDIES, of_node, of_paths
-from weave_router.problems import Kind, Problem
+from weave_router.node.problems import Kind, Problem
+from weave_router.service.problem_list import REMEDIES, of_node, of_paths
 from weave_runtime.problem_list import MAX_OF_KIND, write_problems
 
 LOST = Problem("forward-blocked", "packets of pods get lost on this node", stops_pods=True)

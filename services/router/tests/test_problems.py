@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_router.problems import Problem, Problems
+from weave_router.node.problems import Problem, Problems
 
 SLOW = Problem("unchecked", "pods are slow")
 CUT = Problem("forward-blocked", "pods are cut off", stops_pods=True)

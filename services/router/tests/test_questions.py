@@ -14,12 +14,12 @@ from weave.router.v1 import inspection_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
-from weave_router.answers.inspection import inspect
 from weave_router.core.attach.attachments import Attachment, Phase, Record
+from weave_router.core.errors import NoEntry, NoSuchNamespace
 from weave_router.core.settings import Settings
-from weave_router.errors import NoEntry, NoSuchNamespace
 from weave_router.node.node import Node
-from weave_router.questions import answer_questions
+from weave_router.service.answers.inspection import inspect
+from weave_router.service.questions import answer_questions
 from weave_runtime.testing.waiting import in_virtual_time
 
 FLOOD = 999

@@ -9,7 +9,7 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core.changes.diff import Change
 from weave_router.core.state import Link, LinkKind, Vxlan
 from weave_router.kernel.api import Failed
-from weave_router.refusals import unchangeable_tunnels
+from weave_router.reconcile.refusals import unchangeable_tunnels
 
 
 @pytest.mark.parametrize("kind", LinkKind)

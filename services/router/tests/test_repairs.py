@@ -18,11 +18,11 @@ from weave_router.attach import sandbox_guard
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound
 from weave_router.core.changes.diff import Add, Operation
+from weave_router.core.errors import KernelRefused
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.rules.connections import Connection
 from weave_router.core.settings import Drift
 from weave_router.core.state import Link, Route
-from weave_router.errors import KernelRefused
 from weave_router.kernel.event_source import Concern
 from weave_router.testing.sandboxes import FakeEvents
 from weave_runtime.retried import failures

@@ -14,7 +14,7 @@ from weave.ipam.v1.ipam_pb2_grpc import IpamServicer, IpamStub, add_IpamServicer
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.settings import Settings
-from weave_router.inputs import follow_ring
+from weave_router.node.inputs import follow_ring
 from weave_router.node.node import Node
 from weave_runtime.client import connect
 from weave_runtime.server import Server

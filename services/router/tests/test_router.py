@@ -26,11 +26,11 @@ from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.attach.attachments import Phase, Standing
 from weave_router.core.encryption import Mode
+from weave_router.core.errors import NoEntry
 from weave_router.core.planner.inputs import Peer
 from weave_router.core.rules.connections import Connection
 from weave_router.core.state import KernelState
-from weave_router.errors import NoEntry
-from weave_router.service import write_path
+from weave_router.service.servicer import write_path
 from weave_runtime.testing.store import MemoryBackend
 
 

@@ -14,10 +14,10 @@ import pytest
 from weave_model.host_ports import HostPort, forwards
 from weave_model.prefix import Prefix
 from weave_router.core.rules import ruleset
-from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.rules.ruleset import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
+from weave_router.features.migration.core.rules import OldNetwork
 
 GOLDEN = Path(__file__).parent / "golden"
 DEVICES = ("weave-wg", "weave-wg1")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from weave_router.kernel.event_source import Concern
-from weave_router.settled import Pace, Settled
+from weave_router.reconcile.settled import Pace, Settled
 from weave_router.testing.sandboxes import FakeEvents
 from weave_runtime.testing.waiting import in_virtual_time
 

@@ -11,7 +11,7 @@ import pytest
 
 from weave_model.prefix import Prefix
 from weave_router.config import Config
-from weave_router.records import NodeFacts, Records
+from weave_router.node.records import NodeFacts, Records
 from weave_runtime.store import Store, open_store
 from weave_runtime.testing import RedisServer
 

@@ -27,10 +27,10 @@ from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Message, Request
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.changes.diff import LoadRuleset, diff
+from weave_router.core.errors import KernelRefused, NoEntry
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.ruleset import RulesetOptions
 from weave_router.core.settings import Settings
-from weave_router.errors import KernelRefused, NoEntry
 from weave_router.kernel.netlink import rules
 from weave_router.kernel.pods import found_pods, namespace, sandboxes
 

@@ -14,8 +14,8 @@ from tests.kernel.policies.test_gaps import DB6, DELETE, OTHER6, SERVICES, arriv
 from tests.kernel.policy_host import first_packet
 from weave_netlink.policy_table import FALLBACK_FILE, Fallback
 from weave_npc.kernel.table import PolicyTable
-from weave_router.policy_fallback import PolicyFallback
-from weave_router.problems import Problems
+from weave_router.node.problems import Problems
+from weave_router.reconcile.policy_fallback import PolicyFallback
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

@@ -22,8 +22,8 @@ PROGRAMS = Path(__file__).parents[3] / "services/router/bpf/build/flow_cache.o"
 PROGRAMS_OF_DEVICE = """
 import socket, sys
 from weave_netlink.socket import NetlinkSocket
-from weave_router.kernel.flow_cache.library import Library
-from weave_router.kernel.flow_cache.places import Clsact, Tcx
+from weave_router.features.fast_path.kernel.library import Library
+from weave_router.features.fast_path.kernel.places import Clsact, Tcx
 tcx, index = Tcx(Library()), socket.if_nametoindex(sys.argv[1])
 print(Clsact(NetlinkSocket()).at(index).count + (tcx.at(index).count if tcx.is_possible() else 0))
 """

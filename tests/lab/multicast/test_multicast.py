@@ -29,8 +29,8 @@ from tests.lab.paths.test_paths import paths
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod, traffic
 from weave_lab.groups import BROADCAST, PORT, GroupSocket
-from weave_router.core.rules import multicast as rules
 from weave_router.core.settings import Settings
+from weave_router.features.multicast.core import rules as rules
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -383,7 +383,7 @@ def test_objects_exist_from_the_first_use_until_off_or_reset() -> None:
 
 def test_router_runs_when_the_kernel_refuses_multicast() -> None:
     holder = (
-        "from weave_router.multicast.members import Reports\n"
+        "from weave_router.features.multicast.members import Reports\n"
         "log = Reports(); log.listen(); print(flush=True); open(0).read()"
     )
     with Lab.create(LabSpec(name="t-castless", nodes=1)) as lab:

@@ -103,7 +103,7 @@ def remove_weave_net() -> None:
         return
     terminal.say("the addresses are saved; after an interruption, `weave launch` continues")
     _stop_router()
-    run(*service.PYTHON, "weave_router.migration.weave_net")
+    run(*service.PYTHON, "weave_router.features.migration.weave_net")
     # Otherwise the router would take addresses for itself that containers of any host have.
     settings.HOLD.touch()
     survey.is_removed = True

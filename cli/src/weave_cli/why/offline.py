@@ -1,6 +1,6 @@
 """Reads the kernel while the router of this node is down.
 
-A child process runs the router's own readers, see `weave_router.answers.offline`. No plan exists
+A child process runs the router's own readers, see `weave_router.service.answers.offline`. No plan exists
 then, so the reader of `weave verify` finds the path to the other node.
 """
 
@@ -48,7 +48,7 @@ def without_router(run_dir: Path, problem: str) -> Iterator[Node]:
     with tempfile.TemporaryDirectory(prefix="weave-why-", dir=_SCRATCH) as private:
         Path(private, "router").mkdir()
         # -P: root may run the command in any folder.
-        command = [sys.executable, "-P", "-m", "weave_router.answers.offline"]
+        command = [sys.executable, "-P", "-m", "weave_router.service.answers.offline"]
         command += [f"{run_dir}/ipam/api.sock", f"{private}/router/api.sock"]
         pipe = subprocess.PIPE
         with subprocess.Popen(

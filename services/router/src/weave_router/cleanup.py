@@ -15,8 +15,8 @@ from contextlib import closing
 from weave_model.footprint import FOOTPRINT
 from weave_netlink.transactions import TransactionSocket
 from weave_router.core import naming
-from weave_router.core.rules import multicast
-from weave_router.errors import KernelRefused
+from weave_router.core.errors import KernelRefused
+from weave_router.features.multicast.core import rules as multicast
 from weave_router.kernel.firewall import objects
 from weave_router.kernel.linux import LinuxKernel
 

@@ -18,8 +18,8 @@ from pathlib import Path
 from weave_model.errors import Conflict
 from weave_netlink.socket import NetlinkSocket
 from weave_router.config import Config
+from weave_router.features.migration import devices, ranges
 from weave_router.kernel.firewall import old_rules
-from weave_router.migration import devices, ranges
 
 _OF_WEAVE = r"|^-A FORWARD( .*[^!])? -[io] weave |^-A OUTPUT .*--pol none .*--mark 0x20000/0x20000 "
 

@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
-from weave_router.adoption import Adoption
 from weave_router.attach.attacher import Attacher
 from weave_router.attach.attachment_check import AttachmentCheck
 from weave_router.attach.sandbox_guard import SandboxGuard
@@ -17,24 +16,25 @@ from weave_router.config import Config
 from weave_router.core.attach.attachments import Record
 from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.core.state import KernelState
-from weave_router.driver import Driver
-from weave_router.drops import Drops
-from weave_router.fast_path import FastPathKeeper
-from weave_router.host import Host, refuse_changed_port
+from weave_router.features.fast_path.feature import FastPathKeeper
+from weave_router.features.limits.drops import Drops
+from weave_router.features.limits.report import LimitReport
+from weave_router.features.migration.feature import Migration
+from weave_router.features.multicast.feature import Multicast
 from weave_router.kernel.api import Kernel
-from weave_router.kernel_events import KernelEvents
-from weave_router.limit_report import LimitReport
-from weave_router.migration.progress import Migration
-from weave_router.multicast.keeper import Multicast
 from weave_router.node.node import Node
-from weave_router.reconciler import Reconciler
-from weave_router.records import Records
-from weave_router.threads import Threads
+from weave_router.node.records import Records
+from weave_router.reconcile.adoption import Adoption
+from weave_router.reconcile.driver import Driver
+from weave_router.reconcile.host import Host, refuse_changed_port
+from weave_router.reconcile.kernel_events import KernelEvents
+from weave_router.reconcile.reconciler import Reconciler
+from weave_router.reconcile.threads import Threads
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
-    from weave_router.chart_values import Setting
-    from weave_router.egress.keeper import Egress
+    from weave_router.features.egress.chart_values import Setting
+    from weave_router.features.egress.keeper import Egress
 
 # When the rest of the work for a new pod begins. It would delay the answer to the ADD.
 REST_AFTER_S = 0.1
@@ -167,7 +167,7 @@ class Router:
         return self.node.not_ready() or self.node.paths.own.why_not_followed()
 
     async def _start_egress(self, found: KernelState) -> Egress:
-        from weave_router.egress.keeper import Egress
+        from weave_router.features.egress.keeper import Egress
 
         egress = Egress(self.node, self._kernel, self._threads.reconcile, self.reconciler, found)
         await egress.start()

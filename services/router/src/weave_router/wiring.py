@@ -17,38 +17,40 @@ from weave_model import egress
 from weave_model.errors import Conflict, Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_router import chart_values, codec, documents, inputs, leftovers, new_peer
-from weave_router.answers.connection_tracer import ConnectionTracer
-from weave_router.answers.firewall_reader import FirewallReader
-from weave_router.answers.translator import Translator
 from weave_router.attach.pod_names import restore_pod_names
+from weave_router.checks import leftovers
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.kernel_options import KernelOptions
 from weave_router.checks.manager_check import ManagerCheck
 from weave_router.checks.port_check import PortCheck
 from weave_router.checks.probe_place import ProbePlace
 from weave_router.config import Config
+from weave_router.core.errors import KernelRefused
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint, Inputs
-from weave_router.crowding import Crowding
-from weave_router.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
-from weave_router.driver import Echo
-from weave_router.errors import KernelRefused
-from weave_router.host_ports import HostPorts
+from weave_router.features.egress import chart_values
+from weave_router.features.host_ports.feature import HostPorts
+from weave_router.features.limits.crowding import Crowding
+from weave_router.features.limits.watch import LimitWatch
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
 from weave_router.kernel.probes.direct_echo import DatagramEcho, SynEcho
 from weave_router.kernel.probes.echo import EchoSocket
 from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
-from weave_router.limit_watch import LimitWatch
-from weave_router.policy_fallback import PolicyFallback
-from weave_router.problems import Problem
-from weave_router.questions import answer_questions
-from weave_router.records import STATE_FORMAT, Records, prepare
+from weave_router.node import codec, documents, inputs, new_peer
+from weave_router.node.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
+from weave_router.node.problems import Problem
+from weave_router.node.records import STATE_FORMAT, Records, prepare
+from weave_router.reconcile.driver import Echo
+from weave_router.reconcile.policy_fallback import PolicyFallback
 from weave_router.router import Router
-from weave_router.service import RouterService
+from weave_router.service.answers.connection_tracer import ConnectionTracer
+from weave_router.service.answers.firewall_reader import FirewallReader
+from weave_router.service.answers.translator import Translator
+from weave_router.service.questions import answer_questions
+from weave_router.service.servicer import RouterService
 from weave_runtime import cluster_ranges, preflight, removal
 from weave_runtime.client import connect
 from weave_runtime.http import HttpServer
@@ -213,7 +215,7 @@ def _watch_other_programs(
 
 
 def _metrics(router: Router, crowding: Crowding) -> Collector:
-    from weave_router.metrics import RouterCollector
+    from weave_router.service.metrics import RouterCollector
 
     return RouterCollector(router, crowding)
 

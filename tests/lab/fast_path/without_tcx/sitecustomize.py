@@ -4,6 +4,6 @@ kernel without tcx."""
 import sys
 
 if "weave_router" in sys.orig_argv:
-    from weave_router.kernel.flow_cache.places import Tcx
+    from weave_router.features.fast_path.kernel.places import Tcx
 
     Tcx.is_possible = lambda _: False  # type: ignore[assignment, method-assign]

@@ -24,18 +24,18 @@ from weave_router.core import naming
 from weave_router.core.attach import ports, sandbox
 from weave_router.core.attach.attachments import Attachment, Phase, Record, check_addresses
 from weave_router.core.attach.sandbox import Difference
+from weave_router.core.errors import KernelRefused, NoDataPlane
 from weave_router.core.gateways import networks_behind
-from weave_router.errors import KernelRefused, NoDataPlane
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import Attached
-from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
-from weave_router.records import Records
-from weave_router.threads import run_in
+from weave_router.node.records import Records
+from weave_router.reconcile.locks import NamedLocks
+from weave_router.reconcile.threads import run_in
 from weave_runtime.background import BackgroundWork
 
 if TYPE_CHECKING:
-    from weave_router.egress.keeper import Egress
+    from weave_router.features.egress.keeper import Egress
 
 log = logging.getLogger(__name__)
 

@@ -9,11 +9,11 @@ from weave_model.attachment import AttachmentKey
 from weave_router.attach.attacher import Attacher
 from weave_router.core.attach.attachments import Phase, Record, Standing
 from weave_router.core.attach.sandbox import Difference
-from weave_router.errors import NoEntry, NoSuchNamespace
+from weave_router.core.errors import NoEntry, NoSuchNamespace
 from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
-from weave_router.reconciler import Reconciler
-from weave_router.threads import run_in
+from weave_router.reconcile.reconciler import Reconciler
+from weave_router.reconcile.threads import run_in
 
 
 class AttachmentCheck:

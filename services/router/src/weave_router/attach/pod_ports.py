@@ -16,7 +16,7 @@ from weave_router.core.changes.diff import Operation
 from weave_router.kernel.api import Failed, Kernel
 from weave_router.kernel.pod_link import PodLink
 from weave_router.node.node import Node
-from weave_router.threads import run_in
+from weave_router.reconcile.threads import run_in
 
 # A change of the ring arrives within milliseconds. A very busy node has two seconds.
 RING_RETRY_S = 0.1

@@ -21,11 +21,11 @@ from weave_router.attach.sandbox_repairs import SandboxRepairs
 from weave_router.core.attach import sandbox
 from weave_router.core.attach.attachments import Phase, Record
 from weave_router.core.attach.sandbox import Difference
-from weave_router.errors import NoEntry
+from weave_router.core.errors import NoEntry
 from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
-from weave_router.settled import Settled
-from weave_router.threads import run_in
+from weave_router.reconcile.settled import Settled
+from weave_router.reconcile.threads import run_in
 from weave_runtime.pulse import pulse
 from weave_runtime.retried import Retried
 

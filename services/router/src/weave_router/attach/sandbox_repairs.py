@@ -14,10 +14,10 @@ from weave_router.core.attach import sandbox
 from weave_router.core.attach.attachments import Phase, Record
 from weave_router.core.attach.sandbox import SandboxFound
 from weave_router.kernel.api import Kernel
-from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
-from weave_router.records import Records
-from weave_router.threads import run_in
+from weave_router.node.records import Records
+from weave_router.reconcile.locks import NamedLocks
+from weave_router.reconcile.threads import run_in
 from weave_runtime.background import BackgroundWork
 
 log = logging.getLogger(__name__)

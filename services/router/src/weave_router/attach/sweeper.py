@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from weave_model.prefix import Prefix
-from weave_router.errors import KernelRefused
+from weave_router.core.errors import KernelRefused
 from weave_router.kernel.tracking import Tracking
-from weave_router.threads import run_in
+from weave_router.reconcile.threads import run_in
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 

@@ -20,7 +20,7 @@ from weave_router.core.rules import ruleset
 from weave_router.core.rules.packet_trace import Journey, Place, culprit, names
 from weave_router.core.state import LEGACY_CHAINS, Accept
 from weave_router.node.node import Node
-from weave_router.problems import Problem
+from weave_router.node.problems import Problem
 from weave_runtime.cancelling import in_thread
 from weave_runtime.waits import is_set_within
 

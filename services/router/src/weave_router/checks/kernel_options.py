@@ -8,10 +8,10 @@ import logging
 from collections.abc import Iterator
 from pathlib import Path
 
-from weave_router.errors import KernelRefused
+from weave_router.core.errors import KernelRefused
 from weave_router.kernel import requirements
 from weave_router.kernel.firewall.nftables import NftablesError
-from weave_router.problems import Problem, Problems
+from weave_router.node.problems import Problem, Problems
 from weave_runtime.cancelling import in_thread
 
 # A module may be installed while the router runs.

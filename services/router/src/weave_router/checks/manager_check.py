@@ -17,7 +17,7 @@ from weave_router.core import naming
 from weave_router.core.gateways import networks_behind
 from weave_router.kernel.host import managers
 from weave_router.node.node import Node
-from weave_router.problems import Problem
+from weave_router.node.problems import Problem
 from weave_runtime.cancelling import in_thread
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within

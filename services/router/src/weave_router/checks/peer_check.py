@@ -18,7 +18,7 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.rules.packet_trace import culprit, names
 from weave_router.core.state import Accept
 from weave_router.node.node import Node
-from weave_router.problems import Problem
+from weave_router.node.problems import Problem
 from weave_runtime.cancelling import in_thread
 
 # The interval while packets pass and the kernel reports no change.

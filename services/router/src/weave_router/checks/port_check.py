@@ -19,7 +19,7 @@ from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.kernel.firewall import objects
 from weave_router.kernel.netlink import listeners
 from weave_router.node.node import Node
-from weave_router.problems import Problem
+from weave_router.node.problems import Problem
 from weave_runtime.cancelling import in_thread
 from weave_runtime.messages import write_address
 from weave_runtime.waits import is_set_within

@@ -12,13 +12,13 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.attach import ports
 from weave_router.core.attach.probe_pods import ProbePod, probe_pods
+from weave_router.core.errors import KernelRefused
 from weave_router.core.rules.packet_trace import Journey
-from weave_router.errors import KernelRefused
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.kernel.pod_link import PodLink
-from weave_router.locks import NamedLocks
 from weave_router.node.node import Node
+from weave_router.reconcile.locks import NamedLocks
 from weave_runtime.cancelling import in_thread
 
 # Another test of the router may be running.

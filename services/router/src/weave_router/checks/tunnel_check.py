@@ -21,7 +21,7 @@ from weave_router.core.rules.packet_trace import Journey, Place, culprit, names
 from weave_router.core.rules.spare_port import IS_NO_TRIAL
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.node import Node
-from weave_router.problems import Problem
+from weave_router.node.problems import Problem
 from weave_runtime.backoff import Backoff
 from weave_runtime.cancelling import in_thread
 from weave_runtime.waits import is_set_within

@@ -15,14 +15,14 @@ from weave_model.prefix import Prefix
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound
 from weave_router.core.changes.diff import Operation
-from weave_router.core.planner.flow_cache import FlowCache
-from weave_router.core.planner.flow_cache import Found as FlowCacheFound
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
-from weave_router.core.rules.limits import HELD_BACK
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
+from weave_router.features.fast_path.core.flow_cache import FlowCache
+from weave_router.features.fast_path.core.flow_cache import Found as FlowCacheFound
+from weave_router.features.limits.core.rules import HELD_BACK
 from weave_router.kernel.event_source import EventSource
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.kernel.tracking import Tracking

@@ -14,22 +14,23 @@ from weave_netlink.socket import NETLINK_NETFILTER, NETLINK_ROUTE, NetlinkSocket
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound
 from weave_router.core.changes.diff import Operation, UpdateSets
-from weave_router.core.planner.flow_cache import FlowCache
-from weave_router.core.planner.flow_cache import Found as FlowCacheFound
+from weave_router.core.errors import KernelRefused
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
-from weave_router.core.rules import guards, limits, packet_trace, ruleset
+from weave_router.core.rules import guards, packet_trace, ruleset
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
-from weave_router.errors import KernelRefused
+from weave_router.features.fast_path.core.flow_cache import FlowCache
+from weave_router.features.fast_path.core.flow_cache import Found as FlowCacheFound
+from weave_router.features.fast_path.kernel.holder import HeldPrograms
+from weave_router.features.limits.core import rules as limits
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed, OldWeave
 from weave_router.kernel.event_source import Concern, EventSource
 from weave_router.kernel.firewall import old_rules
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.kernel.firewall.parts import FirewallParts
-from weave_router.kernel.flow_cache.holder import HeldPrograms
 from weave_router.kernel.host.connections import TrackedConnections
 from weave_router.kernel.host.events import (
     NFTABLES_GROUPS,

@@ -9,11 +9,11 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.ports import Port
 from weave_router.core.paths.tunnel_health import Refusals
-from weave_router.core.planner.flow_cache import Found
 from weave_router.core.planner.overlap import HostRoute
-from weave_router.core.rules.old_network import BRIDGES, OldNetwork
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
+from weave_router.features.fast_path.core.flow_cache import Found
+from weave_router.features.migration.core.rules import BRIDGES, OldNetwork
 from weave_router.node.drift import DriftNotes
 
 

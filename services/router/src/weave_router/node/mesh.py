@@ -15,7 +15,7 @@ from weave_router.core.paths.path_choice import Reach
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import FdbEntry
-from weave_router.problems import Problem
+from weave_router.node.problems import Problem
 
 _T = TypeVar("_T")
 _GATHER_S_PER_100 = 0.01

@@ -23,7 +23,7 @@ from weave_router.core.settings import Settings
 from weave_router.core.unencrypted import why_no_tunnels
 from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer
 from weave_router.node.mesh import Mesh
-from weave_router.problems import Problems
+from weave_router.node.problems import Problems
 
 
 @dataclass(slots=True)

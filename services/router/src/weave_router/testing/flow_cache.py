@@ -6,9 +6,9 @@ import errno
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from weave_router.core.planner.flow_cache import PAUSED, FlowCache, Found
 from weave_router.core.planner.switches import LATE_RESETS
 from weave_router.core.state import Sysctl
+from weave_router.features.fast_path.core.flow_cache import PAUSED, FlowCache, Found
 
 
 @dataclass

@@ -10,7 +10,7 @@ from weave_model.attachment import Route
 from weave_model.errors import Invalid
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound, lost
-from weave_router.errors import HostNamespace, InterfaceTaken, NoSuchNamespace
+from weave_router.core.errors import HostNamespace, InterfaceTaken, NoSuchNamespace
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.pod_link import Attached, PodLink
 

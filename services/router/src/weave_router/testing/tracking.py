@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
+from weave_router.core.errors import KernelRefused
 from weave_router.core.rules.connections import (
     Connection,
     Masquerade,
@@ -17,8 +18,7 @@ from weave_router.core.rules.connections import (
     is_misled,
     may_be_fast,
 )
-from weave_router.core.rules.shares import Census, Holder, Pods, Stage
-from weave_router.errors import KernelRefused
+from weave_router.features.limits.core.shares import Census, Holder, Pods, Stage
 
 
 @dataclass

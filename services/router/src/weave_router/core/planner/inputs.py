@@ -14,9 +14,9 @@ from weave_router.core.encryption import NO_OFFER, Mode, Offer
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.peer_path import PeerPath
 from weave_router.core.rules.addition import Addition
-from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.settings import Settings
 from weave_router.core.state import Accept, Element, Route, Rule, Sysctl
+from weave_router.features.migration.core.rules import OldNetwork
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,16 +11,7 @@ from collections.abc import Iterator
 
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import (
-    closed_ports,
-    direct_probes,
-    fast_path,
-    limits,
-    multicast,
-    old_network,
-    spare_port,
-    wireguard,
-)
+from weave_router.core.rules import closed_ports, direct_probes, spare_port, wireguard
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
 from weave_router.core.rules.expressions import (
@@ -36,6 +27,10 @@ from weave_router.core.rules.expressions import (
 )
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
+from weave_router.features.fast_path.core import rules as fast_path
+from weave_router.features.limits.core import rules as limits
+from weave_router.features.migration.core import rules as old_network
+from weave_router.features.multicast.core import rules as multicast
 
 NEIGHBOUR_DISCOVERY = (
     "{ nd-router-solicit, nd-router-advert, nd-neighbor-solicit, nd-neighbor-advert, nd-redirect }"

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.rules.addition import Addition
-from weave_router.core.rules.old_network import OldNetwork
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
+from weave_router.features.migration.core.rules import OldNetwork
 
 
 @dataclass(frozen=True, slots=True)

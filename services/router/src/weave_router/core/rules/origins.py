@@ -9,12 +9,14 @@ from collections.abc import Iterable
 
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
-from weave_router.core.rules import multicast, old_network, spare_port, unmasqueraded
+from weave_router.core.rules import spare_port, unmasqueraded
 from weave_router.core.rules.chain import Chain, drop, reject, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, hook
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption, datagrams, from_spare_port
+from weave_router.features.migration.core import rules as old_network
+from weave_router.features.multicast.core import rules as multicast
 
 # Before the kernel reassembles fragments (-400), which it does for each packet that it tracks
 # (-200).

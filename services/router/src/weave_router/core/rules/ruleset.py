@@ -20,12 +20,7 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import state as kernel_state
 from weave_router.core.rules import (
     direct_probes,
-    fast_path,
     guards,
-    host_ports,
-    limits,
-    multicast,
-    old_network,
     origins,
     other_networks,
     spare_port,
@@ -38,6 +33,11 @@ from weave_router.core.rules.expressions import HEADER, PODS, PROBE_PODS, PROBES
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import Binding, Element
+from weave_router.features.fast_path.core import rules as fast_path
+from weave_router.features.host_ports.core import rules as host_ports
+from weave_router.features.limits.core import rules as limits
+from weave_router.features.migration.core import rules as old_network
+from weave_router.features.multicast.core import rules as multicast
 
 __all__ = ["RulesetOptions"]
 

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator
 
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
-from weave_router.core.rules import multicast
 from weave_router.core.rules.chain import Chain, drop
 from weave_router.core.rules.expressions import HEADER, hook
+from weave_router.features.multicast.core import rules as multicast
 
 _TTL = {Family.IPV4: "ip ttl", Family.IPV6: "ip6 hoplimit"}
 _SCOPED = 1

@@ -16,8 +16,9 @@ from typing import Any
 
 from weave_model.prefix import Prefix, coalesce, cover, parse_address
 from weave_router.core.planner.memo import Memo
-from weave_router.core.rules import limits, ruleset
+from weave_router.core.rules import ruleset
 from weave_router.core.state import Binding, Element
+from weave_router.features.limits.core import rules as limits
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
 from weave_runtime.messages import read_address, read_prefix

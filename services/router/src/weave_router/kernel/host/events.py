@@ -13,10 +13,11 @@ from weave_model.prefix import Prefix
 from weave_netlink import addresses, wire
 from weave_netlink.wire import Message
 from weave_router.core import naming
-from weave_router.core.rules import multicast, ruleset
+from weave_router.core.rules import ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
+from weave_router.features.host_ports import crio, portmap
+from weave_router.features.multicast.core import rules as multicast
 from weave_router.kernel.event_source import Concern
-from weave_router.kernel.firewall import crio, portmap
 from weave_router.kernel.host.own_entries import OwnEntries
 from weave_router.kernel.netlink import links, neighbours, netconf, queues, routes, rules
 

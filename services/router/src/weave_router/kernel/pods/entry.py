@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from weave_model.errors import Invalid
 from weave_router.core.attach.identity import SandboxIdentity
-from weave_router.errors import KernelRefused, NoEntry, NoSuchNamespace
+from weave_router.core.errors import KernelRefused, NoEntry, NoSuchNamespace
 from weave_router.kernel.pods import namespace
 
 # The whole process lacks a resource, or one sandbox refuses. The same request may succeed later.

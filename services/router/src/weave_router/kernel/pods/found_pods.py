@@ -9,7 +9,7 @@ from pathlib import Path
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
 from weave_router.core.attach.sandbox import SandboxFound
-from weave_router.errors import NoEntry
+from weave_router.core.errors import NoEntry
 from weave_router.kernel.netlink import namespace_ids
 from weave_router.kernel.netlink.links import FoundLink
 from weave_router.kernel.pod_link import PodFound

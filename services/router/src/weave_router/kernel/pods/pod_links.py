@@ -18,12 +18,7 @@ from weave_netlink.socket import NETLINK_ROUTE, NetlinkError, NetlinkSocket
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import Sandbox, SandboxFound
 from weave_router.core.changes.diff import Operation
-from weave_router.errors import (
-    HostNamespace,
-    InterfaceTaken,
-    KernelRefused,
-    NoSuchNamespace,
-)
+from weave_router.core.errors import HostNamespace, InterfaceTaken, KernelRefused, NoSuchNamespace
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed
 from weave_router.kernel.event_source import Concern

@@ -1,0 +1,291 @@
+"""Feeds the planner of egress, and does what follows from a round of the reconciler."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Sequence
+from concurrent.futures import Executor
+from typing import TYPE_CHECKING
+
+from weave_model.egress import bare
+from weave_model.errors import NotReady
+from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
+from weave_router.core.attach.attachments import Record
+from weave_router.core.changes.diff import LoadRuleset, Operation, UpdateSets
+from weave_router.core.errors import KernelRefused
+from weave_router.core.paths.liveness import State
+from weave_router.core.paths.prober import Verdict
+from weave_router.core.planner import sets
+from weave_router.core.planner.inputs import EgressShare, Inputs
+from weave_router.core.planner.peer_path import Cause, PathKind, PathState, PeerPath, Transport
+from weave_router.core.state import EGRESS_SETS, KernelState
+from weave_router.core.underlay import DeviceAddress, SourceRule
+from weave_router.features.egress.core.gateways import Contact, Way
+from weave_router.features.egress.core.plan import Decision, Facts, Judge, Planner
+from weave_router.features.egress.exchange import Exchange
+from weave_router.features.egress.report import Report
+from weave_router.kernel.api import Failed, Kernel
+from weave_router.node.node import Node
+from weave_router.reconcile.reconciler import EndOfRound, Reconciler
+from weave_router.reconcile.threads import run_in
+from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
+
+if TYPE_CHECKING:
+    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
+
+# A silent tunnel changes no plan of the paths, so it is looked for at this interval.
+_LOOK_S = 0.25
+# How long an ADD waits for its gateways. After that, they drop its packets until they know the pod.
+RECEIPT_S = 3.0
+# Each sweep reads the whole conntrack table.
+_SWEEP_PAUSE_S = 1.0
+_UNPROBED = Verdict()
+
+log = logging.getLogger(__name__)
+
+
+class Egress:
+    """Belongs to one event loop. Without entries it only ends what an earlier option has left."""
+
+    def __init__(
+        self,
+        node: Node,
+        kernel: Kernel,
+        executor: Executor,
+        reconciler: Reconciler,
+        found: KernelState,
+    ) -> None:
+        self.report = Report(node)
+        self._node = node
+        self._kernel = kernel
+        self._executor = executor
+        self._reconciler = reconciler
+        self._planner = Planner(node.settings.egress, found)
+        self._wake = asyncio.Event()
+        self._exchange = Exchange(node, self._wake.set)
+        self._devices: Sequence[DeviceAddress] = ()
+        self._source_rules: Sequence[SourceRule] = ()
+        self._has_new_devices = False
+        self._has_entries = asyncio.Event()
+        self._ways: dict[PeerName, Way] = {}
+        # What the kernel has, and the addresses of peers in its sets.
+        self._applied: Decision | None = None
+        self._peers: frozenset[Prefix] = frozenset()
+        # Pods whose connections may be outdated.
+        self._unswept = set(sets.addresses(EGRESS_SETS, found.sets))
+        self._may_sweep = asyncio.Event()
+        self._sweeping = Retried("end connections with a former source address")
+        self._has_decided = asyncio.Event()
+        # The addresses that the sets may have. The next pod with one of them waits for a round.
+        self._in_kernel = set(self._unswept)
+
+    async def start(self) -> None:
+        """Joins the rounds of the reconciler. Must come before the first one."""
+        await self._read_host()
+        self._join()
+
+    def follow(self) -> None:
+        """The node's settings have other entries. The next round applies them. Never blocks."""
+        self._planner.follow(self._node.settings.egress)
+        self._join()
+
+    def look_at_devices(self) -> None:
+        """An address, a device or a policy rule of the host may have changed. Never blocks."""
+        self._has_new_devices = True
+
+    def selects(self, record: Record) -> bool:
+        """Whether the rules must know this attachment before its port opens."""
+        is_inherited = not self._in_kernel.isdisjoint(record.attachment.addresses)
+        return is_inherited or bool(self._planner.selectors_of(record.attachment.workload))
+
+    def release(self, record: Record) -> None:
+        """The attachment is gone. Never blocks."""
+        self._planner.forget(record.attachment.addresses)
+        if self.selects(record):
+            self._reconciler.request()
+
+    async def admit(self, record: Record) -> None:
+        """Returns when the first packet of a selected pod would leave with its egress address, or
+        would be dropped. Raises KernelRefused, NotReady."""
+        addresses = record.attachment.addresses
+        self._planner.forget(addresses)
+        entries = None
+        while entries != self._node.settings.egress:
+            entries = self._node.settings.egress
+            await self._reconciler.settled()
+        selectors = self._planner.selectors_of(record.attachment.workload)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RECEIPT_S):
+                while self._applied and selectors & self._applied.searching:
+                    self._has_decided.clear()
+                    await self._has_decided.wait()
+        decision = self._applied
+        if decision is None or any(
+            decision.pods.get(a, frozenset()) != selectors for a in addresses
+        ):
+            raise KernelRefused(f"cannot give {record.key} its egress address: see `weave status`")
+        peers = self._helpers(decision, selectors)
+        if await self._exchange.is_confirmed(peers, RECEIPT_S):
+            return
+        names = ", ".join(sorted(map(self._node.mesh.title, peers)))
+        for address in addresses:
+            if self._exchange.may_be_mistaken(address, peers):
+                raise NotReady(
+                    f"the egress gateway {names} does not answer, and may take {bare(address)} "
+                    "for a former pod with another egress address"
+                )
+        log.warning("the egress gateway %s has not confirmed %s", names, record.key)
+
+    async def run(self, gossip: GossipAsyncStub) -> None:
+        """Follows the facts forever."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._keep_sweeping())
+            await self._has_entries.wait()
+            tasks.create_task(self._exchange.run(gossip))
+            tasks.create_task(self._follow())
+
+    def _join(self) -> None:
+        self._reconciler.plan_egress = self._begin_round
+        (self._has_entries.set if self._node.settings.egress else self._has_entries.clear)()
+
+    async def _read_host(self) -> None:
+        self._devices = await run_in(self._executor, self._kernel.device_addresses)
+        self._source_rules = await run_in(self._executor, self._kernel.source_rules)
+
+    def _begin_round(self, inputs: Inputs) -> tuple[EgressShare, EndOfRound]:
+        facts = self._facts()
+        decision = self._planner.plan(inputs, facts)
+        self._in_kernel |= {*decision.pods, *decision.guests}
+
+        def end_round(desired: KernelState, done: list[Operation], failed: list[Failed]) -> None:
+            if any(_concerns_rules(each.operation) for each in failed):
+                self._applied = None
+                return
+            self._peers = sets.peers(desired.sets)
+            self._in_kernel = {*decision.pods, *decision.guests}
+            is_reloaded = any(isinstance(operation, LoadRuleset) for operation in done)
+            self._note(decision, inputs, facts, is_reloaded=is_reloaded)
+
+        return decision.share, end_round
+
+    def _note(
+        self, decision: Decision, inputs: Inputs, facts: Facts, *, is_reloaded: bool = False
+    ) -> None:
+        """The kernel has this decision."""
+        before, self._applied = self._applied or Decision(), decision
+        now = {**decision.guests, **decision.pods}
+        self._unswept |= {a for a, names in before.guests.items() if now.get(a) != names}
+        self._unswept |= {a for a in before.pods if a not in now and a in facts.pods}
+        if is_reloaded or _own_exits(before, inputs) != _own_exits(decision, inputs):
+            self._unswept |= now.keys()
+        self._exchange.tell(decision)
+        self._exchange.forget_confirmed(self._helpers(decision, None))
+        if self._node.mesh.watch(peer for peers in decision.holders.values() for peer in peers):
+            self._node.on_change()
+        self.report.update(decision, Judge(decision, inputs, facts, self._peers), facts.ways)
+        self._may_sweep.set()
+        self._has_decided.set()
+
+    def _helpers(self, decision: Decision, selectors: frozenset[str] | None) -> set[PeerName]:
+        """The other nodes that packets of these selectors pass. None: of all."""
+        entries = decision.entries
+        return {
+            peer
+            for (number, _), gateway in decision.gateways.items()
+            if gateway and (selectors is None or entries[number].selector in selectors)
+            for peer in (gateway.peer, gateway.via)
+            if peer and peer != self._node.own.name
+        }
+
+    def _facts(self) -> Facts:
+        node = self._node
+        pods = {a: r.attachment.workload for r in node.attachments for a in r.attachment.addresses}
+        ways = {peer: self._way(peer, path) for peer, path in node.peer_paths().items()}
+        return Facts(pods, self._devices, self._exchange.documents, ways, self._source_rules)
+
+    def _way(self, peer: PeerName, path: PeerPath) -> Way:
+        state, verdict = path.health.state, self._node.paths.verdicts.get(peer, _UNPROBED)
+        if path.kind is PathKind.DIRECT and state is not PathState.UNKNOWN:
+            # The health is that of the path without a tunnel.
+            state = PathState.FAILED if verdict.state is State.DOWN else state
+        if path.transport is Transport.BLOCKED and state is not PathState.PENDING:
+            return Way(Contact.DOWN)
+        if state is PathState.FAILED:
+            is_back = verdict.state is State.DOWN and not verdict.is_silent
+            has_other_fault = path.health.cause not in (None, Cause.NO_ANSWER)
+            return Way(Contact.RETURNING if is_back and not has_other_fault else Contact.DOWN)
+        return Way(Contact.UNKNOWN if state is PathState.PENDING else Contact.UP, path.route.via)
+
+    async def _follow(self) -> None:
+        node, resync_at = self._node, 0.0
+        check = node.problems.self_check("follow the egress addresses")
+        while True:
+            await is_set_within(self._wake, _LOOK_S)
+            await self._has_entries.wait()
+            has_news = self._wake.is_set()
+            self._wake.clear()
+            with check.attempt():
+                if self._has_new_devices or check.failure or time.monotonic() > resync_at:
+                    resync_at = time.monotonic() + node.settings.resync_interval_s
+                    self._has_new_devices, has_news = False, True
+                    await self._read_host()
+                paths = node.peer_paths()
+                ways = {p: self._way(p, paths[p]) for p in node.mesh.watched if p in paths}
+                if (has_news or ways != self._ways) and not node.lacks():
+                    self._ways = ways
+                    self._decide()
+            await asyncio.sleep(node.mesh.gather_s)
+
+    def _decide(self) -> None:
+        """Most documents change nothing in the kernel of this node, and need no round."""
+        inputs, facts = self._node.inputs(), self._facts()
+        decision = self._planner.plan(inputs, facts)
+        if self._applied and not self._reconciler.is_busy and decision.share == self._applied.share:
+            self._note(decision, inputs, facts)
+        else:
+            self._reconciler.request()
+
+    async def _keep_sweeping(self) -> None:
+        while True:
+            await self._sweep()
+            is_unused = self._applied and not (self._applied.entries or self._node.settings.egress)
+            if is_unused and not self._unswept and self._reconciler.plan_egress:
+                # Until now the rules dropped packets of connections without a masquerade.
+                self._reconciler.plan_egress = None
+                self._reconciler.request()
+            await asyncio.sleep(_SWEEP_PAUSE_S)
+
+    async def _sweep(self) -> None:
+        """Waits for a decision, and ends the connections whose packets it drops."""
+        await is_set_within(self._may_sweep, self._sweeping.retry_s)
+        self._may_sweep.clear()
+        addresses, self._unswept, judge = self._unswept, set(), self.report.judge
+        if not addresses or judge is None:
+            return
+        try:
+            remove = self._kernel.tracking.remove_if
+            ended = await asyncio.to_thread(remove, addresses, judge.is_outdated)
+        except KernelRefused as error:
+            self._sweeping.failed(error)
+            self._unswept |= addresses
+            return
+        self._sweeping.succeeded()
+        if ended:
+            log.info("ended connections with a former source address", extra={"connections": ended})
+
+
+def _concerns_rules(operation: Operation) -> bool:
+    if isinstance(operation, UpdateSets):
+        names = (*operation.added, *operation.removed)
+        return any(name.startswith(EGRESS_SETS) for name in names)
+    return isinstance(operation, LoadRuleset)
+
+
+def _own_exits(decision: Decision, inputs: Inputs) -> set[object]:
+    own = inputs.options.name
+    return {key for key, gateway in decision.gateways.items() if gateway and gateway.peer == own}

@@ -1,0 +1,56 @@
+"""The programs of the fast path, loaded when they are needed first."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from weave_netlink.socket import NetlinkSocket
+from weave_router.features.fast_path.core.flow_cache import FlowCache, Found
+from weave_router.features.fast_path.kernel.removal import remove_all
+from weave_router.kernel.firewall.nftables import Nftables
+
+if TYPE_CHECKING:
+    from weave_router.features.fast_path.kernel.programs import Programs
+
+
+class HeldPrograms:
+    """Nodes without a fast path load neither the programs nor libbpf."""
+
+    def __init__(self, path: Path, rtnetlink: NetlinkSocket, nft: Nftables) -> None:
+        self._path = path
+        self._rtnetlink = rtnetlink
+        self._nft = nft
+        self._programs: Programs | None = None
+        # Why the kernel cannot run them. That does not change while this process runs.
+        self._refusal = ""
+
+    def arrange(self, wanted: FlowCache) -> Found:
+        """See `api.Kernel.arrange_flow_cache`."""
+        if self._refusal:
+            raise OSError(self._refusal)
+        if self._programs is None:
+            from weave_router.features.fast_path.kernel.programs import Programs
+
+            try:
+                self._programs = Programs(self._path, self._rtnetlink, self._nft)
+            except OSError as error:
+                self._refusal = str(error)
+                raise
+        return self._programs.arrange(wanted)
+
+    def remove(self) -> int:
+        """See `api.Kernel.remove_flow_cache`."""
+        self.close()
+        self._programs = None
+        return remove_all(self._rtnetlink)
+
+    def invalidate(self) -> None:
+        """The kernel has changed: the next packet of each connection takes the normal path."""
+        if (programs := self._programs) is not None:
+            programs.invalidate()
+
+    def close(self) -> None:
+        """The programs continue."""
+        if self._programs is not None:
+            self._programs.close()

@@ -1,0 +1,128 @@
+"""Keeps the rules of the plugin portmap and the host ports of attachments in agreement.
+
+portmap runs once for each pod, and a reload of the firewall removes its rules. So the plan has the
+same ports in `inet weave`, behind those of portmap. Three things are left for this module:
+
+- A saved ruleset brings rules of former pods back. They would come first, so they are removed.
+- An attachment of a former release, or from a lost store, gets its ports from portmap's rules.
+- UDP flows that began under other rules are ended.
+
+CRI-O writes rules of its own instead of portmap. An attachment gets its ports from those, too, but
+they are never removed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from functools import partial
+
+from weave_model.attachment import AttachmentKey
+from weave_model.host_ports import Forward, HostPort
+from weave_model.prefix import Prefix
+from weave_router.core.attach.attachments import Record
+from weave_router.core.planner.inputs import Inputs
+from weave_router.features.host_ports import crio, portmap
+from weave_router.kernel.tracking import Tracking
+from weave_router.node.node import Node
+from weave_router.node.records import Records
+from weave_runtime.cancelling import in_thread
+from weave_runtime.retried import Retried
+from weave_runtime.waits import is_set_within
+
+_RETRY_S = 1.0
+_SCOPE = "host ports"
+
+
+class HostPorts:
+    """Belongs to one event loop."""
+
+    def __init__(self, node: Node, tracking: Tracking, records: Records) -> None:
+        self._node = node
+        self._tracking = tracking
+        self._records = records
+        self._check = Retried("repair the host ports of pods")
+        self._wake = asyncio.Event()
+        self._planned = frozenset[Forward]()
+        # Ports whose rules have changed since their flows were last looked at.
+        self._changed: set[Forward] = set()
+
+    def follow(self, inputs: Inputs, has_new_rules: bool) -> None:
+        """Takes the result of a round that has read the kernel."""
+        before = self._planned
+        self._planned = frozenset(each for p in inputs.ports if p.open for each in p.forwards)
+        if has_new_rules:
+            self._changed |= before | self._planned
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Works after each round forever."""
+        while True:
+            await is_set_within(self._wake, _RETRY_S if self._check.failure else None)
+            self._wake.clear()
+            with self._check.attempt():
+                if not self._node.idle:
+                    await self._compare()
+                    await self._end_flows()
+
+    async def _compare(self) -> None:
+        node, stale = self._node, []
+        live: dict[AttachmentKey, set[Forward]] = {}
+        limited: set[Forward] = set()
+        # A pod is attached before portmap runs, so the rules are read before the attachments.
+        of_portmap, of_crio = await in_thread(lambda: (portmap.mappings(), crio.mappings()))
+        for mapping in of_portmap:
+            address = Prefix.parse(mapping.forward.address)
+            holder = self._holder(mapping.forward)
+            if holder and mapping.is_of(holder.key):
+                live.setdefault(holder.key, set()).add(mapping.forward)
+                if mapping.has_conditions:
+                    limited.add(mapping.forward)
+            elif holder or self._is_only_for_pods(address):
+                stale.append(mapping)
+        for found in of_crio:
+            holder = self._holder(found.forward)
+            if holder and found.is_of(holder.key):
+                live.setdefault(holder.key, set()).add(found.forward)
+        for record in [each for each in node.attachments if each.key in live]:
+            # Our rules would serve the clients that the conditions of an operator refuse.
+            self._adopt(record, (live[record.key] | record.attachment.forwards) - limited)
+        if stale and node.settings.repairs_drift:
+            await in_thread(partial(portmap.remove, stale))
+            self._changed.update(each.forward for each in stale)
+        texts = (
+            f"portmap led {f.protocol} port {f.host_port} to a former pod at {f.address}"
+            for f in (each.forward for each in stale)
+        )
+        node.data_path.drift.note(_SCOPE, dict.fromkeys(texts, node.settings.repairs_drift))
+
+    def _holder(self, forward: Forward) -> Record | None:
+        attachments = self._node.attachments
+        return attachments.of_link(attachments.link_of(Prefix.parse(forward.address)))
+
+    def _is_only_for_pods(self, address: Prefix) -> bool:
+        """Another plugin can get addresses from our ipam. Then the host has a route to them."""
+        routes = [r.destination for r in self._node.host.routes if r.destination.contains(address)]
+        return any(
+            universe.contains(address) and not any(map(universe.contains, routes))
+            for universe in self._node.universes
+        )
+
+    def _adopt(self, record: Record, found: set[Forward]) -> None:
+        held = record.attachment
+        if found != held.forwards:
+            ports = (
+                HostPort(f.protocol, f.host_address, f.host_port, f.port) for f in sorted(found)
+            )
+            wanted = replace(held, host_ports=tuple(ports))
+            self._records.put(self._node.attachments.renew(record, wanted))
+            self._node.on_change()
+
+    async def _end_flows(self) -> None:
+        changed, self._changed = self._changed, set()
+        try:
+            if changed:
+                await in_thread(partial(self._tracking.remove_misled, self._planned, changed))
+        except BaseException:
+            self._changed |= changed
+            raise

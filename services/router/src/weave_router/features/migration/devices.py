@@ -1,0 +1,76 @@
+"""The devices and routes of Weave Net and of flannel. All functions raise OSError."""
+
+from __future__ import annotations
+
+import errno
+import re
+from collections.abc import Collection, Iterator
+
+from weave_model.errors import Conflict
+from weave_model.prefix import Prefix, overlap
+from weave_netlink import addresses, generic, wire
+from weave_netlink.socket import NetlinkSocket
+from weave_router.core import naming
+from weave_router.core.state import MAIN_TABLE
+from weave_router.features.migration.core.rules import FLANNEL_BRIDGE
+from weave_router.kernel.netlink import links, routes
+from weave_router.kernel.netlink.links import FoundLink
+
+_NAMES = re.compile(
+    r"weave|datapath|vxlan-6784|vethwe(du|-bridge|-datapath|-pcap)"
+    r"|flannel(0|\.ipip|(-v6)?\.\d+|-wg(-v6)?)"
+)
+_RTPROT_BOOT = 3
+# linux/openvswitch.h
+_OVS_DP_CMD_DEL, _OVS_VERSION, _OVS_DP_ATTR_NAME = 2, 2, 1
+_MAX_NAMED = 8
+
+
+def unused(kernel: NetlinkSocket, ranges: Collection[Prefix]) -> list[FoundLink]:
+    """The devices of the old network. Raises Conflict if they have pods, or other ranges."""
+    everything = [links.decode(message) for message in kernel.dump(links.dump())]
+    held = [a for a in map(addresses.decode, kernel.dump(addresses.dump())) if a and not a.scope]
+    old: dict[int, FoundLink] = {}
+    for device in everything:
+        own = [each.address for each in held if each.index == device.index]
+        if _NAMES.fullmatch(device.name) and not naming.is_own_device(device.name):
+            if own and not overlap(own, ranges):
+                raise Conflict(
+                    f"the device {device.name} has the address {own[0]}, which is outside the "
+                    "ranges of the migration: correct migration-from, or delete the device"
+                )
+            old[device.index] = device
+        # Other networks use this name, too.
+        elif device.name == FLANNEL_BRIDGE and overlap(own, ranges):
+            old[device.index] = device
+    if pods := sorted(d.name for d in everything if d.master in old and d.index not in old):
+        named = ", ".join(pods[:_MAX_NAMED])
+        raise Conflict(f"the old network still has pods on this node ({named}): restart them")
+    return list(old.values())
+
+
+def remove(kernel: NetlinkSocket, device: FoundLink) -> None:
+    """Removes a device with its routes."""
+    if device.kind != "openvswitch":
+        kernel.execute_all([links.remove(device.name)])
+        return
+    # rtnetlink cannot remove a datapath.
+    with NetlinkSocket(generic.NETLINK_GENERIC) as switch:
+        family = generic.family(switch, "ovs_datapath")
+        assert family is not None
+        body = bytes(4) + wire.text(_OVS_DP_ATTR_NAME, device.name)
+        request = generic.request(family, _OVS_DP_CMD_DEL, _OVS_VERSION, body, device.name)
+        switch.execute_all([request])
+
+
+def remove_routes(kernel: NetlinkSocket, old: Prefix, peers: Collection[Prefix]) -> Iterator[str]:
+    """Removes and names the routes via peers to parts of a range, as flannel's host-gw has."""
+    for message in kernel.dump(routes.dump(old.family)):
+        route = routes.decode(message)
+        if route is None or (route.table, route.protocol) != (MAIN_TABLE, _RTPROT_BOOT):
+            continue
+        if old.contains(route.destination) and old != route.destination and route.gateway in peers:
+            name = f"route {route.destination}"
+            request = wire.Request(routes.RTM_DELROUTE, 0, message.payload, name, (errno.ESRCH,))
+            kernel.execute_all([request])
+            yield name
