@@ -17,6 +17,7 @@ from weave_router.core.planner import plan, switches
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods import namespace
+from weave_router.testing.features import SHARES
 from weave_router.testing.paths import with_peers
 
 NETNS = "weave-bench-routes"
@@ -83,6 +84,7 @@ def _inputs(routes: int) -> Inputs:
         options=Options(SELF, (Prefix.parse("10.99.0.1"),), 1450, (UNIVERSE,)),
         overlay=(Prefix.parse("10.32.0.1"),),
         rings={Family.IPV4: RingView(UNIVERSE, blocks)},
+        shares=SHARES,
     )
     return with_peers(made, peers)
 

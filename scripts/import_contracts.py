@@ -1,8 +1,8 @@
 """A contract for import-linter that lists what pure code may import, instead of what it may not.
 
 A list of forbidden modules always misses one; the list of the allowed ones is short. Every module
-below `pure_modules` may import the pure package it belongs to and `allowed_modules`, nothing else.
-As the allowed modules of ours are pure themselves, only direct imports have to be looked at.
+below `pure_modules` may import the pure packages of its own service and `allowed_modules`, nothing
+else. As these are pure themselves, only direct imports have to be looked at.
 """
 
 from grimp import ImportGraph
@@ -24,7 +24,8 @@ class PureContract(Contract):
         roots = module_expressions_to_modules(graph, self.pure_modules)  # type: ignore[arg-type]
         violations = []
         for root in sorted(roots, key=str):
-            allowed = {root, *self.allowed_modules}  # type: ignore[misc]
+            own = (each for each in roots if each.root_package_name == root.root_package_name)
+            allowed = {*own, *self.allowed_modules}  # type: ignore[misc]
             for importer in sorted({root.name} | graph.find_descendants(root.name)):
                 for imported in sorted(graph.find_modules_directly_imported_by(importer)):
                     if not any(Module(imported).is_in_package(package) for package in allowed):

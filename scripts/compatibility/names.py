@@ -32,7 +32,7 @@ def breaks(old: Path, new: Path) -> Iterator[str]:
 def _facts(tree: Path) -> Iterator[str]:
     command = [sys.executable, "-I", str(Path(__file__).with_name("commands.py")), str(tree)]
     yield from subprocess.check_output(command, text=True).splitlines()
-    for path in tree.glob("services/*/src/*/metrics.py"):
+    for path in tree.glob("services/*/src/**/metrics.py"):
         for name, kind, labels, _ in declared_metrics(path):
             yield from _of_metric(name, kind, labels)
     for folder in ("cli", "libs/*", "services/*"):

@@ -34,13 +34,15 @@ class Metric(NamedTuple):
 def metrics_page(services: Path) -> str:
     """One table for each service."""
     sections = [INTRODUCTION]
-    for path in sorted(services.glob("*/src/*/metrics.py")):
+    for service in sorted(services.iterdir()):
         rows = [
             f"| `{name}` | {kind} | {', '.join(f'`{each}`' for each in labels)} | {text} |\n"
+            for path in service.glob("src/**/metrics.py")
             for name, kind, labels, text in declared_metrics(path)
         ]
         header = "| metric | type | labels | meaning |\n|---|---|---|---|\n"
-        sections.append(f"## {path.parents[2].name}\n\n{header}{''.join(sorted(rows))}")
+        if rows:
+            sections.append(f"## {service.name}\n\n{header}{''.join(sorted(rows))}")
     return "\n".join(sections)
 
 

@@ -22,6 +22,7 @@ from weave_router.core.mtu import tunnel_mtu
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.planner.peer_path import Path
 from weave_router.kernel.linux import LinuxKernel
+from weave_router.testing.features import SHARES
 from weave_router.testing.paths import with_path, with_peers
 
 # The tests import nodes and pods from here.
@@ -118,7 +119,13 @@ def _node(
     )
     mtu = tunnel_mtu(peer.underlay[0].family, 1500)
     options = Options(peer.name, peer.underlay, mtu, (UNIVERSE4, UNIVERSE6))
-    return Node(number, host, peer, kernel, with_peers(Inputs(options, overlay, rings), peers))
+    return Node(
+        number,
+        host,
+        peer,
+        kernel,
+        with_peers(Inputs(options, overlay, rings, shares=SHARES), peers),
+    )
 
 
 def _pod(stack: contextlib.ExitStack, node: Node, index: int) -> Pod:

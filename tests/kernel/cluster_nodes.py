@@ -11,9 +11,10 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core.attach.attachments import Record
 from weave_router.core.changes.diff import Operation, diff
-from weave_router.core.planner import plan, sets, switches
+from weave_router.core.planner import plan, sets
 from weave_router.core.planner.inputs import Inputs, Peer
 from weave_router.core.planner.peer_path import Path, PathKind
+from weave_router.features.fast_path.kernel.api import Datapath
 from weave_router.kernel import sysctl
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.testing.paths import with_path, with_peers
@@ -56,6 +57,8 @@ class Node:
     kernel: LinuxKernel
     inputs: Inputs
     pods: list[Pod] = field(default_factory=list)
+    # Only with `fast_path.with_programs`.
+    datapath: Datapath | None = None
 
     @property
     def name(self) -> PeerName:
@@ -116,7 +119,7 @@ class Node:
     def load_rules_only(self) -> Callable[[], int]:
         """Loads only the rules and repairs the state. Returns a function that ends
         forbidden connections."""
-        found = self.kernel.found(switches.paths(self.inputs.options))
+        found = self.kernel.found(plan.sysctls(self.inputs))
         assert self.kernel.apply(diff(plan.plan(self.inputs, found), found)) == []
         return lambda: self.netns.call(self._end_outdated)
 
@@ -160,7 +163,7 @@ class Node:
                 self.netns.run("nft", "delete", *line.split())
 
     def _reconcile(self) -> list[Operation]:
-        found = self.kernel.found(switches.paths(self.inputs.options))
+        found = self.kernel.found(plan.sysctls(self.inputs))
         operations = diff(plan.plan(self.inputs, found), found)
         assert self.kernel.apply(operations) == []
         self.kernel.arrange_gateway([port.link for port in self.inputs.ports])

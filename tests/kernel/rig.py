@@ -21,6 +21,7 @@ from weave_router.core.rules.connections import Connection
 from weave_router.core.state import KernelState
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.pod_link import PodLink
+from weave_router.testing.features import SHARES
 from weave_router.testing.paths import with_peers
 
 T = TypeVar("T")
@@ -61,6 +62,7 @@ def inputs(*records: Record, owners: tuple[PeerName, ...] = (SELF, OTHER)) -> In
         overlay=OVERLAY,
         rings={Family.IPV4: ring(V4, *owners), Family.IPV6: ring(V6, *owners)},
         ports=tuple(map(ports.port, records)),
+        shares=SHARES,
     )
     addresses = {OTHER: "10.99.0.2", THIRD: "10.99.0.3"}
     return with_peers(made, (Peer(name, (Prefix.parse(at),)) for name, at in addresses.items()))

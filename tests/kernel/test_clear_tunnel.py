@@ -14,6 +14,7 @@ from weave_router.core.planner.tunnels import VNI
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 from weave_router.core.rules.wireguard import Encryption
+from weave_router.testing.features import RULES
 
 pytestmark = pytest.mark.kernel
 
@@ -29,7 +30,7 @@ _WAIT_S = 0.3
 def hosts() -> Iterator[tuple[Netns, Netns]]:
     """A node that is `on`, and a host that is in none of its sets."""
     encryption = Encryption(("weave-wg",), refuses_clear=True, trusts=True)
-    rules = ruleset.text(ruleset.RulesetOptions(encryption=encryption))
+    rules = ruleset.text(ruleset.RulesetOptions(encryption=encryption, features=RULES))
     with netns("near") as near, netns("far") as far:
         join(near, far, "eth0", "eth0")
         near.run("nft", f"table inet weave {{\n{rules}}}")

@@ -7,7 +7,7 @@ import pytest
 
 from tests.kernel.namespaces import netns
 from weave_model.prefix import Prefix
-from weave_router.features.limits.core.shares import Holder, Pods, Stage
+from weave_router.core.rules.census import Holder, Pods, Stage
 from weave_router.kernel.host.connections import TrackedConnections
 
 pytestmark = pytest.mark.kernel

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 import pytest
 
 from tests.kernel import packets
-from tests.kernel.cluster import Cluster, Node, cluster
+from tests.kernel.cluster import Cluster, Node
+from tests.kernel.fast_path import prepare_node, with_programs
 from tests.kernel.test_fast_path_tunnel import connected, counters, unwraps_ipv6
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.lab.spaces import mac
@@ -24,7 +25,6 @@ from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.features.fast_path.core import flow_cache
 from weave_router.features.fast_path.core.flow_cache import FlowCache, Found
 from weave_router.features.fast_path.kernel.layout import LEASE_NS
-from weave_router.kernel.linux import LinuxKernel
 from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
@@ -72,9 +72,9 @@ class Pair:
 
 @pytest.fixture
 def pair() -> Iterator[Pair]:
-    with cluster(2, pods=1, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as nodes:
+    with with_programs(2, PROGRAMS, pods=1) as nodes:
         for node in nodes.nodes:
-            node.options(fast_path=True, uplinks=("eth0",))
+            prepare_node(node)
         a, b = nodes.nodes
         with (
             packets.udp_socket(a.pods[0].netns, SOURCE_PORT) as near,
@@ -88,7 +88,7 @@ def pair() -> Iterator[Pair]:
 def arranged(node: Node) -> Found:
     wanted = flow_cache.wanted(node.inputs, [pod.record.link for pod in node.pods])
     assert isinstance(wanted, FlowCache)
-    return node.netns.call(lambda: node.kernel.arrange_flow_cache(wanted))
+    return node.netns.call(lambda: node.datapath.arrange(wanted))
 
 
 @contextlib.contextmanager
@@ -187,9 +187,9 @@ def test_a_segment_above_the_mtu_of_the_path_gets_an_icmp_error(pair: Pair) -> N
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6], ids=["IPv4", "IPv6"])
 @pytest.mark.parametrize("sender", [0, 1], ids=["same node", "other node"])
 def test_a_datagram_above_the_mtu_of_its_pod_gets_an_icmp_error(sender, family):
-    with cluster(2, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as nodes:
+    with with_programs(2, PROGRAMS) as nodes:
         for node in nodes.nodes:
-            node.options(fast_path=True, uplinks=("eth0",))
+            prepare_node(node)
         node, client = nodes.nodes[0], nodes.nodes[sender].pods[1]
         server = node.pods[0]
         node.netns.run("ip", "link", "set", server.record.link, "mtu", "1300")

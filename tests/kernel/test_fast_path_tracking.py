@@ -12,7 +12,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.kernel.cluster import Node, cluster
+from tests.kernel.cluster import Node
+from tests.kernel.fast_path import prepare_node, with_programs
 from tests.kernel.test_fast_path_tunnel import PORT, connected, counters
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.lab.spaces import exchange
@@ -22,7 +23,6 @@ from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.core.planner.switches import TRACKING
 from weave_router.features.fast_path.kernel.layout import LEASE_NS
 from weave_router.features.fast_path.kernel.programs import remove_all
-from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = [pytest.mark.kernel]
 
@@ -36,7 +36,7 @@ FAMILIES = pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6], 
 
 @pytest.fixture
 def plain() -> Iterator[Node]:
-    with cluster(1, pods=2, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as nodes:
+    with with_programs(1, PROGRAMS, pods=2) as nodes:
         (made,) = nodes.nodes
         made.netns.run("nft", RULES)
         yield made
@@ -49,7 +49,7 @@ def node(plain: Node) -> Node:
 
 
 def turn_on(node):
-    node.options(fast_path=True, uplinks=("eth0",))
+    prepare_node(node)
     counters(node)
 
 
@@ -241,7 +241,7 @@ def test_a_reset_closes_the_entry(node):
 @pytest.mark.parametrize("sender", ["client", "server"])
 def test_a_reset_closes_the_entries_of_a_connection_that_began_slowly(family, sender):
     """conntrack follows it beyond its admission, and so knows an acknowledgement that gets old."""
-    with cluster(2, pods=1, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as made:
+    with with_programs(2, PROGRAMS, pods=1) as made:
         for each in made.nodes:
             turn_on(each)
         near, far = connected(*(each.pods[0] for each in made.nodes), family)
@@ -299,7 +299,7 @@ def test_ports_that_were_used_again_without_the_programs_are_relaxed_again(node)
         node.netns.call(lambda: remove_all(rtnetlink))
         reset(near, far)
     node.netns.run("conntrack", "-F")
-    node.kernel.renew_flow_cache()
+    node.kernel.changed()
 
     near, far = connected(*node.pods, socket.AF_INET)
     with near, far:

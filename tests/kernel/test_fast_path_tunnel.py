@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kernel.cluster import Cluster, Node, Pod, cluster
+from tests.kernel.cluster import Cluster, Node, Pod
+from tests.kernel.fast_path import prepare_node, with_programs
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.lab.spaces import exchange
 from tests.waiting import wait_until
@@ -18,7 +19,6 @@ from weave_router.features.fast_path.kernel import self_test
 from weave_router.features.fast_path.kernel.layout import LEASE_NS
 from weave_router.features.fast_path.kernel.library import Library
 from weave_router.features.fast_path.kernel.places import Tcx
-from weave_router.kernel.linux import LinuxKernel
 
 pytestmark = pytest.mark.kernel
 
@@ -35,9 +35,9 @@ def nodes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> It
         monkeypatch.setattr(Tcx, "is_possible", lambda _: False)
     elif not Tcx(Library()).is_possible():
         pytest.skip("this kernel has no tcx")
-    with cluster(2, pods=1, kernel=lambda _: LinuxKernel(programs=PROGRAMS)) as made:
+    with with_programs(2, PROGRAMS, pods=1) as made:
         for node in made.nodes:
-            node.options(fast_path=True, uplinks=("eth0",))
+            prepare_node(node)
             # The programs find out which device leads to a peer.
             counters(node)
         yield made
@@ -47,7 +47,7 @@ def counters(node: Node) -> Counters:
     """What the programs of a node have done. Attaches them if they are missing."""
     wanted = flow_cache.wanted(node.inputs, [pod.record.link for pod in node.pods])
     assert isinstance(wanted, FlowCache)
-    found = node.netns.call(lambda: node.kernel.arrange_flow_cache(wanted))
+    found = node.netns.call(lambda: node.datapath.arrange(wanted))
     assert (found.reason, found.left_alone) == ("", {})
     return found.counters
 

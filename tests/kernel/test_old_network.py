@@ -13,8 +13,9 @@ from tests.migration.old_host import OldHost
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.table.old_bridge import why_unfiltered
+from weave_router.core.old_network import OldNetwork
 from weave_router.core.rules import ruleset
-from weave_router.features.migration.core.rules import OldNetwork
+from weave_router.testing.features import RULES
 
 pytestmark = pytest.mark.kernel
 
@@ -54,7 +55,9 @@ def test_bridge_that_passes_no_policy_is_named(host: Netns, start: str, tables: 
 
 def test_kernel_takes_the_rules_for_both_families(host: Netns) -> None:
     both = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
-    options = ruleset.RulesetOptions(old=OldNetwork(both, frozenset({"flannel-v6.1"})))
+    options = ruleset.RulesetOptions(
+        old=OldNetwork(both, frozenset({"flannel-v6.1"})), features=RULES
+    )
 
     host.run("nft", ruleset.replacement(ruleset.text(options), ()))
 

@@ -22,9 +22,12 @@ from weave_model.prefix import Prefix
 from weave_router.core.changes.diff import LoadRuleset, UpdateSets
 from weave_router.core.rules import ruleset
 from weave_router.kernel.linux import LinuxKernel
+from weave_router.features.fast_path.core import rules as fast_path
+from weave_router.testing.features import RULES
 kernel, address = LinuxKernel(), Prefix.parse("10.32.0.1")
 kernel.found(())
-body = ruleset.text(ruleset.RulesetOptions(fast_path=True, mark_forwarded=True))
+features = (*RULES, fast_path.addition)
+body = ruleset.text(ruleset.RulesetOptions(features=features, mark_forwarded=True))
 failed = kernel.apply([LoadRuleset(body), UpdateSets(added={"local4": {address}})])
 assert not failed, failed[0].reason
 assert kernel.found(()).sets["local4"] == {address}
@@ -36,7 +39,7 @@ from weave_router.kernel.probes.first_packets import Protocol
 (blocker,) = kernel.found(()).blockers
 assert kernel.apply([Add(blocker.where), UpdateSets(removed={"local4": {address}})]) == []
 assert kernel.dropped()["spoofed"] == 0
-kernel.hold_back([address])
+kernel.hold_back([address], "held_back")
 assert kernel.remove_old_rules() == ["ip host WEAVE"]
 kernel.connections().watch(Protocol.TCP, (address, 1), (address, 2)).end()
 kernel.connections().rule(Step(1, blocker.where, Verdict.DROP, rule=6))
@@ -73,7 +76,7 @@ def test_router_works_beside_foreign_sets_and_leaves_them_as_they_were(nft):
 def test_router_starts_after_the_host_saved_and_restored_all_rules(nft, tmp_path):
     saved = tmp_path / "saved"
     with netns("node") as node:
-        node.run(sys.executable, "-c", START.replace("fast_path=True, ", ""))
+        node.run(sys.executable, "-c", START.replace("fast_path.addition", ""))
         saved.write_text("flush ruleset\n" + node.run(nft, "list ruleset"))
         node.run(nft, "-f", str(saved))
 
@@ -83,7 +86,8 @@ def test_router_starts_after_the_host_saved_and_restored_all_rules(nft, tmp_path
 
 
 def test_router_loads_its_rules_in_a_user_namespace():
-    program = START + "kernel.events(lambda _: None, tuple)"
+    program = START + "kernel.events(lambda _: None, tuple)\n"
+    program += "from weave_nftables.monitor import Monitor\nMonitor()"
 
     done = subprocess.run(
         ["unshare", "-Urn", sys.executable, "-c", program], capture_output=True, check=False

@@ -13,6 +13,7 @@ from tests.kernel.namespaces import Netns, join, netns
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import SPARE_PORT, WIREGUARD_PORTS
 from weave_router.core.rules.wireguard import Encryption
+from weave_router.testing.features import RULES
 
 pytestmark = pytest.mark.kernel
 
@@ -28,7 +29,7 @@ ADDRESSES = {
 def hosts() -> Iterator[tuple[Netns, Netns]]:
     """Two hosts with the rules of nodes that encrypt."""
     encryption = Encryption(("weave-wg", "weave-wg1"), refuses_clear=True)
-    rules = ruleset.text(ruleset.RulesetOptions(encryption=encryption))
+    rules = ruleset.text(ruleset.RulesetOptions(encryption=encryption, features=RULES))
     with netns("near") as near, netns("far") as far:
         join(near, far, "eth0", "eth0")
         for host, (own, other) in ((near, (0, 1)), (far, (1, 0))):

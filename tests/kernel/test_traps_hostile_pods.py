@@ -19,8 +19,9 @@ from tests.kernel.forgeries import PORT
 from tests.kernel.hostile_packets import REASSEMBLY, Reassembly, packets_counted
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.rules.census import Holder, Pods, Stage
 from weave_router.core.settings import Settings
-from weave_router.features.limits.core.shares import Holder, Pods, Stage
+from weave_router.features.limits.core.rules import HELD_BACK
 from weave_router.features.limits.crowding import Crowding
 from weave_router.features.limits.report import LimitReport
 from weave_router.kernel import sysctl
@@ -268,7 +269,7 @@ def test_held_back_pod_cannot_open_connections(a: Node, b: Node, family: Family)
 
     # Twice, because the address is already in the set the second time.
     for _ in range(2):
-        a.netns.call(lambda: a.kernel.hold_back([address]))
+        a.netns.call(lambda: a.kernel.hold_back([address], HELD_BACK))
     assert not hostile.ping(far)
     assert victim.ping(far)
     assert a.netns.call(a.kernel.dropped)["connections"] > 0

@@ -10,8 +10,8 @@ from tests.kernel.rig import Rig, inputs
 from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.planner import sets
+from weave_router.core.rules.census import Holder, Pods, Stage
 from weave_router.core.rules.connections import Connection
-from weave_router.features.limits.core.shares import Holder, Pods, Stage
 
 
 def connection(source: str, destination: str, *, reply: tuple[str, str]) -> Connection:

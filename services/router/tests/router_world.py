@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
+from weave_netlink import wire
+from weave_netlink.listener import Listener
+from weave_nftables.monitor import Monitor
+from weave_router import wiring
 from weave_router.config import Config
 from weave_router.core.attach.attachments import Attachment
 from weave_router.core.encryption import Mode
@@ -18,8 +23,12 @@ from weave_router.core.planner.inputs import Peer
 from weave_router.core.settings import Drift, FastPath
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import Binding
+from weave_router.features.egress.chart_values import Live
+from weave_router.features.fast_path import feature as fast_path_feature
+from weave_router.features.multicast.feature import Multicast
 from weave_router.node.records import Records
 from weave_router.router import Router
+from weave_router.testing.flow_cache import FakeFlowCache
 from weave_router.testing.kernel import FakeKernel
 from weave_runtime.store import Store
 from weave_runtime.store.protocol import Format
@@ -40,6 +49,29 @@ KEY = AttachmentKey("weave", ContainerId("c1"), "eth0")
 WANTED = Attachment(KEY, (POD,), generation=7, netns_path=SANDBOX)
 
 
+class PlayedNftables(Listener):
+    """A socket whose events come from the test."""
+
+    def __init__(self):
+        self._socket, self._kernel = socket.socketpair(
+            type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+        )
+
+    def change(self, kind, table, *attributes, family=1, port=4711):
+        payload = bytes([family, 0, 0, 0]) + wire.text(1, table) + b"".join(attributes)
+        size = wire.HEADER.size + len(payload)
+        self._kernel.send(wire.HEADER.pack(size, 10 << 8 | kind, 0, 0, port) + payload)
+
+    def close(self):
+        super().close()
+        self._kernel.close()
+
+
+def feature(router: Router, kind: type):
+    """The router's feature of this class."""
+    return next(each for each in router.node.features if isinstance(each, kind))
+
+
 @dataclass
 class World:
     """A kernel and a store that survive restarts of the router."""
@@ -47,6 +79,11 @@ class World:
     kernel: FakeKernel
     backend: MemoryBackend
     gossip: object = None
+    # That of the running router.
+    nftables: PlayedNftables = field(init=False)
+
+    def __post_init__(self):
+        self.flow_cache = FakeFlowCache(self.kernel)
 
     @contextlib.asynccontextmanager
     async def router(
@@ -57,6 +94,7 @@ class World:
         encryption: Mode = Mode.OFF,
         fast_path: FastPath = FastPath.OFF,
         trusted: tuple[Prefix, ...] = (),
+        live: Live | None = None,
         **options,
     ) -> AsyncIterator[Router]:
         """A running router. With `knows`, it has all facts from ipam and gossip."""
@@ -70,15 +108,28 @@ class World:
             trusted_subnets=trusted,
             **options,
         )
-        router = Router(config, self.kernel, records)
-        await router.start()
+        self.nftables = PlayedNftables()
+        monitor = Monitor(self.nftables)
+        monitor.start()
+        router = Router(config, self.kernel, records, monitor)
+        features = wiring.features(router, live or Live(), self.flow_cache)
+        # Multicast has no simulated kernel.
+        router.node.features = [each for each in features if not isinstance(each, Multicast)]
+        try:
+            await router.start()
+        except BaseException:
+            monitor.close()
+            raise
         await router.watch_kernel()
         work = [records.run(), router.reconciler.run(), router.host.follow()]
         work += [
             router.sandboxes.run(),
             router.attacher.sweeper.run(),
         ]
-        work.append(router.fast_path.run())
+        work += [
+            router.events.keeper.run(),
+            feature(router, fast_path_feature.FastPath).run(None, None),
+        ]
         tasks = [asyncio.create_task(each) for each in work]
         driving = asyncio.create_task(router.driver.run(self.gossip, {}))
         if knows:
@@ -92,6 +143,7 @@ class World:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
+            monitor.close()
 
     async def tell(self, router: Router, secrets=(SECRET,)) -> None:
         """Passes on the facts of ipam and gossip."""

@@ -9,7 +9,16 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from services.router.tests.router_world import KEY, POD, SANDBOX, UNDERLAY, WANTED, World, attach
+from services.router.tests.router_world import (
+    KEY,
+    POD,
+    SANDBOX,
+    UNDERLAY,
+    WANTED,
+    World,
+    attach,
+    feature,
+)
 from services.router.tests.worlds import SELF
 from weave_model.attachment import ContainerId, Workload
 from weave_model.errors import Aborted, Conflict, NotReady
@@ -18,6 +27,7 @@ from weave_router.core.attach.attachments import Phase
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.changes.diff import Operation
 from weave_router.core.rules.connections import Connection
+from weave_router.features.fast_path.feature import FastPath
 from weave_router.kernel.api import Failed
 from weave_router.kernel.pod_link import Attached, PodLink
 from weave_router.testing.kernel import FakeKernel
@@ -96,7 +106,7 @@ async def test_fast_path_of_a_new_pod_does_not_delay_its_answer(
 ) -> None:
     async with world.router() as router:
         refreshed = asyncio.Event()
-        monkeypatch.setattr(router.fast_path, "refresh", refreshed.set)
+        monkeypatch.setattr(feature(router, FastPath), "refresh", refreshed.set)
 
         await router.attacher.prepare(WANTED, opens=True)
 

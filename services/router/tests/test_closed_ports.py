@@ -15,8 +15,9 @@ from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import Connection, is_forbidden
 from weave_router.core.rules.expressions import HEADER
 from weave_router.core.rules.wireguard import Encryption
+from weave_router.testing.features import RULES
 
-CHAINS = {chain.name: chain for chain in ruleset.chains(ruleset.RulesetOptions())}
+CHAINS = {chain.name: chain for chain in ruleset.chains(ruleset.RulesetOptions(features=RULES))}
 
 
 @dataclass(frozen=True)
@@ -167,7 +168,7 @@ def test_no_masqueraded_packet_enters_the_tunnel_of_a_process() -> None:
     """The process takes a packet from this node's address for one of the tunnel, and inside there
     could be any source. The kernel's WireGuard gets no forwarded packet to this port at all."""
     process = Encryption(("weave-wg", "weave-wg1"), is_process=True)
-    chains = ruleset.chains(ruleset.RulesetOptions(encryption=process))
+    chains = ruleset.chains(ruleset.RulesetOptions(encryption=process, features=RULES))
 
     _, rules, hooked = next(chain for chain in chains if chain.name == "masqueraded")
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.router_world import POD, WANTED, attach
+from services.router.tests.router_world import POD, WANTED, attach, feature
 from services.router.tests.test_ruleset import assert_golden
 from services.router.tests.tunnels_played import target
 from services.router.tests.worlds import NAMES, SELF, V4, V6
@@ -40,6 +40,8 @@ from weave_router.features.egress.core.gateways import (
     rank_of_claim,
 )
 from weave_router.features.egress.core.plan import Facts, Judge, Planner
+from weave_router.features.egress.feature import Egress
+from weave_router.testing.features import SHARES
 from weave_router.testing.paths import with_peers
 
 _, B, C, D, _ = NAMES
@@ -193,7 +195,9 @@ def test_table_equals_its_golden_file():
 
     share = Planner(entries, KernelState()).plan(given, facts).share
 
-    assert_golden("egress", plan.plan(replace(given, egress=share), KernelState()).ruleset)
+    assert_golden(
+        "egress", plan.plan(replace(given, shares=(*SHARES, share)), KernelState()).ruleset
+    )
 
 
 def test_gateway_is_probed_often_in_a_large_cluster():
@@ -275,9 +279,11 @@ async def test_next_pod_with_the_address_is_not_selected(world, namespace):
 
 async def test_address_goes_to_another_entry_only_if_the_gateway_confirms_it(world, monkeypatch):
     """A gateway whose router is down would give the new pod the address of the former one."""
-    monkeypatch.setattr(keeper.Egress, "_way", lambda *_: UP)
+    monkeypatch.setattr(keeper.EgressKeeper, "_way", lambda *_: UP)
     async with world.router(egress=ENTRIES) as router:
-        router.egress._exchange._learn({B: Document({FIRST: 1, Prefix.parse("192.0.2.12"): 1})})
+        feature(router, Egress).keeper._exchange._learn(
+            {B: Document({FIRST: 1, Prefix.parse("192.0.2.12"): 1})}
+        )
         await attach(router, of("pay"))
         await router.attacher.detach(WANTED.key)
 
@@ -290,13 +296,15 @@ async def test_router_without_the_option_has_nothing_of_it(world):
         await attach(router, of("pay"))
 
         found = world.kernel.found(())
-        assert (router.egress, found.has_egress, "egress" in found.ruleset) == (None, False, False)
+        assert feature(router, Egress).keeper is None
+        assert (found.has_egress, "egress" in found.ruleset) == (False, False)
 
 
 @pytest.mark.slow
-def test_router_without_the_option_loads_only_its_parser():
+def test_router_without_the_option_loads_only_what_waits_for_it():
     code = "import sys, weave_router.wiring; print(*(m for m in sys.modules if 'egress' in m))"
 
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
 
-    assert done.stdout.split() == ["weave_model.egress"]
+    loaded = {name.rpartition(".")[2] for name in done.stdout.split()}
+    assert loaded == {"egress", "chart_values", "feature", "problems"}

@@ -10,10 +10,9 @@ from weave_model.prefix import Prefix
 from weave_netlink import addresses, wire
 from weave_netlink.wire import Message, Request
 from weave_router.core import naming
-from weave_router.core.rules import ruleset
 from weave_router.core.state import Address, Link, LinkKind, Neighbour, Route, Rule
 from weave_router.kernel.event_source import Concern
-from weave_router.kernel.host.events import NftablesEvents, RouteEvents
+from weave_router.kernel.host.events import RouteEvents
 from weave_router.kernel.netlink import links, neighbours, routes, rules
 
 OWN_PORT, OTHER_PORT = 77, 78
@@ -136,44 +135,6 @@ def test_judge_ignores_our_own_changes() -> None:
     own = message(routes.add(ROUTE, 9), routes.RTM_DELROUTE, OWN_PORT)
 
     assert EVENTS.judge([own]) == Concern.NOTHING
-
-
-def nft(kind: int, *attributes: bytes, port: int = OTHER_PORT, family: int = 1) -> Message:
-    payload = bytes([family, 0, 0, 0]) + b"".join(attributes)
-    return Message(10 << 8 | kind, 0, 0, port, payload)
-
-
-GENERATION = 15
-OURS, THEIRS = wire.text(1, "weave"), wire.text(1, "kube-proxy")
-COMMENT = wire.text(7, ruleset.FOREIGN_COMMENT)
-HOOK = wire.nested(4, wire.u32(1, 2))
-
-
-@pytest.mark.parametrize(
-    ("transaction", "concern"),
-    [
-        ([nft(12, OURS)], Concern.STATE),
-        ([nft(12, OURS, family=2)], Concern.NOTHING),
-        ([nft(12, THEIRS)], Concern.NOTHING),
-        ([nft(3, THEIRS)], Concern.NOTHING),
-        ([nft(3, THEIRS, HOOK)], Concern.STATE),
-        ([nft(5, THEIRS, HOOK)], Concern.STATE),
-        ([nft(8, THEIRS)], Concern.NOTHING),
-        ([nft(8, THEIRS, COMMENT)], Concern.STATE),
-        ([Message(1 << 8, 0, 0, 0, OURS)], Concern.NOTHING),
-    ],
-)
-def test_judge_returns_the_check_that_foreign_transactions_require(
-    transaction: list[Message], concern: Concern
-) -> None:
-    assert NftablesEvents(frozenset({OWN_PORT})).judge([*transaction, nft(GENERATION)]) == concern
-
-
-def test_judge_ignores_our_own_transactions() -> None:
-    events = NftablesEvents(frozenset({OWN_PORT}))
-
-    assert events.judge([nft(12, OURS), nft(GENERATION, port=OWN_PORT)]) == Concern.NOTHING
-    assert events.judge([nft(GENERATION)]) == Concern.NOTHING
 
 
 @pytest.mark.parametrize("group", [naming.POD_GROUP, naming.TUNNEL_GROUP])

@@ -9,10 +9,11 @@ from datetime import timedelta
 import pytest
 
 from services.router.tests.encryption import KEY, path, tell_endpoint
-from services.router.tests.router_world import WANTED, World, attach
+from services.router.tests.router_world import WANTED, World, attach, feature
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.errors import Conflict
 from weave_model.prefix import Family, Prefix
+from weave_netlink.nftables import Kind
 from weave_router.core.changes.diff import Add, Operation
 from weave_router.core.encryption import Mode
 from weave_router.core.errors import KernelRefused
@@ -39,6 +40,10 @@ INPUTS = with_peers(Inputs(OPTIONS), PEERS)
 @pytest.fixture(autouse=True)
 def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fast_path, "PAUSE_S", 0.01)
+
+
+def keeper(router):
+    return feature(router, fast_path.FastPath)
 
 
 def peers(inputs: Inputs) -> dict[Prefix, int]:
@@ -83,7 +88,7 @@ async def test_pods_use_it_after_the_settings_are_made(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
         tell_endpoint(router, Mode.OFF)
         await router.reconciler.settled()
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
         await attach(router)
 
         (record,) = router.node.attachments
@@ -97,7 +102,7 @@ async def test_the_port_of_a_new_pod_is_known_as_new(
 ) -> None:
     """Other CNI plugins may still configure it."""
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
         delay = timedelta(seconds=delay_s)
         router.node.settings = replace(router.node.settings, fast_path_delay=delay)
 
@@ -113,34 +118,34 @@ async def test_a_pod_with_another_mtu_uses_it(world: World) -> None:
         await attach(router, replace(WANTED, mtu=1300))
 
         (record,) = router.node.attachments
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
         await eventually(lambda: told(world).pods == {record.link})
 
 
 async def test_it_can_be_paused(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
 
-        await router.fast_path.switch(on=False)
+        await keeper(router).switch(on=False)
         assert told(world).is_paused
-        assert "weave fastpath on" in router.node.fast_path.found.reason
+        assert "weave fastpath on" in keeper(router).found.reason
 
-        await router.fast_path.switch(on=True)
+        await keeper(router).switch(on=True)
         assert not told(world).is_paused
-        assert not router.node.fast_path.found.reason
+        assert not keeper(router).found.reason
 
 
 async def test_only_a_node_that_has_one_can_switch_it(world: World) -> None:
     async with world.router() as router:
         with pytest.raises(Conflict, match="--fast-path is off"):
-            await router.fast_path.switch(on=True)
-        assert "--fast-path is off" in router.node.fast_path.found.reason
+            await keeper(router).switch(on=True)
+        assert "--fast-path is off" in keeper(router).found.reason
 
 
 async def test_status_says_why_there_is_none(world: World) -> None:
-    world.kernel.flow_cache.is_possible = False
+    world.flow_cache.is_possible = False
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: "Linux 5.14" in router.node.fast_path.found.reason)
+        await eventually(lambda: "Linux 5.14" in keeper(router).found.reason)
 
         assert not world.kernel.found(TRACKING).sysctls
 
@@ -151,7 +156,7 @@ async def test_a_router_without_it_removes_what_the_one_before_left(
 ) -> None:
     """Even if an administrator has changed the settings."""
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
     world.kernel.apply([Add(Sysctl(LATE_RESETS, value))])
 
     async with world.router():
@@ -163,7 +168,7 @@ async def test_a_setting_that_was_on_before_stays_on(world: World) -> None:
     world.kernel.apply([Add(Sysctl(TRACKING[0], "1"))])
     for _ in range(2):
         async with world.router(fast_path=FastPath.AUTO) as router:
-            await eventually(lambda: not router.node.fast_path.found.reason)
+            await eventually(lambda: not keeper(router).found.reason)
 
     async with world.router():
         found = world.kernel.found(TRACKING).sysctls
@@ -194,10 +199,10 @@ async def test_conntrack_is_strict_again_after_an_upgrade(world, monkeypatch, op
 
 async def test_entries_are_prolonged_again_and_again_and_at_the_end(world, monkeypatch):
     calls = []
-    monkeypatch.setattr(fast_path, "_WATCH_S", 0.01)
+    monkeypatch.setattr(fast_path, "_RESYNC_S", 0.01)
     monkeypatch.setattr(world.kernel.tracking, "prolong", calls.append)
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
         calls.clear()
         await eventually(lambda: len(calls) > 1)
     calls.clear()
@@ -219,12 +224,12 @@ async def test_entries_are_prolonged_while_the_router_waits_for_its_facts(world,
 
 async def test_a_reset_fails_while_the_programs_stay(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
-        world.kernel.flow_cache.is_removable = False
+        await eventually(lambda: not keeper(router).found.reason)
+        world.flow_cache.is_removable = False
         with pytest.raises(KernelRefused, match="cannot remove the fast path"):
             await router.reset()
 
-        world.kernel.flow_cache.is_removable = True
+        world.flow_cache.is_removable = True
         await router.reset()
 
         assert_clear(world)
@@ -232,22 +237,22 @@ async def test_a_reset_fails_while_the_programs_stay(world: World) -> None:
 
 async def test_programs_stay_after_a_single_error(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
-        world.kernel.flow_cache.is_possible = False
+        await eventually(lambda: not keeper(router).found.reason)
+        world.flow_cache.is_possible = False
 
         with pytest.raises(Conflict, match="tries again"):
-            await router.fast_path.switch(on=False)
+            await keeper(router).switch(on=False)
 
-        assert world.kernel.flow_cache.told is not None
+        assert world.flow_cache.told is not None
 
 
 async def test_it_cannot_be_switched_on_after_a_reset(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
         await router.reset()
 
         with pytest.raises(Conflict, match="reset"):
-            await router.fast_path.switch(on=True)
+            await keeper(router).switch(on=True)
 
         assert_clear(world)
 
@@ -264,7 +269,7 @@ async def test_settings_that_cannot_be_written_do_not_keep_the_programs(
 
     monkeypatch.setattr(world.kernel, "apply", refuse_settings)
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: "is not 1" in router.node.fast_path.found.reason)
+        await eventually(lambda: "is not 1" in keeper(router).found.reason)
 
         await router.reset()
 
@@ -273,24 +278,24 @@ async def test_settings_that_cannot_be_written_do_not_keep_the_programs(
 
 async def test_no_program_runs_while_the_status_says_so(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
 
-        world.kernel.flow_cache.is_possible = False
-        router.fast_path.refresh()
+        world.flow_cache.is_possible = False
+        keeper(router).refresh()
 
-        await eventually(lambda: bool(router.node.fast_path.found.reason))
+        await eventually(lambda: bool(keeper(router).found.reason))
         assert_clear(world)
 
 
 async def test_a_kernel_that_refuses_the_programs_causes_no_further_work(world: World) -> None:
-    world.kernel.flow_cache.is_possible = False
+    world.flow_cache.is_possible = False
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: "Linux 5.14" in router.node.fast_path.found.reason)
+        await eventually(lambda: "Linux 5.14" in keeper(router).found.reason)
         changes: list[None] = []
         router.node.on_change = lambda: changes.append(None)
 
         with pytest.raises(Conflict):
-            await router.fast_path.switch(on=True)
+            await keeper(router).switch(on=True)
 
         assert changes == []
 
@@ -299,51 +304,50 @@ async def test_a_change_of_another_program_holds_at_once(world: World) -> None:
     changes = FakeEvents()
     world.kernel.event_sources.append(changes)
     async with world.router(fast_path=FastPath.AUTO):
-        before = world.kernel.flow_cache.renewals
+        before = world.flow_cache.renewals
 
         changes.happen()
 
-        await eventually(lambda: world.kernel.flow_cache.renewals > before)
+        await eventually(lambda: world.flow_cache.renewals > before)
 
 
 async def test_each_change_of_rules_holds_at_once(world: World) -> None:
     """Also the one by which npc reports cut connections, which concerns no object of the router."""
     async with world.router(fast_path=FastPath.AUTO):
-        (changes,) = world.kernel.rule_events
-        before = world.kernel.flow_cache.renewals
+        before = world.flow_cache.renewals
 
-        changes.happen()
+        world.nftables.change(Kind.NEW_CHAIN, "weave-npc")
 
-        await eventually(lambda: world.kernel.flow_cache.renewals > before)
+        await eventually(lambda: world.flow_cache.renewals > before)
 
 
 async def test_no_program_stays_when_packets_are_encrypted(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
 
     async with world.router(fast_path=FastPath.AUTO, knows=False) as router:
         router.node.paths.own.mode = Mode.PERMISSIVE
         await world.tell(router)
-        await eventually(lambda: "encrypted" in router.node.fast_path.found.reason)
+        await eventually(lambda: "encrypted" in keeper(router).found.reason)
         assert_clear(world)
 
 
 async def test_node_sends_unencrypted_packets_until_the_programs_are_gone(world: World) -> None:
     """They know nothing of encryption. So no node may drop unencrypted packets yet."""
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
 
     world.kernel.wireguard.answering.add(KEY)
-    world.kernel.flow_cache.is_removable = False
+    world.flow_cache.is_removable = False
     async with world.router(fast_path=FastPath.AUTO, encryption=Mode.PERMISSIVE) as router:
         tell_endpoint(router)
         await eventually(lambda: not router.node.paths.sends_clear)
-        await eventually(lambda: "encrypted" in router.node.fast_path.found.reason)
+        await eventually(lambda: "encrypted" in keeper(router).found.reason)
         assert router.node.endpoint().sends_clear
         assert not path(router).health.is_encrypted
 
-        world.kernel.flow_cache.is_removable = True
-        router.fast_path.refresh()
+        world.flow_cache.is_removable = True
+        keeper(router).refresh()
         await eventually(lambda: not router.node.endpoint().sends_clear)
         assert path(router).health.is_encrypted
         await router.reconciler.settled()
@@ -352,11 +356,11 @@ async def test_node_sends_unencrypted_packets_until_the_programs_are_gone(world:
 
 async def test_no_program_stays_when_the_kernel_refuses_the_new_ones(world: World) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
 
-    world.kernel.flow_cache.is_possible = False
+    world.flow_cache.is_possible = False
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: "Linux 5.14" in router.node.fast_path.found.reason)
+        await eventually(lambda: "Linux 5.14" in keeper(router).found.reason)
         assert_clear(world)
 
 
@@ -364,23 +368,23 @@ async def test_no_program_comes_back_after_a_reset(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with world.router(fast_path=FastPath.AUTO) as router:
-        await eventually(lambda: not router.node.fast_path.found.reason)
+        await eventually(lambda: not keeper(router).found.reason)
 
         monkeypatch.setattr(router.reconciler, "settled", router.reset)
-        router.node.fast_path.learn_support(is_possible=False)
-        router.fast_path.refresh()
+        keeper(router)._is_supported = False
+        keeper(router).refresh()
 
-        await eventually(lambda: "reset" in router.node.fast_path.found.reason)
-        assert world.kernel.flow_cache.told is None
+        await eventually(lambda: "reset" in keeper(router).found.reason)
+        assert world.flow_cache.told is None
 
 
 def assert_clear(world: World) -> None:
     """Nothing of the fast path is left in the kernel."""
-    assert world.kernel.flow_cache.told is None
+    assert world.flow_cache.told is None
     assert world.kernel.found(TRACKING).sysctls == {Sysctl(LATE_RESETS, "0")}
 
 
 def told(world: World) -> FlowCache:
     """What the programs know."""
-    assert world.kernel.flow_cache.told is not None
-    return world.kernel.flow_cache.told
+    assert world.flow_cache.told is not None
+    return world.flow_cache.told

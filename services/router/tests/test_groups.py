@@ -12,14 +12,14 @@ from weave_model.groups import BROADCASTS
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_router.config import Config
+from weave_router.core.planner.inputs import Share
 from weave_router.core.settings import Settings
+from weave_router.core.state import KernelState
 from weave_router.features.limits.report import LimitReport
 from weave_router.features.multicast import codec
 from weave_router.features.multicast.core import groups
 from weave_router.features.multicast.feature import Multicast
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
-from weave_router.node.node import Node
 
 P = Prefix.parse
 PEERS = [PeerName(bytes([2, 0, 0, 0, 0, n])) for n in range(8)]
@@ -86,18 +86,18 @@ def test_group_that_is_named_twice_gets_one_copy() -> None:
     assert codec.read(codec.write(groups.Document(OWN[0], MANY[:1] * 2))).groups == MANY[:1]
 
 
-async def test_multicast_is_off_when_the_kernel_lacks_dup(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_multicast_is_off_when_the_kernel_lacks_dup(world, monkeypatch) -> None:
     def refuse(*_: object) -> None:
         raise NftablesError("no such expression")
 
     monkeypatch.setattr(Nftables, "run", refuse)
-    node = Node(Settings(ipalloc_range=(RING.universe,)))
-    multicast = Multicast(node, Config(), LimitReport(node))
+    async with world.router() as router:
+        multicast = Multicast(router, LimitReport(router.node))
 
-    multicast.start()
-    multicast.close()
+        await multicast.start(KernelState())
+        multicast.close()
 
-    assert not node.has_multicast
+        assert multicast.plan(router.node.inputs()) == Share()
     assert "no such expression" in multicast.status().off
 
 

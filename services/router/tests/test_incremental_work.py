@@ -19,10 +19,11 @@ from weave_router.core.attach import ports
 from weave_router.core.changes.diff import Add, Remove, diff, outcome
 from weave_router.core.paths.agenda import Agenda
 from weave_router.core.planner import routes, switches, tunnels
-from weave_router.core.planner.inputs import EgressShare, Peer
+from weave_router.core.planner.inputs import Peer, Share
 from weave_router.core.planner.memo import Memo
 from weave_router.core.planner.plan import plan
 from weave_router.core.state import EGRESS_TABLES, KernelState, Route, RouteKind
+from weave_router.features.multicast.core import rules as multicast
 from weave_router.kernel.event_source import Concern
 from weave_router.testing.kernel import FakeKernel
 from weave_runtime.testing.waiting import eventually
@@ -83,12 +84,12 @@ def test_plans_from_memo_and_outcome_equal_those_from_scratch(seed):
 @given(st.lists(worlds.inputs(), min_size=3, max_size=3), st.booleans())
 def test_plan_does_not_depend_on_the_plans_before_it(history, has_more):
     """With pods, blocks that are the address of a pod, unknown inputs, egress and multicast."""
-    memo, options = Memo(), replace(history[0].options, multicast=has_more)
+    memo, options = Memo(), history[0].options
     exits = {Route(NEW_BLOCK, RouteKind.UNREACHABLE, EGRESS_TABLES[0])} if has_more else ()
-    egress = EgressShare(routes=frozenset(exits))
+    share = Share(multicast.addition if has_more else None, routes=frozenset(exits))
 
     for each in history:
-        inputs = replace(each, options=options, egress=egress)
+        inputs = replace(each, options=options, shares=(*each.shares, share))
         found = KernelState(links=frozenset(map(ports.link, inputs.ports)))
 
         assert plan(inputs, found, memo) == plan(inputs, found)

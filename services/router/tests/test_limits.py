@@ -13,7 +13,9 @@ from weave_router.core.settings import Settings
 from weave_router.features.limits import report as limit_report
 from weave_router.features.limits.core.incomplete import Reading, wasteful
 from weave_router.features.limits.report import LimitReport
+from weave_router.features.multicast.core import rules as multicast
 from weave_router.node.node import Node
+from weave_router.testing.features import RULES
 
 A, B, A6 = bytes((10, 32, 0, 2)), bytes((10, 32, 0, 3)), bytes(16)
 RATES = ["fragment", "incomplete_fragment", "neighbour", "join", "broadcast"]
@@ -77,7 +79,9 @@ def test_report_names_few_senders_for_a_minute():
 
 
 def rates(**options):
-    text = ruleset.text(ruleset.RulesetOptions(Settings(**options), multicast=True))
+    text = ruleset.text(
+        ruleset.RulesetOptions(Settings(**options), features=(*RULES, multicast.addition))
+    )
     return {line for line in text.splitlines() if "limit rate over" in line}, text
 
 

@@ -2,9 +2,11 @@
 
 import asyncio
 
+from services.router.tests.router_world import feature
 from weave_model.egress import parse_entries
-from weave_router.features.egress.chart_values import Setting
-from weave_router.features.egress.keeper import Egress
+from weave_router.features.egress.chart_values import Live, Setting
+from weave_router.features.egress.feature import Egress
+from weave_router.features.egress.keeper import EgressKeeper
 
 
 async def test_entries_that_the_kernel_refuses_leave_the_node_lagging(world, monkeypatch):
@@ -15,17 +17,17 @@ async def test_entries_that_the_kernel_refuses_leave_the_node_lagging(world, mon
         is_taken.set()
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(Egress, "run", lambda *_: asyncio.Event().wait())
-    async with world.router() as router:
-        router.settings_version = 7
+    monkeypatch.setattr(EgressKeeper, "run", lambda *_: asyncio.Event().wait())
+    async with world.router(live=Live(7, changes())) as router:
+        egress = feature(router, Egress)
         world.kernel.refuses = lambda _: "no memory"
-        following = asyncio.create_task(router.follow_egress(None, changes()))
+        following = asyncio.create_task(egress.run(None, None))
         await is_taken.wait()
-        assert router.settings_in_force() == 7
+        assert egress.version_in_force() == 7
 
         world.kernel.refuses = lambda _: ""
         await router.reconciler.settled()
 
-        assert router.settings_in_force() == 8
+        assert egress.version_in_force() == 8
         following.cancel()
         await asyncio.wait({following})

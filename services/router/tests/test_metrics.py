@@ -13,7 +13,6 @@ from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import Route
-from weave_router.features.limits.crowding import Crowding
 from weave_router.node.problems import Problem
 from weave_router.router import Router
 from weave_router.service.metrics import RouterCollector
@@ -23,7 +22,7 @@ from weave_runtime.testing.waiting import eventually
 def scraped(world: World, router: Router) -> dict[str, float]:
     """All values by name and labels."""
     registry = CollectorRegistry()
-    registry.register(RouterCollector(router, Crowding(router.node, world.kernel, router.limits)))
+    registry.register(RouterCollector(router))
     lines = generate_latest(registry).decode().splitlines()
     pairs = [line.rsplit(" ", 1) for line in lines if not line.startswith("#")]
     return {name: float(value) for name, value in pairs}

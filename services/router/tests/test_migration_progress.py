@@ -6,12 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from services.router.tests.router_world import World
+from services.router.tests.router_world import World, feature
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
 from weave_router.core.errors import RangeOverlap, WeaveNetRuns
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.features.migration import ranges, removal
+from weave_router.features.migration.feature import Migration
 from weave_router.kernel.api import OldWeave
 
 OLD = (Prefix.parse("10.244.0.0/16"),)
@@ -57,10 +58,10 @@ async def test_ranges_stay_until_a_removal_leaves_nothing(
     async with world.router(state_dir=tmp_path) as router:
         monkeypatch.setattr(removal, "remove", refuse)
         with pytest.raises(NotReady):
-            await router.migration.finish()
+            await feature(router, Migration).finish()
         for left, kept in ((["ipset"], OLD), ([], ())):
             monkeypatch.setattr(removal, "remove", lambda *_, left=left: ([], left))
-            await router.migration.finish()
+            await feature(router, Migration).finish()
             await router.reconciler.settled()
             assert ranges.load(tmp_path) == kept
             assert (str(OLD[0]) in world.kernel.found(()).ruleset) is bool(kept)

@@ -7,17 +7,21 @@ difference. Together the sets of options reach every rule, so a new option belon
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from weave_model.host_ports import HostPort, forwards
 from weave_model.prefix import Prefix
+from weave_router.core.old_network import OldNetwork
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.ruleset import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
-from weave_router.features.migration.core.rules import OldNetwork
+from weave_router.features.fast_path.core import rules as fast_path
+from weave_router.features.multicast.core import rules as multicast
+from weave_router.testing.features import RULES
 
 GOLDEN = Path(__file__).parent / "golden"
 DEVICES = ("weave-wg", "weave-wg1")
@@ -36,30 +40,34 @@ OLD = OldNetwork(prefixes("10.244.0.0/16 fd44::/56"), frozenset({"flannel.1"}), 
 GATEWAYS = of_link("vethwepl1", "192.0.2.0/24 2001:db8::/64")
 SUBNETS = of_link("vethwepl2", "10.40.1.0/24 fd00:40::/64") | of_link("vethwepl3", "10.40.1.0/24")
 HOST_PORTS = HostPort("tcp", "", 8080, 80), HostPort("sctp", "192.0.2.1", 9, 99)
+options = partial(RulesetOptions, features=RULES)
 OPTIONS = {
-    "default": RulesetOptions(),
-    "wireguard": RulesetOptions(encryption=Encryption(DEVICES, refuses_clear=True), fast_path=True),
-    "sleeve": RulesetOptions(
+    "default": options(),
+    "wireguard": options(
+        encryption=Encryption(DEVICES, refuses_clear=True), features=(*RULES, fast_path.addition)
+    ),
+    "sleeve": options(
         encryption=Encryption(DEVICES, refuses_clear=True, is_process=True, trusts=True),
         mark_forwarded=True,
     ),
     # While encryption is turned on or off, a node takes both kinds of packets.
-    "changing-encryption": RulesetOptions(encryption=Encryption(DEVICES[:1])),
-    "plain-host": RulesetOptions(exposed=False, multicast=True, gateways=GATEWAYS, subnets=SUBNETS),
-    "launched": RulesetOptions(
+    "changing-encryption": options(encryption=Encryption(DEVICES[:1])),
+    "plain-host": options(
+        exposed=False, features=(*RULES, multicast.addition), gateways=GATEWAYS, subnets=SUBNETS
+    ),
+    "launched": options(
         Settings(published_only=True),
         encryption=Encryption(DEVICES[:1], refuses_clear=True, is_process=True),
     ),
     # Shows the order of the features in each chain.
-    "everything": RulesetOptions(
+    "everything": options(
         Settings(
             no_masq_local=False, non_masquerade_cidrs=ROUTED, direct=True, published_only=True
         ),
         exposed=False,
         mark_forwarded=True,
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
-        fast_path=True,
-        multicast=True,
+        features=(*RULES, fast_path.addition, multicast.addition),
         old=OLD,
         gateways=GATEWAYS,
         subnets=SUBNETS,

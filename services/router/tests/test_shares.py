@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from services.router.tests.router_world import World
 from weave_model.prefix import Prefix
+from weave_router.core.rules.census import NO_POD, Holder, Stage
 from weave_router.core.rules.connections import Connection
 from weave_router.core.settings import Settings
 from weave_router.features.limits.core import shares
-from weave_router.features.limits.core.shares import NO_POD, Holder, Stage
 from weave_router.features.limits.crowding import Crowding
 from weave_router.features.limits.report import LimitReport
 from weave_router.node.facts import OwnPeer

@@ -11,6 +11,7 @@ from weave_router.core.attach.ports import Port
 from weave_router.core.planner.inputs import Inputs, Options, Peer
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.settings import Settings
+from weave_router.testing.features import SHARES
 from weave_router.testing.paths import with_path, with_peers
 
 NAMES = [PeerName(b"\x02\0\0\0\0" + bytes([number])) for number in range(1, 6)]
@@ -108,6 +109,7 @@ def inputs(draw: st.DrawFn) -> Inputs:
         overlay=draw(st.sampled_from([overlay, overlay[:1], None])),
         rings=draw(st.sampled_from([known_rings, None])),
         ports=draw(ports()),
+        shares=SHARES,
     )
     known = draw(st.one_of(peers(), st.none()))
     if known is None:

@@ -33,6 +33,7 @@ from weave_router.core.rules.ruleset import RulesetOptions
 from weave_router.core.settings import Settings
 from weave_router.kernel.netlink import rules
 from weave_router.kernel.pods import found_pods, namespace, sandboxes
+from weave_router.testing.features import RULES
 
 pytestmark = pytest.mark.kernel
 
@@ -55,7 +56,9 @@ def test_invalid_ruleset_is_refused_and_the_old_one_stays(rig: Rig) -> None:
 @pytest.mark.parametrize("exposed", [True, False])
 def test_ruleset_loads_without_protocol_and_service_names(*, exposed: bool) -> None:
     """An image without /etc/protocols and /etc/services must work like a complete Debian."""
-    options = RulesetOptions(Settings(no_masq_local=False), exposed=exposed, mark_forwarded=True)
+    options = RulesetOptions(
+        Settings(no_masq_local=False), exposed=exposed, mark_forwarded=True, features=RULES
+    )
     text = ruleset.replacement(ruleset.text(options), [])
     without = "for f in protocols services; do mount --bind /dev/null /etc/$f; done; nft -c -f -"
 

@@ -30,7 +30,7 @@ from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, Pod, traffic
 from weave_lab.groups import BROADCAST, PORT, GroupSocket
 from weave_router.core.settings import Settings
-from weave_router.features.multicast.core import rules as rules
+from weave_router.features.multicast.core import rules
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

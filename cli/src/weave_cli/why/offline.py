@@ -1,6 +1,6 @@
 """Reads the kernel while the router of this node is down.
 
-A child process runs the router's own readers, see `weave_router.service.answers.offline`. No plan exists
+A child runs the router's own readers, see `weave_router.service.answers.offline`. No plan exists
 then, so the reader of `weave verify` finds the path to the other node.
 """
 

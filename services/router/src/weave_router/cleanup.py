@@ -13,10 +13,11 @@ import sys
 from contextlib import closing
 
 from weave_model.footprint import FOOTPRINT
+from weave_netlink.socket import NetlinkSocket
 from weave_netlink.transactions import TransactionSocket
 from weave_router.core import naming
 from weave_router.core.errors import KernelRefused
-from weave_router.features.multicast.core import rules as multicast
+from weave_router.features.fast_path.kernel.removal import remove_all
 from weave_router.kernel.firewall import objects
 from weave_router.kernel.linux import LinuxKernel
 
@@ -51,10 +52,11 @@ def remove() -> list[str]:
 
 
 def _remove_data_plane(kernel: LinuxKernel) -> list[str]:
-    kernel.remove_flow_cache()
+    with NetlinkSocket() as rtnetlink:
+        remove_all(rtnetlink)
     left = kernel.reset()
     for _, name in socket.if_nameindex():
-        if naming.is_own_device(name) or name == multicast.DEVICE:
+        if naming.is_own_device(name) or name == naming.GROUPS_DEVICE:
             kernel.detach(name)
     return left
 

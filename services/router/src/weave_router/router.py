@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from weave_model.prefix import Prefix
+from weave_nftables.monitor import Monitor
 from weave_router.attach.attacher import Attacher
 from weave_router.attach.attachment_check import AttachmentCheck
 from weave_router.attach.sandbox_guard import SandboxGuard
@@ -15,12 +14,6 @@ from weave_router.attach.sandbox_repairs import SandboxRepairs
 from weave_router.config import Config
 from weave_router.core.attach.attachments import Record
 from weave_router.core.paths.peer_paths import PeerPaths
-from weave_router.core.state import KernelState
-from weave_router.features.fast_path.feature import FastPathKeeper
-from weave_router.features.limits.drops import Drops
-from weave_router.features.limits.report import LimitReport
-from weave_router.features.migration.feature import Migration
-from weave_router.features.multicast.feature import Multicast
 from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
 from weave_router.node.records import Records
@@ -31,11 +24,6 @@ from weave_router.reconcile.kernel_events import KernelEvents
 from weave_router.reconcile.reconciler import Reconciler
 from weave_router.reconcile.threads import Threads
 
-if TYPE_CHECKING:
-    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
-    from weave_router.features.egress.chart_values import Setting
-    from weave_router.features.egress.keeper import Egress
-
 # When the rest of the work for a new pod begins. It would delay the answer to the ADD.
 REST_AFTER_S = 0.1
 
@@ -43,41 +31,30 @@ REST_AFTER_S = 0.1
 class Router:
     """Connects the parts of the router. Belongs to one event loop."""
 
-    def __init__(self, config: Config, kernel: Kernel, records: Records) -> None:
+    def __init__(self, config: Config, kernel: Kernel, records: Records, monitor: Monitor) -> None:
+        """The features get it as their argument, and go into `node.features` before `start`."""
+        self.config, self.kernel, self.records, self.monitor = config, kernel, records, monitor
         self.node = node = Node(
             config,
             paths=PeerPaths(config.encryption, config.trusted_subnets),
             on_change=self._on_change,
             on_peers=self._on_peers,
         )
-        self._threads = threads = Threads()
+        self.threads = threads = Threads()
         self.attacher = Attacher(node, kernel, threads.attach, records)
         self.driver = Driver(node, kernel, threads.reconcile, self._follow_peers)
         self.reconciler = Reconciler(
             node, kernel, threads.reconcile, self.attacher.locks, self.driver.begin_round
         )
-        self.fast_path = FastPathKeeper(node, kernel, threads.reconcile, self.reconciler)
         self.host = Host(node, kernel, threads.reconcile, self._replan)
         self.events = KernelEvents(
-            node, kernel, self.reconciler, self.host, self.fast_path, self.attacher.locks
+            node, kernel, monitor, self.reconciler, self.host, self.attacher.locks
         )
         repairs = SandboxRepairs(node, kernel, threads.attach, records, self.attacher.locks)
         self.sandboxes = SandboxGuard(node, kernel, threads.attach, repairs)
         self.attacher.write_rules = self.reconciler.write_rules
         self.attacher.when_changed(self._on_attached, self.sandboxes.release)
         self.check = AttachmentCheck(node, kernel, threads.attach, self.attacher, self.reconciler)
-        self.limits = LimitReport(node)
-        self.multicast = Multicast(node, config, self.limits)
-        self.events.on_groups = self.multicast.repair
-        self.drops = Drops(kernel, threads.reconcile)
-        self.migration = Migration(config, node, threads.reconcile)
-        # Only with the option, or with what it has left in the kernel.
-        self.egress: Egress | None = None
-        # That of the ConfigMap with the entries. 0: they come from no ConfigMap.
-        self.settings_version = 0
-        # The version before a change that the kernel has not taken yet.
-        self._former_version: int | None = None
-        self._kernel = kernel
         self._adoption = Adoption(node, kernel, threads.reconcile, records)
 
     async def start(self) -> None:
@@ -88,11 +65,9 @@ class Router:
         """
         found, stored = await self._adoption.start()
         refuse_changed_port(found)
-        self.migration.start()
-        if self.node.settings.egress or found.has_egress:
-            await self._start_egress(found)
         await self.driver.adopt(found.without_egress(), stored)
-        await self.fast_path.adopt()
+        for feature in self.node.features:
+            await feature.start(found)
         await self.host.check(is_first=self.node.own.name is None and not found.routes)
 
     async def watch_kernel(self) -> None:
@@ -101,31 +76,6 @@ class Router:
         for record in self.node.attachments:
             await self.sandboxes.watch(record)
 
-    async def follow_egress(
-        self, gossip: GossipAsyncStub, changes: AsyncIterator[Setting] | None
-    ) -> None:
-        """Does the work for the option `egress` forever, and takes its new values."""
-        async with asyncio.TaskGroup() as tasks:
-            if self.egress:
-                tasks.create_task(self.egress.run(gossip))
-            while changes and (told := await anext(changes)):
-                if told.entries != self.node.settings.egress:
-                    if (egress := self.egress) is None:
-                        egress = await self._start_egress(KernelState())
-                        tasks.create_task(egress.run(gossip))
-                    self.node.settings = replace(self.node.settings, egress=told.entries)
-                    egress.follow()
-                    former = self.settings_in_force()
-                    self._former_version = None if await self.reconciler.write_rules() else former
-                self.settings_version = told.version
-            await asyncio.Event().wait()
-
-    def settings_in_force(self) -> int:
-        """The version of the ConfigMap whose entries the kernel has."""
-        if self.reconciler.has_rules:
-            self._former_version = None
-        return self.settings_version if self._former_version is None else self._former_version
-
     async def close(self) -> None:
         """Ends the work in progress. Everything in the kernel stays."""
         await self.attacher.close()
@@ -133,8 +83,9 @@ class Router:
         self._stop_watching()
         await self._adoption.stored()
         await self.attacher.sweeper.close()
-        self.multicast.close()
-        self._threads.close()
+        self.threads.close()
+        for feature in self.node.features:
+            feature.close()
 
     async def expose(self, *, exposed: bool) -> Sequence[Prefix]:
         """Turns access from the host on or off. Returns the node's overlay addresses."""
@@ -145,7 +96,7 @@ class Router:
 
     async def reset(self) -> list[str]:
         """Removes everything from the kernel and goes idle. Returns the settings
-        of the host that stay. Raises KernelRefused if the fast path stays."""
+        of the host that stay. Raises KernelRefused if a feature cannot be removed."""
         # A reset that failed is repeated, and then the node is idle already.
         options = None if self.node.lacks_facts() else self.node.options()
         self.node.retire()
@@ -153,10 +104,10 @@ class Router:
         await self.attacher.close()
         await self.sandboxes.repairs.close()
         self._stop_watching()
-        await self.fast_path.remove()
+        of_features = [what for each in self.node.features for what in await each.reset()]
         self._adoption.store()
         left = await self.host.restore_settings(options) if options is not None else []
-        left += await self.multicast.reset()
+        left += of_features
         left += await self.reconciler.remove_all()
         self.attacher.forget_all()
         await self._adoption.stored()
@@ -166,29 +117,18 @@ class Router:
         """The reason why a new pod would have no network. Empty: it would have one."""
         return self.node.not_ready() or self.node.paths.own.why_not_followed()
 
-    async def _start_egress(self, found: KernelState) -> Egress:
-        from weave_router.features.egress.keeper import Egress
-
-        egress = Egress(self.node, self._kernel, self._threads.reconcile, self.reconciler, found)
-        await egress.start()
-        self.egress = self.attacher.egress = egress
-        self.events.on_uplinks = egress.look_at_devices
-        return egress
-
     def _stop_watching(self) -> None:
         self.events.close()
         self.sandboxes.close()
 
     async def _on_attached(self, record: Record) -> None:
         await asyncio.sleep(REST_AFTER_S)
-        self.multicast.attached(record.link)
-        self.fast_path.refresh()
+        self.node.signals.attached.emit(record)
         await self.sandboxes.watch(record)
 
     def _follow_peers(self) -> None:
         self.driver.refresh()
-        self.multicast.refresh()
-        self.fast_path.refresh()
+        self.node.signals.facts_changed.emit()
         self._adoption.store()
         self.reconciler.follow_peers()
 

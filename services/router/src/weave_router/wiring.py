@@ -13,10 +13,10 @@ from weave.gossip.v1.gossip_pb2_grpc import GossipStub
 from weave.gossip.v1.secrets_pb2_grpc import SecretsStub
 from weave.ipam.v1.ipam_pb2_grpc import IpamStub
 from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
-from weave_model import egress
-from weave_model.errors import Conflict, Invalid
+from weave_model.errors import Conflict
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
+from weave_nftables.monitor import Monitor
 from weave_router.attach.pod_names import restore_pod_names
 from weave_router.checks import leftovers
 from weave_router.checks.data_path_check import DataPathCheck
@@ -28,11 +28,17 @@ from weave_router.config import Config
 from weave_router.core.errors import KernelRefused
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
-from weave_router.core.planner.inputs import Endpoint, Inputs
+from weave_router.core.planner.inputs import Endpoint
 from weave_router.features.egress import chart_values
+from weave_router.features.egress.feature import Egress
+from weave_router.features.fast_path.feature import FastPath
+from weave_router.features.fast_path.kernel.api import Datapath
+from weave_router.features.fast_path.kernel.holder import HeldPrograms
 from weave_router.features.host_ports.feature import HostPorts
-from weave_router.features.limits.crowding import Crowding
-from weave_router.features.limits.watch import LimitWatch
+from weave_router.features.limits.feature import Limits
+from weave_router.features.migration.feature import Migration
+from weave_router.features.multicast.feature import Multicast
+from weave_router.kernel.event_source import Concern
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
 from weave_router.kernel.probes.direct_echo import DatagramEcho, SynEcho
@@ -41,6 +47,7 @@ from weave_router.kernel.probes.pod_echo import PodEcho
 from weave_router.kernel.probes.trial_socket import TrialSocket
 from weave_router.node import codec, documents, inputs, new_peer
 from weave_router.node.documents import TOPIC_ENDPOINTS, TOPIC_PATHS, Publisher, follow_documents
+from weave_router.node.feature import Feature
 from weave_router.node.problems import Problem
 from weave_router.node.records import STATE_FORMAT, Records, prepare
 from weave_router.reconcile.driver import Echo
@@ -66,6 +73,19 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
+def features(router: Router, live: chart_values.Live, datapath: Datapath) -> list[Feature]:
+    """All features, in the order in which they start and are reset."""
+    limits = Limits(router)
+    return [
+        Migration(router),
+        limits,
+        FastPath(router, datapath),
+        Egress(router, live),
+        HostPorts(router),
+        Multicast(router, limits.report),
+    ]
+
+
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Runs the service until it is asked to stop. Raises DomainError if it cannot continue."""
     await preflight.wait(config, "router")
@@ -73,15 +93,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     if config.asks_gossip(config.ipalloc_range):
         config = replace(config, ipalloc_range=await cluster_ranges.pod_ranges(config.run_dir))
     # Only now are the ranges certain.
-    ranges, changes, version = (*config.ipalloc_range, *config.migration_from), None, 0
-    if config.live_settings and not config.egress:
-        changes = chart_values.settings(config.run_dir, ranges)
-        entries, version = await anext(changes)
-        config = replace(config, egress=entries)
-    try:
-        egress.check_ranges(config.egress, ranges)
-    except ValueError as error:
-        raise Invalid(f"option egress: {error}") from error
+    config, live = await chart_values.first(config)
     async with AsyncExitStack() as stack:
         options = KernelOptions()
         stack.enter_context(options.explaining())
@@ -100,18 +112,14 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             await new_peer.leave_former_state(store, config, name)
         records = Records(store)
         supervisor.start("records", records.run())
-        router = Router(config, kernel, records)
-        router.settings_version = version
+        monitor = stack.enter_context(Monitor())
+        router = Router(config, kernel, records, monitor)
+        router.node.features = features(router, live, HeldPrograms(config.programs, kernel.nft))
         stack.push_async_callback(router.close)
         supervisor.start("kernel options", options.report(router.node.problems))
         fallback = PolicyFallback(config.run_dir, router.node.problems)
         supervisor.start("policy fallback", fallback.run())
         await router.start()
-        router.multicast.start()
-        crowding = Crowding(router.node, kernel, router.limits)
-        stack.callback(crowding.close)
-        limit_watch = LimitWatch(router.node, kernel, router.limits)
-        stack.callback(limit_watch.close)
         server = Server(
             config.socket_path,
             group=config.socket_group,
@@ -129,7 +137,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             HttpServer,
             ready=router.not_ready,
             warnings=lambda: [p.text for p in router.node.problems if not p.stops_pods],
-            metrics=lambda: _metrics(router, crowding),
+            metrics=lambda: _metrics(router),
         )
         if config.http_addr:
             await stack.enter_async_context(http(config.http_addr))
@@ -147,16 +155,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         await router.watch_kernel()
         supervisor.start("cluster", inputs.follow_cluster(router.node, config.run_dir))
         supervisor.start("sweeper", router.attacher.sweeper.run())
-        supervisor.start("crowding", crowding.run())
-        supervisor.start("limits", limit_watch.run())
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
-        _watch_other_programs(supervisor, router, kernel, records, translator)
-        if config.kube_node:
-            supervisor.start("leftovers", leftovers.report(router.node))
         supervisor.start("reconcile", router.reconciler.run())
+        supervisor.start("tables", router.events.keeper.run())
         supervisor.start("host", router.host.follow())
-        supervisor.start("fast path", router.fast_path.run())
         secrets = SecretsStub(gossip_channel)
         supervisor.start("secrets", inputs.follow_secrets(router.node, secrets))
         may_be_new = partial(new_peer.may_be_new, config)
@@ -165,17 +168,12 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
         repairs = router.sandboxes.repairs
         supervisor.start("pod names", restore_pod_names(router.node, repairs, ipam))
-        supervisor.start("multicast", router.multicast.run(gossip, ipam))
-        supervisor.start("groups", router.multicast.follow(gossip))
-        supervisor.start("egress", router.follow_egress(gossip, changes))
+        for feature in router.node.features:
+            supervisor.start(type(feature).__name__, feature.run(gossip, ipam))
         supervisor.start("questions", answer_questions(service, gossip))
         endpoint = Publisher(gossip, TOPIC_ENDPOINTS, lambda: documents.endpoint(router.node))
         supervisor.start("endpoint", endpoint.run())
-        check = DataPathCheck(router.node, place, router.reconciler.settled)
-        router.reconciler.when_standing(check.request)
-        router.events.when_disturbed(check.request)
-        supervisor.start("data path", check.run())
-        router.driver.report.on_states = check.request
+        _start_checks(supervisor, router, place, translator)
         _find_paths(config, supervisor, router, gossip, pods.echo)
         if not router.node.data_path.inherits:
             supervisor.start("lone pods", warn_of_lone_pods())
@@ -184,7 +182,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
 
 def _open_kernel(config: Config) -> LinuxKernel:
     try:
-        return LinuxKernel(config.proc_sys, config.programs, config.sleeve_socket)
+        return LinuxKernel(config.proc_sys, config.sleeve_socket)
     except OSError as error:
         raise KernelRefused(
             f"cannot reach the kernel's network: {error}; the router needs CAP_NET_ADMIN and "
@@ -192,32 +190,29 @@ def _open_kernel(config: Config) -> LinuxKernel:
         ) from error
 
 
-def _watch_other_programs(
-    supervisor: Supervisor,
-    router: Router,
-    kernel: LinuxKernel,
-    records: Records,
-    translator: Translator,
+def _start_checks(
+    supervisor: Supervisor, router: Router, place: ProbePlace, translator: Translator
 ) -> None:
-    host_ports = HostPorts(router.node, kernel.tracking, records)
-    ports = PortCheck(router.node, translator.translate)
-
-    def on_read(planned: Inputs, has_new_rules: bool) -> None:
-        host_ports.follow(planned, has_new_rules)
-        ports.request()
-
-    router.reconciler.on_read = on_read
+    node, signals = router.node, router.node.signals
+    ports = PortCheck(node, translator.translate)
+    signals.resynced.connect(lambda _: ports.request())
     supervisor.start("ports", ports.run())
-    supervisor.start("host ports", host_ports.run())
-    managers = ManagerCheck(router.node)
-    router.events.on_any = managers.request
+    managers = ManagerCheck(node)
+    signals.kernel_changed.connect(lambda _: managers.request())
     supervisor.start("network managers", managers.run())
+    data_path = DataPathCheck(node, place, router.reconciler.settled)
+    signals.standing.connect(data_path.request)
+    signals.kernel_changed.connect(lambda c: data_path.request() if Concern.STATE in c else None)
+    router.driver.report.on_states = data_path.request
+    supervisor.start("data path", data_path.run())
+    if router.config.kube_node:
+        supervisor.start("leftovers", leftovers.report(node))
 
 
-def _metrics(router: Router, crowding: Crowding) -> Collector:
+def _metrics(router: Router) -> Collector:
     from weave_router.service.metrics import RouterCollector
 
-    return RouterCollector(router, crowding)
+    return RouterCollector(router)
 
 
 def _find_paths(

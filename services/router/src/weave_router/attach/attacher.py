@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from weave_model.attachment import DOCKER, AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
@@ -34,9 +34,6 @@ from weave_router.reconcile.locks import NamedLocks
 from weave_router.reconcile.threads import run_in
 from weave_runtime.background import BackgroundWork
 
-if TYPE_CHECKING:
-    from weave_router.features.egress.keeper import Egress
-
 log = logging.getLogger(__name__)
 
 
@@ -50,7 +47,6 @@ class Attacher:
         self.sweeper = Sweeper(kernel.tracking)
         # Updates the rules, and returns whether the kernel took them.
         self.write_rules: Callable[[], Awaitable[bool]] | None = None
-        self.egress: Egress | None = None
         self._node = node
         self._kernel = kernel
         self._executor = executor
@@ -159,8 +155,8 @@ class Attacher:
             # Only now is it certain that no running pod has them.
             self.sweeper.release(inherited)
         pod = pod_link(record, *self._wanted_routes(record))
-        needs_rules = subnets_of(wanted.key.network) or (
-            self.egress and self.egress.selects(record)
+        needs_rules = subnets_of(wanted.key.network) or any(
+            each.selects(record) for each in node.features
         )
         is_settled = self.sweeper.is_settled(wanted.addresses) and not needs_rules
         open_port = self._ports.opener(record)
@@ -207,8 +203,9 @@ class Attacher:
         await self.sweeper.settled(record.attachment.addresses)
         if subnets_of(record.key.network) and not (self.write_rules and await self.write_rules()):
             raise KernelRefused(f"cannot isolate {record.key}: see `weave status`")
-        if self.egress and self.egress.selects(record):
-            await self.egress.admit(record)
+        for feature in self._node.features:
+            if feature.selects(record):
+                await feature.admit(record)
         failed = await self._ports.open(record)
         if failed:
             await self._ports.close(record)
@@ -222,11 +219,10 @@ class Attacher:
         if self._node.separated:
             # A route of the host may be in the place of this pod's route.
             self._node.on_change()
-        elif record.attachment.host_ports or networks_behind(
-            record.attachment.workload, self._node.settings.gateway_pods
-        ):
+        elif networks_behind(record.attachment.workload, self._node.settings.gateway_pods):
             # Such a pod has rules of its own.
             self._node.on_change()
+        self._node.signals.port_opened.emit(record)
         if self._on_attached is not None:
             self._work.start(self._on_attached(record))
         return record
@@ -286,10 +282,9 @@ class Attacher:
         # Not before the link is gone: until then the pod could open new connections.
         self.sweeper.release(record.attachment.addresses)
         self._forget(record)
-        if subnets_of(record.key.network) or record.attachment.host_ports:
+        if subnets_of(record.key.network):
             self._node.on_change()
-        if self.egress:
-            self.egress.release(record)
+        self._node.signals.detached.emit(record)
         await self._records.forget(record.key)
 
     def _forget(self, record: Record) -> None:

@@ -15,6 +15,8 @@ BRIDGE = FOOTPRINT.bridge
 VXLAN = dict(zip(Family, FOOTPRINT.vxlan_devices, strict=True))
 _WIREGUARD = "weave-wg"
 _OWN_DEVICES = frozenset({BRIDGE, *VXLAN.values()})
+# Carries copies of multicast between nodes.
+GROUPS_DEVICE = "weave-groups"
 POD_LINK_PREFIX = FOOTPRINT.pod_link_prefix
 # Links of the router's own two pods (`probe_pods`). `pod_link` never returns these names.
 PROBE_LINKS = (f"{POD_LINK_PREFIX}probe1", f"{POD_LINK_PREFIX}probe2")

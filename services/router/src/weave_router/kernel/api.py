@@ -7,7 +7,7 @@ otherwise.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -20,9 +20,6 @@ from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
-from weave_router.features.fast_path.core.flow_cache import FlowCache
-from weave_router.features.fast_path.core.flow_cache import Found as FlowCacheFound
-from weave_router.features.limits.core.rules import HELD_BACK
 from weave_router.kernel.event_source import EventSource
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.kernel.tracking import Tracking
@@ -102,8 +99,7 @@ class Kernel(Protocol):
         ...
 
     def dropped(self) -> Mapping[str, int]:
-        """The number of packets that the rules dropped, by reason
-        (`core.rules.limits`). Raises KernelRefused."""
+        """The number of packets that the rules dropped, by reason. Raises KernelRefused."""
         ...
 
     def noted(self, name: str) -> Mapping[bytes, tuple[int, int]]:
@@ -111,9 +107,8 @@ class Kernel(Protocol):
         none. Empty if there is no such set. Raises KernelRefused."""
         ...
 
-    def hold_back(self, addresses: Collection[Prefix], stem: str = HELD_BACK) -> None:
-        """Puts these addresses into the sets of a limit for some seconds. By default they can open
-        no connections. Raises KernelRefused."""
+    def hold_back(self, addresses: Collection[Prefix], stem: str) -> None:
+        """Puts these addresses into the sets of a limit for some seconds. Raises KernelRefused."""
         ...
 
     def inspect(
@@ -156,8 +151,21 @@ class Kernel(Protocol):
         """
         ...
 
-    def rule_changes(self) -> EventSource:
-        """Readable after each change of nftables, by any program. It names no concerns."""
+    def nftables_ports(self) -> frozenset[int]:
+        """The netlink ports through which this process can change nftables now."""
+        ...
+
+    def watched_chains(self) -> Container[tuple[str, str]]:
+        """Table and name of the foreign chains whose rules decide the places of ours."""
+        ...
+
+    def when_changed(self, observer: Callable[[], None]) -> None:
+        """Adds a function that is called after each change. It must not block, and any thread may
+        call it."""
+        ...
+
+    def changed(self) -> None:
+        """Calls those functions, because an event has come."""
         ...
 
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
@@ -216,19 +224,6 @@ class Kernel(Protocol):
     ) -> WireguardFound:
         """Gives a WireGuard device a key if it has none, and exactly these peers; None: the peers
         that it has. `now` is in Unix seconds. Raises OSError."""
-        ...
-
-    def arrange_flow_cache(self, wanted: FlowCache) -> FlowCacheFound:
-        """Runs the programs of the fast path. Raises OSError if the kernel cannot run them."""
-        ...
-
-    def renew_flow_cache(self) -> None:
-        """The next packet of each connection takes the normal path. Never blocks."""
-        ...
-
-    def remove_flow_cache(self) -> int:
-        """Removes the programs of the fast path, also those of a former process. Returns their
-        number. Raises OSError."""
         ...
 
     def foreign_routes(self) -> list[HostRoute]:

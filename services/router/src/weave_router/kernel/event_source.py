@@ -21,8 +21,6 @@ class Concern(enum.Flag):
     OVERLAPS = enum.auto()
     # Check again which devices may have a fast path.
     QUEUES = enum.auto()
-    # Write the tables of multicast again.
-    GROUPS = enum.auto()
     # Read again: some events are still waiting, or some were lost.
     MORE = enum.auto()
 

@@ -4,7 +4,7 @@ the object was created."""
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,21 +21,15 @@ from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.rules import guards, packet_trace, ruleset
 from weave_router.core.state import KernelState, Link
 from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
-from weave_router.features.fast_path.core.flow_cache import FlowCache
-from weave_router.features.fast_path.core.flow_cache import Found as FlowCacheFound
-from weave_router.features.fast_path.kernel.holder import HeldPrograms
-from weave_router.features.limits.core import rules as limits
 from weave_router.kernel import sysctl
 from weave_router.kernel.api import Failed, OldWeave
-from weave_router.kernel.event_source import Concern, EventSource
+from weave_router.kernel.event_source import EventSource
 from weave_router.kernel.firewall import old_rules
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.kernel.firewall.parts import FirewallParts
 from weave_router.kernel.host.connections import TrackedConnections
 from weave_router.kernel.host.events import (
-    NFTABLES_GROUPS,
     ROUTE_GROUPS,
-    NftablesEvents,
     RouteEvents,
 )
 from weave_router.kernel.host.own_entries import OwnEntries
@@ -59,7 +53,6 @@ class LinuxKernel:
     def __init__(
         self,
         proc_sys: Path = sysctl.PROC_SYS,
-        programs: Path = Path(),
         sleeve_socket: Path | None = None,
     ) -> None:
         """`sleeve_socket`: where a process can ask for the devices of a missing WireGuard module.
@@ -72,8 +65,9 @@ class LinuxKernel:
         self._own_entries = OwnEntries()
         self._pod_links = PodLinks(proc_sys)
         self.tracking = TrackedConnections(self._own_addresses)
-        # Opened when it is needed first: many kernels have none.
-        self._flow_cache = HeldPrograms(programs, self._socket, firewall.nft)
+        # For features with tables of their own. Each further context of libnftables costs memory.
+        self.nft = firewall.nft
+        self._observers: list[Callable[[], None]] = []
         self._sleeve_socket = sleeve_socket
         self._wireguard_kinds: WireguardKinds | None = None
         self._lock = threading.Lock()
@@ -84,7 +78,6 @@ class LinuxKernel:
         self._pod_links.close()
         self._firewall.close()
         self.tracking.close()
-        self._flow_cache.close()
         if self._wireguard_kinds is not None:
             self._wireguard_kinds.close()
 
@@ -108,7 +101,7 @@ class LinuxKernel:
                 self._own_entries.expect(operations)
             failed = self._writer.apply(operations, self._reader.indexes)
         if operations:
-            self._flow_cache.invalidate()
+            self.changed()
         return failed
 
     def arrange_gateway(self, links: Collection[str]) -> None:
@@ -126,7 +119,7 @@ class LinuxKernel:
                     failed.append(Failed(operation, str(error)))
             else:
                 failed += self._pod_links.execute([operation])
-        self._flow_cache.invalidate()
+        self.changed()
         return failed
 
     def has_link(self, link: str) -> bool:
@@ -146,7 +139,7 @@ class LinuxKernel:
         self._reader.indexes.pop(link, None)
         self._firewall.gateway.remove(link)
         detached = self._pod_links.detach(link)
-        self._flow_cache.invalidate()
+        self.changed()
         return detached
 
     def is_hidden(self) -> bool:
@@ -170,7 +163,7 @@ class LinuxKernel:
         except NftablesError as error:
             raise KernelRefused(f"cannot read the set {name}: {error}") from error
 
-    def hold_back(self, addresses: Collection[Prefix], stem: str = limits.HELD_BACK) -> None:
+    def hold_back(self, addresses: Collection[Prefix], stem: str) -> None:
         """See `api.Kernel`."""
         try:
             self._firewall.table.hold_back(addresses, stem)
@@ -216,16 +209,24 @@ class LinuxKernel:
         judges = RouteEvents(
             ours, lambda: self._reader.indexes, expected, ranges, self._own_entries
         )
-        rules = NftablesEvents(own_ports(NETLINK_NETFILTER), lambda: self._firewall.foreign.watched)
-        return [
-            Watch(Listener(NETLINK_ROUTE, ROUTE_GROUPS), judges.judge, judges.is_in_doubt),
-            Watch(Listener(NETLINK_NETFILTER, NFTABLES_GROUPS), rules.judge),
-        ]
+        return [Watch(Listener(NETLINK_ROUTE, ROUTE_GROUPS), judges.judge, judges.is_in_doubt)]
 
-    def rule_changes(self) -> EventSource:
+    def nftables_ports(self) -> frozenset[int]:
         """See `api.Kernel`."""
-        # Lost events do no harm, so the buffer is small.
-        return Watch(Listener(NETLINK_NETFILTER, NFTABLES_GROUPS, 4096), lambda _: Concern.NOTHING)
+        return own_ports(NETLINK_NETFILTER)
+
+    def watched_chains(self) -> Container[tuple[str, str]]:
+        """See `api.Kernel`."""
+        return self._firewall.foreign.watched
+
+    def when_changed(self, observer: Callable[[], None]) -> None:
+        """See `api.Kernel`."""
+        self._observers.append(observer)
+
+    def changed(self) -> None:
+        """See `api.Kernel`."""
+        for observer in self._observers:
+            observer()
 
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
         """See `api.Kernel`."""
@@ -290,20 +291,6 @@ class LinuxKernel:
         """See `api.Kernel`."""
         with self._lock:
             return self._wireguard().arrange(name, tunnels, now)
-
-    def arrange_flow_cache(self, wanted: FlowCache) -> FlowCacheFound:
-        """See `api.Kernel`."""
-        with self._lock:
-            return self._flow_cache.arrange(wanted)
-
-    def renew_flow_cache(self) -> None:
-        """See `api.Kernel`."""
-        self._flow_cache.invalidate()
-
-    def remove_flow_cache(self) -> int:
-        """See `api.Kernel`."""
-        with self._lock:
-            return self._flow_cache.remove()
 
     def foreign_routes(self) -> list[HostRoute]:
         """See `api.Kernel`."""

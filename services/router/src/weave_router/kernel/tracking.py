@@ -9,8 +9,8 @@ from typing import Protocol
 
 from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
+from weave_router.core.rules.census import Census, Pods, Stage
 from weave_router.core.rules.connections import Connection, Masquerade
-from weave_router.features.limits.core.shares import Census, Pods, Stage
 
 
 class Tracking(Protocol):

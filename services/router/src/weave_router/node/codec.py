@@ -12,11 +12,13 @@ from google.protobuf.message import DecodeError, Message
 
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2, router_pb2, state_pb2
+from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid
 from weave_model.host_ports import HostPort
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_netlink.wireguard import KEY_BYTES
+from weave_router.core import naming
 from weave_router.core.attach.attachments import Attachment, Phase, Record
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.chosen_mode import Choice, StoredMode
@@ -330,3 +332,17 @@ def _valid(read: Callable[[], T]) -> T:
         return read()
     except ValueError as error:
         raise Invalid(str(error)) from error
+
+
+def write_own_item(
+    key: AttachmentKey, addresses: Iterable[Prefix], device: str
+) -> router_pb2.ListAttachmentsResponse.Item:
+    """Addresses of the node itself. They are in use like any other, so ipam must know them."""
+    return router_pb2.ListAttachmentsResponse.Item(
+        attachment=router_pb2.Attachment(
+            key=write_key(key), addresses=map(str, addresses), mac=naming.GATEWAY_MAC.hex(":")
+        ),
+        state=router_pb2.ATTACHMENT_STATE_ACTIVE,
+        host_interface=device,
+        sandbox_exists=True,
+    )

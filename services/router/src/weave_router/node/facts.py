@@ -8,12 +8,11 @@ from dataclasses import dataclass, field, replace
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.ports import Port
+from weave_router.core.old_network import BRIDGES, OldNetwork
 from weave_router.core.paths.tunnel_health import Refusals
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
 from weave_router.core.underlay import Underlay
-from weave_router.features.fast_path.core.flow_cache import Found
-from weave_router.features.migration.core.rules import BRIDGES, OldNetwork
 from weave_router.node.drift import DriftNotes
 
 
@@ -171,24 +170,12 @@ class DataPath:
 
 @dataclass(slots=True)
 class FastPathFacts:
-    """The fast path for known connections. `FastPathKeeper` reports these facts."""
+    """What encryption and the store must know of the fast path, which reports these facts."""
 
-    # The kernel can run the programs, so rules and settings are prepared for them.
-    is_possible: bool = False
-    # `found.reason` is empty while packets use the fast path.
-    found: Found = field(default_factory=lambda: Found("it has not started yet"))
     # Its programs may be at the devices. They send packets in the clear.
     is_there: bool = False
     # The settings of connection tracking that were 0 before the fast path needed them.
     loosened: frozenset[str] = frozenset()
-
-    def learn_found(self, found: Found) -> None:
-        """Takes the state of the fast path in the kernel."""
-        self.found = found
-
-    def learn_support(self, *, is_possible: bool) -> None:
-        """Takes whether the kernel can run the programs."""
-        self.is_possible = is_possible
 
     def learn_presence(self, *, is_there: bool) -> None:
         """Takes whether programs may be at the devices."""

@@ -22,8 +22,10 @@ from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.settings import Settings
 from weave_router.core.unencrypted import why_no_tunnels
 from weave_router.node.facts import DataPath, FastPathFacts, HostFacts, OwnPeer
+from weave_router.node.feature import Feature
 from weave_router.node.mesh import Mesh
 from weave_router.node.problems import Problems
+from weave_router.node.signals import Signals
 
 
 @dataclass(slots=True)
@@ -41,8 +43,9 @@ class Node:
     attachments: Attachments = field(default_factory=Attachments)
     # Current faults of the data path. `problems` explains how to report one.
     problems: Problems = field(default_factory=Problems)
-    # Multicast is on, and the kernel can do it.
-    has_multicast: bool = False
+    # The wiring lists them.
+    features: list[Feature] = field(default_factory=list)
+    signals: Signals = field(default_factory=Signals)
     # True after Reset: the router does nothing any more.
     idle: bool = False
     on_change: Callable[[], None] = lambda: None
@@ -240,8 +243,6 @@ class Node:
             routes_choose_source=self.host.underlay.routes_choose_source,
             has_ipv6=self.host.has_ipv6,
             encryption=self.paths.own.mode,
-            fast_path=self.fast_path.is_possible,
-            multicast=self.has_multicast,
             wireguards=self.paths.own.names,
             encrypts_by_process=self.paths.own.is_sleeve,
         )
@@ -286,7 +287,7 @@ class Node:
         )
 
     def inputs(self) -> Inputs:
-        """The inputs of the plan. Only valid if `lacks` returns an empty text."""
+        """The inputs of the plan, without shares. Only valid if `lacks` returns an empty text."""
         return Inputs(
             options=self.options(),
             overlay=self.own.overlay,

@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Literal
+from typing import Literal, NewType
 
 from weave_runtime.retried import Retried
 
@@ -20,14 +20,10 @@ Kind = Literal[
     "address-claimed-twice",
     "address-missing",
     "cluster-range",
-    "egress",
     "forward-blocked",
     "kernel-refused",
     "leftover",
-    "limit",
     "mesh-blocked",
-    "migration",
-    "multicast",
     "name-server-hidden",
     "network-manager",
     "not-encrypted",
@@ -48,6 +44,8 @@ Kind = Literal[
     "unchecked",
     "weave-net",
 ]
+# A kind that a feature declares in its `remedies`.
+FeatureKind = NewType("FeatureKind", str)
 
 log = logging.getLogger(__name__)
 
@@ -56,11 +54,11 @@ log = logging.getLogger(__name__)
 class Problem:
     """`kind` is a fixed word for programs and metrics. `text` is one sentence for people."""
 
-    kind: Kind
+    kind: Kind | FeatureKind
     text: str
     # It affects packets of all pods of this node, so the node is not ready.
     stops_pods: bool = False
-    # What to do, with a capital letter. Empty: the remedy of the kind in problem_list.py.
+    # What to do, with a capital letter. Empty: the remedy of its kind.
     remedy: str = ""
 
 

@@ -138,8 +138,6 @@ class Host:
         held = {uplink.address for uplink in found.uplinks}
         missing = [address for address in node.own.underlay if address not in held]
         node.problems.tell("underlay", map(_describe_missing, missing))
-        bare = () if node.may_be_direct else node.host.old_devices.intersection(found.devices)
-        node.problems.tell("old network", map(_describe_bare, sorted(bare)))
         return has_changed
 
     async def restore_settings(self, options: Options) -> list[str]:
@@ -242,14 +240,6 @@ def refuse_changed_port(found: KernelState) -> None:
                 f"this node uses the base port {int(name[1]) - 1}, not {FOOTPRINT.port}: "
                 "set WEAVE_BASE_PORT back. A change needs an uninstall or a reboot of all nodes"
             )
-
-
-def _describe_bare(uplink: str) -> Problem:
-    text = (
-        f"the old network has routes without a tunnel on {uplink}, where packets of new pods are "
-        "refused as forged; turn the option `direct` on"
-    )
-    return Problem("migration", text, stops_pods=True)
 
 
 def _describe_missing(address: Prefix) -> Problem:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Sequence
+from contextlib import ExitStack
 
+from weave_nftables.keeper import Keeper
+from weave_nftables.monitor import Event, Monitor
 from weave_router.core.attach import ports
-from weave_router.core.settings import FastPath
+from weave_router.core.rules import ruleset
 from weave_router.core.state import Link
-from weave_router.features.fast_path.feature import FastPathKeeper
 from weave_router.kernel.api import Kernel
 from weave_router.kernel.event_source import Concern
+from weave_router.kernel.firewall import foreign_events, gateway
 from weave_router.node.node import Node
 from weave_router.reconcile.host import Host
 from weave_router.reconcile.locks import NamedLocks
@@ -19,8 +22,6 @@ from weave_router.reconcile.settled import Settled
 
 # All events of one change come within this time.
 EVENTS_SETTLE_S = 0.05
-# The fast path follows a change of rules within this time, also directly after another one.
-RULES_SETTLE_S = 0.002
 # Many attaches in a row cause one comparison in this time, not one each.
 PORT_SETTLE_S = 0.5
 
@@ -32,64 +33,71 @@ class KernelEvents:
         self,
         node: Node,
         kernel: Kernel,
+        monitor: Monitor,
         reconciler: Reconciler,
         host: Host,
-        fast_path: FastPathKeeper,
         locks: NamedLocks,
     ) -> None:
-        # Called when an address, a device or a route of the host has changed.
-        self.on_uplinks: Callable[[], None] = lambda: None
-        # Called when another program has changed the tables of multicast.
-        self.on_groups: Callable[[], None] = lambda: None
-        # Called after each event that concerns the router.
-        self.on_any: Callable[[], None] = lambda: None
         self._node = node
         self._kernel = kernel
+        self._monitor = monitor
         self._reconciler = reconciler
         self._locks = locks
         self._host = host
-        self._fast_path = fast_path
-        self._on_disturbed: Callable[[], None] = lambda: None
+        self._own_ports = frozenset[int]()
         self._sources: list[Settled] = []
+        self._observing = ExitStack()
         self._later: asyncio.TimerHandle | None = None
+        self._settling: asyncio.TimerHandle | None = None
+        # These tables are a part of the plan, so a round compares them, and reports their drift.
+        tables = ruleset.TABLE, " ".join(gateway.TABLE)
+        self.keeper = Keeper(monitor, tables, self._restore, own_ports=lambda: self._own_ports)
 
     def listen(self) -> None:
         """Starts to listen. From now on drift is noticed at once."""
+        node, kernel, observe = self._node, self._kernel, self._monitor.observe
+        self._own_ports = kernel.nftables_ports()
         self._sources = [
-            Settled(
-                source,
-                EVENTS_SETTLE_S,
-                self._on_event,
-                reads_on=True,
-                # Any change may forbid a connection. Without this it would continue for 100 ms.
-                on_any=self._kernel.renew_flow_cache,
-            )
-            for source in self._kernel.events(
-                self._expected_link, lambda: (*self._node.universes, *self._node.host.old_ranges)
+            # Any change may forbid a connection, so the observers do not wait until it has settled.
+            Settled(source, EVENTS_SETTLE_S, self._on_event, reads_on=True, on_any=kernel.changed)
+            for source in kernel.events(
+                self._expected_link, lambda: (*node.universes, *node.host.old_ranges)
             )
         ]
-        if self._node.settings.fast_path is not FastPath.OFF:
-            rules = Settled(
-                self._kernel.rule_changes(),
-                RULES_SETTLE_S,
-                lambda _: None,
-                reads_on=True,
-                on_any=self._kernel.renew_flow_cache,
-            )
-            self._sources.append(rules)
-
-    def when_disturbed(self, callback: Callable[[], None]) -> None:
-        """Sets the function that is called when other programs changed something that packets of
-        pods may meet."""
-        self._on_disturbed = callback
+        self._observing.enter_context(observe((), lambda _: kernel.changed()))
+        self._observing.enter_context(observe(foreign_events.KINDS, self._on_chains))
 
     def close(self) -> None:
         """Stops listening."""
+        self._observing.close()
         for source in self._sources:
             source.close()
         self._sources = []
-        if self._later is not None:
-            self._later.cancel()
+        for timer in filter(None, (self._later, self._settling)):
+            timer.cancel()
+
+    async def _restore(self, changed_at: float | None) -> Sequence[str]:
+        if changed_at is not None and not self._node.idle:
+            self._on_event(Concern.STATE)
+            await self._reconciler.settled()
+        return ()
+
+    def _on_chains(self, events: list[Event] | None) -> None:
+        """Chains of other programs are a part of the state."""
+        if self._settling is None and (events is None or any(map(self._concerns_us, events))):
+            self._settling = asyncio.get_running_loop().call_later(
+                EVENTS_SETTLE_S, self._on_settled
+            )
+
+    def _concerns_us(self, event: Event) -> bool:
+        if event.port in self._own_ports:
+            return False
+        watchers = (each.watches for each in self._node.features)
+        return foreign_events.concerns_us(event, self._kernel.watched_chains(), watchers)
+
+    def _on_settled(self) -> None:
+        self._settling = None
+        self._on_event(Concern.STATE)
 
     def _expected_link(self, name: str) -> Link | None:
         record = self._node.attachments.of_link(name)
@@ -98,25 +106,17 @@ class KernelEvents:
         return self._reconciler.desired_link(name)
 
     def _on_event(self, concern: Concern) -> None:
-        if concern:
-            # Routes disappear without an event when their device goes down.
-            self._reconciler.doubt()
-            self.on_any()
+        if not concern:
+            return
+        # Routes disappear without an event when their device goes down.
+        self._reconciler.doubt()
         self._host.look_again(concern)
-        if Concern.UPLINKS in concern:
-            self.on_uplinks()
-        if Concern.GROUPS in concern:
-            self.on_groups()
-        # Chains of other programs are a part of the state.
-        if concern & (Concern.QUEUES | Concern.STATE):
-            self._fast_path.refresh()
-        if Concern.STATE in concern:
-            # The table of our routes depends on those of the host, so the host is checked first.
-            if Concern.OVERLAPS not in concern:
-                self._reconciler.request()
-            self._on_disturbed()
+        # The table of our routes depends on those of the host, so the host is checked first.
+        if Concern.STATE in concern and Concern.OVERLAPS not in concern:
+            self._reconciler.request()
         if Concern.PORT in concern:
             self._look_later()
+        self._node.signals.kernel_changed.emit(concern)
 
     def _look_later(self) -> None:
         if self._later is None:

@@ -36,12 +36,13 @@ from weave_router.core.changes.diff import (
 from weave_router.core.changes.drift import Baseline
 from weave_router.core.changes.partition import partition
 from weave_router.core.errors import KernelRefused
-from weave_router.core.planner import plan, sets, switches
-from weave_router.core.planner.inputs import EgressShare, Inputs
+from weave_router.core.planner import plan, sets
+from weave_router.core.planner.inputs import Inputs
 from weave_router.core.planner.memo import Memo
 from weave_router.core.state import Accept, KernelState, Link, Route
 from weave_router.kernel.api import Failed, Kernel
 from weave_router.node.node import Node
+from weave_router.node.signals import Applied
 from weave_router.reconcile.locks import NamedLocks
 from weave_router.reconcile.refusals import Refusals, is_refused, unchangeable_tunnels
 from weave_router.reconcile.threads import run_in
@@ -54,8 +55,6 @@ MIN_INTERVAL_S = 0.05
 _END_AGAIN_S = 5.0
 # The scope of drift notes. Sandboxes have their own scopes.
 _SCOPE = "node"
-# Takes the desired state of a round, its shared operations, and those that have failed.
-EndOfRound = Callable[[KernelState, list[Operation], list[Failed]], None]
 
 
 log = logging.getLogger(__name__)
@@ -97,10 +96,6 @@ class Reconciler:
     ) -> None:
         """`begin_round`: see `Driver.begin_round`."""
         self._begin_round = begin_round
-        # Gives the share of the option `egress` in a round. None: the node has no such share.
-        self.plan_egress: Callable[[Inputs], tuple[EgressShare, EndOfRound]] | None = None
-        # Called after a round that has read the kernel, with whether it has loaded the rules.
-        self.on_read: Callable[[Inputs, bool], None] = lambda *_: None
         # A round is running.
         self.is_busy = False
         self.rounds = 0
@@ -110,7 +105,6 @@ class Reconciler:
         self._executor = executor
         self._locks = locks
         self._wake = asyncio.Event()
-        self._on_standing: Callable[[], None] = lambda: None
         self._lacks = ""
         self._ending = Retried("end connections that the current rules reject or masquerade")
         self.has_rules = False
@@ -139,10 +133,6 @@ class Reconciler:
         """Requests a round soon, because paths or rings have changed. Idempotent; never blocks."""
         self._owed = set()
         self._wake.set()
-
-    def when_standing(self, callback: Callable[[], None]) -> None:
-        """Sets the function that is called once, after the first round that left nothing to do."""
-        self._on_standing = callback
 
     def desired_link(self, name: str) -> Link | None:
         """The desired properties of a device, according to the last plan."""
@@ -213,7 +203,7 @@ class Reconciler:
         return failed
 
     async def _reconcile(self, known: _Known | None) -> list[Failed]:
-        (inputs, end_egress), is_whole = self._inputs(), not self._node.awaits()
+        inputs, is_whole = self._inputs(), not self._node.awaits()
         moment, owed, self._owed = self._locks.now, self._owed, set()
         rest = replace(inputs, paths=None, rings=None)
         if known and ((known.inputs, known.moment) != (rest, moment) or _now() >= known.until):
@@ -232,7 +222,8 @@ class Reconciler:
         if tunnels := unchangeable_tunnels(failed):
             observed = [] if self._node.settings.repairs_drift else drifted
             failed = await self._create_again(tunnels, inputs, desired, observed)
-        end_egress(desired, shared, failed)
+        applied = Applied(inputs, desired, shared, tuple(failed))
+        self._node.signals.applied.emit(applied)
         links = {link.name for link in found.links}
         for link, of_port in by_port.items():
             result = await self._apply_to_port(link, of_port, moment, is_there=link in links)
@@ -249,7 +240,7 @@ class Reconciler:
             await self._arrange_gateway(inputs)
             removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
             self._look_again(found, removals)
-            self.on_read(inputs, any(isinstance(each, LoadRuleset) for each in shared))
+            self._node.signals.resynced.emit(applied)
         elif self._known is None:
             # The kernel may hold something else.
             self.request()
@@ -265,17 +256,14 @@ class Reconciler:
         self._note_drift(drifted, failed)
         if not self._node.data_path.stands and is_whole and not self.refusals.hold_back(failed):
             self._node.data_path.complete()
-            self._on_standing()
+            self._node.signals.standing.emit()
         self._locks.forget_epochs(moment)
         self.rounds += 1
         return failed
 
-    def _inputs(self) -> tuple[Inputs, EndOfRound]:
+    def _inputs(self) -> Inputs:
         inputs = self._node.inputs()
-        if self.plan_egress is None:
-            return inputs, lambda *_: None
-        share, end = self.plan_egress(inputs)
-        return replace(inputs, egress=share), end
+        return replace(inputs, shares=tuple(each.plan(inputs) for each in self._node.features))
 
     async def _arrange_gateway(self, inputs: Inputs) -> None:
         links = {port.link for port in inputs.ports}.difference(naming.PROBE_LINKS)
@@ -295,7 +283,7 @@ class Reconciler:
         def remove() -> list[Operation]:
             # If a device stays, its change is refused again below.
             self._kernel.apply([Remove(link) for link in links])
-            return diff(desired, self._kernel.found(_switches(inputs)))
+            return diff(desired, self._kernel.found(plan.sysctls(inputs)))
 
         shared, _ = partition(await run_in(self._executor, remove), self._node.attachments.link_of)
         wanted = [operation for operation in shared if operation not in observed]
@@ -309,7 +297,7 @@ class Reconciler:
         """
         if self._node.lacks() or self._last is None:
             return []
-        (inputs, _), baseline = self._inputs(), Baseline(self._last.desired)
+        inputs, baseline = self._inputs(), Baseline(self._last.desired)
         found, _, operations = await run_in(self._executor, lambda: self._compare(inputs))
         if all(link.name != record.link for link in found.links):
             return [host_check.missing_link(record.link)]
@@ -322,7 +310,7 @@ class Reconciler:
     ) -> tuple[KernelState, KernelState, list[Operation]]:
         """The found state, the desired state, and the operations that lead from one to the other.
         `held`: the state of the kernel, if it is known."""
-        found = held or self._kernel.found(_switches(inputs))
+        found = held or self._kernel.found(plan.sysctls(inputs))
         desired = plan.plan(inputs, found, self._memo)
         return found, desired, diff(desired, found)
 
@@ -434,10 +422,6 @@ def _removes(operation: Operation) -> bool:
     if isinstance(operation, UpdateSets):
         return bool(operation.removed)
     return isinstance(operation, Remove)
-
-
-def _switches(inputs: Inputs) -> list[str]:
-    return [*switches.paths(inputs.options), *(each.path for each in inputs.egress.sysctls)]
 
 
 def _changes_judgement(operation: Operation) -> bool:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import product
-from typing import get_args
 
+from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
@@ -21,9 +21,8 @@ from weave_router.core.planner.peer_path import (
     PathState,
     PeerPath,
 )
-from weave_router.features.limits.crowding import Crowding
-from weave_router.node.problems import Kind
 from weave_router.router import Router
+from weave_router.service.problem_list import remedies
 
 Family = GaugeMetricFamily | CounterMetricFamily
 
@@ -31,11 +30,10 @@ Family = GaugeMetricFamily | CounterMetricFamily
 class RouterCollector(Collector):
     """Reads the router at each scrape and stores nothing."""
 
-    def __init__(self, router: Router, crowding: Crowding) -> None:
+    def __init__(self, router: Router) -> None:
         self._router = router
-        self._crowding = crowding
 
-    def collect(self) -> Iterator[Family]:
+    def collect(self) -> Iterator[Metric]:
         """All metric families, each complete."""
         router, node = self._router, self._router.node
         paths = node.peer_paths()
@@ -72,31 +70,13 @@ class RouterCollector(Collector):
         problems = GaugeMetricFamily(
             "weave_router_problems", "Current faults of the data path.", labels=["kind"]
         )
-        kinds = Counter(problem.kind for problem in node.problems)
-        for kind in get_args(Kind):
+        kinds = Counter[str](problem.kind for problem in node.problems)
+        for kind in sorted(remedies(node.features)):
             problems.add_metric([kind], kinds[kind])
         yield problems
-        dropped = CounterMetricFamily(
-            "weave_router_dropped_packets",
-            "Packets of pods and hosts that the guard dropped, as of the previous scrape.",
-            labels=["reason"],
-        )
-        for reason, packets in router.drops.latest().items():
-            dropped.add_metric([reason], packets)
-        yield dropped
-        yield _gauge(
-            "weave_router_refused_memberships",
-            "Memberships in multicast groups that are past a limit.",
-            router.multicast.refused,
-        )
-        yield from self._fast_path()
-        yield from self._egress()
+        for feature in node.features:
+            yield from feature.metrics()
         for name, text, value in (
-            (
-                "weave_router_ended_connections",
-                "Live connections that were ended because a pod had too many.",
-                self._crowding.ended,
-            ),
             (
                 "weave_router_repairs",
                 "Changes of other programs that were repaired.",
@@ -110,59 +90,6 @@ class RouterCollector(Collector):
             ),
         ):
             yield CounterMetricFamily(name, text, value=value)
-
-    def _fast_path(self) -> Iterator[Family]:
-        """As of the last look at the programs, which is about a minute old at most."""
-        found = self._router.node.fast_path.found
-        counters = found.counters
-        state = GaugeMetricFamily(
-            "weave_router_fast_path",
-            "1: known connections bypass the firewall. 0: they do not, for this reason.",
-            labels=["reason"],
-        )
-        state.add_metric([found.reason], not found.reason)
-        yield state
-        yield _gauge(
-            "weave_router_fast_path_left_alone",
-            "Devices without the fast path. `weave fastpath status` gives the reasons.",
-            len(found.left_alone),
-        )
-        yield CounterMetricFamily(
-            "weave_router_fast_path_learned",
-            "Connections that were stored or renewed.",
-            value=counters.learned,
-        )
-        checked = CounterMetricFamily(
-            "weave_router_fast_path_checked_packets",
-            "Packets on the normal path, because their connection was too old or unknown.",
-            labels=["reason"],
-        )
-        for reason in ("stale", "missed"):
-            checked.add_metric([reason], getattr(counters, reason))
-        yield checked
-        packets = CounterMetricFamily(
-            "weave_router_fast_path_packets",
-            "Packets of known connections that bypassed the firewall.",
-            labels=["way"],
-        )
-        for way in ("sent", "received", "local"):
-            packets.add_metric([way], getattr(counters, way))
-        yield packets
-
-    def _egress(self) -> Iterator[Family]:
-        if (egress := self._router.egress) and (entries := egress.report.entries):
-            family = GaugeMetricFamily(
-                "weave_router_egress_without_gateway",
-                "Pods of this node that cannot leave the cluster for lack of an egress gateway.",
-                labels=["selector", "family"],
-            )
-            counts: dict[tuple[str, str], int] = {}
-            for (number, version), pods in egress.report.stranded():
-                labels = entries[number].selector, f"ipv{version}"
-                counts[labels] = max(pods, counts.get(labels, 0))
-            for labels, pods in counts.items():
-                family.add_metric(labels, pods)
-            yield family
 
     def _unencrypted(self, paths: Mapping[PeerName, PeerPath]) -> Family:
         """Only peers with a fault have a series, so a healthy cluster of any size has none."""

@@ -8,6 +8,7 @@ from weave_model.peer import PeerName
 from weave_model.problem import Problem, Severity
 from weave_router.core.planner.peer_path import Cause, PathState, PeerPath
 from weave_router.node import problems
+from weave_router.node.feature import Feature
 from weave_router.node.mesh import Mesh
 from weave_runtime.problem_list import MAX_OF_KIND, WAIT, read_log
 
@@ -17,18 +18,14 @@ _OPEN_UDP = "Open UDP 6784 between the nodes in both directions, or 6785 and 678
 _ACCEPT_PROBES = "Accept ICMP and ICMPv6 on the tunnel devices, so that the router can test paths"
 _ENCRYPTION = "Run `weave encryption status` on both nodes, which gives the reason for each peer"
 
-REMEDIES: Mapping[problems.Kind, str] = {
+REMEDIES: Mapping[str, str] = {
     "address-claimed-twice": "Give each node its own address, or remove the peer that is gone",
     "address-missing": "Give the node this address again, or change --underlay-address of gossip",
     "cluster-range": "Make the pod CIDR of the cluster and the range of weave-net agree",
-    "egress": "Run `weave status egress`, and correct the entry or its gateway nodes",
     "forward-blocked": "Let the host's firewall and routes pass the forwarded packets of pods",
     "kernel-refused": "Load the module or use a kernel with the option; the router tries again",
     "leftover": "Remove what the former network has left, or reboot the node",
-    "limit": "Find out why that pod needs so much, or raise the limit",
     "mesh-blocked": "Open that port between all nodes",
-    "migration": "Run `kubectl weave migration status`, which names the next step",
-    "multicast": "Run `weave status multicast`, and remove the cause in the message",
     "name-server-hidden": "Give the node another name server, or install with other ipam.ranges",
     "network-manager": "Tell that program to leave the devices and routes of weave-net alone",
     "not-encrypted": "Run `weave encryption status`, which gives the reason for each peer",
@@ -60,7 +57,14 @@ _OF_PATHS = {
 }
 
 
-def of_node(found: Iterable[problems.Problem], reason: str) -> Iterator[Problem]:
+def remedies(features: Iterable[Feature]) -> dict[str, str]:
+    """All kinds of problems, each with its remedy."""
+    return {**REMEDIES, **{kind: text for f in features for kind, text in f.remedies.items()}}
+
+
+def of_node(
+    found: Iterable[problems.Problem], reason: str, features: Iterable[Feature] = ()
+) -> Iterator[Problem]:
     """`reason`: why the router is not ready."""
     # What a former network has left explains lost test packets, so it comes before them.
     found = sorted(found, key=lambda each: each.kind != "leftover")
@@ -76,7 +80,7 @@ def of_node(found: Iterable[problems.Problem], reason: str) -> Iterator[Problem]
         is_error |= each.kind in ("policies-missing", "pod-without-network")
         severity = Severity.ERROR if is_error else Severity.WARNING
         # Kinds of the cluster come from gossip, which may be of a later release.
-        remedy = each.remedy or REMEDIES.get(each.kind) or read_log("gossip")
+        remedy = each.remedy or remedies(features).get(each.kind) or read_log("gossip")
         yield Problem(SERVICE, each.kind, severity, each.text, remedy)
 
 

@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
+
+from google.protobuf.message import Message
 
 from weave.router.v1 import documents_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterServicer
-from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
-from weave_model.prefix import Prefix
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Phase, Record, Standing
 from weave_router.core.planner.peer_path import (
     PathKind,
     PeerPath,
 )
-from weave_router.features.fast_path.core.flow_cache import Found
-from weave_router.features.multicast.feature import KEY as MULTICAST_KEY
 from weave_router.node import codec
 from weave_router.node.inputs import OVERLAY_KEY
 from weave_router.node.node import Node
@@ -34,12 +32,13 @@ from weave_runtime.messages import (
     read_key,
     read_workload,
     write_address,
-    write_key,
     write_route,
     write_time,
 )
 from weave_runtime.problem_list import failing, set_aside, write_problems
 from weave_runtime.store import unreadable
+
+_Response = TypeVar("_Response", bound=Message)
 
 
 class RouterService(RouterServicer):
@@ -106,9 +105,8 @@ class RouterService(RouterServicer):
 
         destination = read_address(request.destination, "destination")
         key = read_key(request.key)
-        node, egress = self._router.node, self._router.egress
-        report = egress.report if egress else None
-        return await inspect(node, key, destination, is_bound=request.bound, egress=report)
+        found = await inspect(self._router.node, key, destination, is_bound=request.bound)
+        return await self._ask_features(request, found)
 
     async def Translate(self, request: pb.TranslateRequest, context: Any) -> pb.TranslateResponse:
         """See the proto."""
@@ -150,16 +148,14 @@ class RouterService(RouterServicer):
         items = [_item(record, standing[record.key]) for record in records]
         overlay = self._router.node.own.overlay
         if overlay and not path and request.network in ("", OVERLAY_KEY.network):
-            items.insert(0, _own_item(overlay))
-            if extra := self._router.multicast.addresses:
-                items.insert(1, _own_item(extra, MULTICAST_KEY, MULTICAST_KEY.interface))
-        return pb.ListAttachmentsResponse(items=items)
+            items.insert(0, codec.write_own_item(OVERLAY_KEY, overlay, naming.BRIDGE))
+        return await self._ask_features(request, pb.ListAttachmentsResponse(items=items))
 
     async def ListGroups(
         self, request: pb.ListGroupsRequest, context: Any
     ) -> pb.ListGroupsResponse:
         """See the proto."""
-        return self._router.multicast.status()
+        return await self._ask_features(request, pb.ListGroupsResponse())
 
     async def Expose(self, request: pb.ExposeRequest, context: Any) -> pb.ExposeResponse:
         """See the proto."""
@@ -175,8 +171,7 @@ class RouterService(RouterServicer):
         self, request: pb.SwitchFastPathRequest, context: Any
     ) -> pb.SwitchFastPathResponse:
         """See the proto."""
-        await self._router.fast_path.switch(on=request.on)
-        return pb.SwitchFastPathResponse()
+        return await self._ask_features(request, pb.SwitchFastPathResponse())
 
     async def SetEncryption(
         self, request: pb.SetEncryptionRequest, context: Any
@@ -203,17 +198,12 @@ class RouterService(RouterServicer):
         self, request: pb.FinishMigrationRequest, context: Any
     ) -> pb.FinishMigrationResponse:
         """See the proto."""
-        migration = self._router.migration
-        removed, left = await migration.finish(only_k3s_policies=request.only_k3s_policies)
-        await self._router.reconciler.settled()
-        return pb.FinishMigrationResponse(removed=removed, left=left)
+        return await self._ask_features(request, pb.FinishMigrationResponse())
 
     async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
         """See the proto."""
         router, node = self._router, self._router.node
         reason = router.not_ready()
-        # The next answer will have newer counters.
-        router.fast_path.refresh()
         paths, snapshot = {} if request.brief else node.peer_paths(), node.paths.snapshot()
         status = pb.GetStatusResponse(
             ready=not reason,
@@ -239,7 +229,6 @@ class RouterService(RouterServicer):
             encryption=codec.write_mode(snapshot.mode),
             sends_clear=node.sends_clear,
             chosen_encryption=codec.write_mode(snapshot.chosen),
-            fast_path=_fast_path(node.fast_path.found),
             changes_keys=snapshot.progress.is_changing,
             key_round=snapshot.progress.round,
             trusted_subnets=map(str, node.paths.subnets),
@@ -247,55 +236,24 @@ class RouterService(RouterServicer):
                 pb.GetStatusResponse.Problem(kind=p.kind, text=p.text, stops_pods=p.stops_pods)
                 for p in node.problems
             ],
-            migration_from=map(str, node.host.old_ranges),
             published_only=node.settings.published_only,
             non_masquerade_cidrs=map(str, node.settings.non_masquerade_cidrs),
-            egress=router.egress.report.status() if router.egress else (),
-            settings_version=router.settings_in_force(),
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
         found = [
-            *problem_list.of_node(node.problems, reason),
+            *problem_list.of_node(node.problems, reason, node.features),
             *problem_list.of_paths(node.peer_paths(), node.mesh),
             *failing(problem_list.SERVICE, status.failing_work),
             *set_aside(problem_list.SERVICE, status.unreadable_records),
         ]
         status.problem_list.extend(write_problems(found))
-        return status
+        return await self._ask_features(request, status)
 
-
-def _fast_path(found: Found) -> pb.GetStatusResponse.FastPath:
-    counters = found.counters
-    return pb.GetStatusResponse.FastPath(
-        reason=found.reason,
-        sent=counters.sent,
-        received=counters.received,
-        local=counters.local,
-        learned=counters.learned,
-        stale=counters.stale,
-        missed=counters.missed,
-        left_alone=[
-            pb.GetStatusResponse.FastPath.Device(name=name, reason=reason)
-            for name, reason in sorted(found.left_alone.items())
-        ],
-    )
-
-
-def _own_item(
-    overlay: tuple[Prefix, ...], key: AttachmentKey = OVERLAY_KEY, device: str = naming.BRIDGE
-) -> pb.ListAttachmentsResponse.Item:
-    """The node's own address. It is in use like any other, so ipam must know about it."""
-    return pb.ListAttachmentsResponse.Item(
-        attachment=pb.Attachment(
-            key=write_key(key),
-            addresses=map(str, overlay),
-            mac=naming.GATEWAY_MAC.hex(":"),
-        ),
-        state=pb.ATTACHMENT_STATE_ACTIVE,
-        host_interface=device,
-        sandbox_exists=True,
-    )
+    async def _ask_features(self, request: Message, response: _Response) -> _Response:
+        for feature in self._router.node.features:
+            await feature.answer(request, response)
+        return response
 
 
 def _item(record: Record, standing: Standing) -> pb.ListAttachmentsResponse.Item:

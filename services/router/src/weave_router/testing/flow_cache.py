@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Collection
 from dataclasses import dataclass
 
 from weave_router.core.planner.switches import LATE_RESETS
 from weave_router.core.state import Sysctl
 from weave_router.features.fast_path.core.flow_cache import PAUSED, FlowCache, Found
+from weave_router.kernel.api import Kernel
 
 
 @dataclass
 class FakeFlowCache:
     """Keeps what the programs were told. They learn nothing."""
 
+    kernel: Kernel
     # False: the kernel is too old.
     is_possible: bool = True
     # False: the programs stay where they are.
@@ -24,18 +25,25 @@ class FakeFlowCache:
     # How often all connections were renewed.
     renewals: int = 0
 
-    def arrange(self, wanted: FlowCache, settings: Collection[Sysctl]) -> Found:
-        """See `api.Kernel.arrange_flow_cache`."""
+    def arrange(self, wanted: FlowCache) -> Found:
+        """See `Datapath`."""
         if not self.is_possible:
             raise OSError(errno.EOPNOTSUPP, "it needs Linux 5.14")
         self.told = wanted
-        if Sysctl(LATE_RESETS, "1") not in settings:
+        if Sysctl(LATE_RESETS, "1") not in self.kernel.found([LATE_RESETS]).sysctls:
             return Found(f"the setting {LATE_RESETS.replace('/', '.')} is not 1")
         return Found(PAUSED if wanted.is_paused else "")
 
     def remove(self) -> int:
-        """See `api.Kernel.remove_flow_cache`."""
+        """See `Datapath`."""
         if not self.is_removable:
             raise OSError(errno.ENOMEM, "no memory")
         told, self.told = self.told, None
         return int(told is not None)
+
+    def invalidate(self) -> None:
+        """See `Datapath`."""
+        self.renewals += 1
+
+    def close(self) -> None:
+        """See `Datapath`."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -13,7 +13,6 @@ from weave_router.core.attach.sandbox import SandboxFound
 from weave_router.core.changes.diff import Add, Change, LoadRuleset, Operation, Remove, UpdateSets
 from weave_router.core.errors import KernelRefused
 from weave_router.core.planner.overlap import HostRoute
-from weave_router.core.planner.switches import TRACKING
 from weave_router.core.planner.wireguard import Found as WireguardFound
 from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.rules.guards import NOT_EXPOSED
@@ -30,18 +29,14 @@ from weave_router.core.state import (
     Sysctl,
 )
 from weave_router.core.underlay import DeviceAddress, SourceRule, Uplink, Way
-from weave_router.features.fast_path.core.flow_cache import FlowCache
-from weave_router.features.fast_path.core.flow_cache import Found as FlowCacheFound
-from weave_router.features.limits.core.rules import HELD_BACK
 from weave_router.kernel.api import Failed, OldWeave
 from weave_router.kernel.event_source import EventSource
 from weave_router.kernel.firewall.elements import update_each
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.testing.firewall import FakeFirewall
-from weave_router.testing.flow_cache import FakeFlowCache
 from weave_router.testing.host import FakeHost
 from weave_router.testing.objects import FakeObjects
-from weave_router.testing.sandboxes import FakeEvents, FakeSandboxes, check_path
+from weave_router.testing.sandboxes import FakeSandboxes, check_path
 from weave_router.testing.tracking import FakeTracking
 from weave_router.testing.wireguard import FakeWireguard
 
@@ -57,15 +52,13 @@ class FakeKernel:
     firewall: FakeFirewall = field(default_factory=FakeFirewall)
     tracking: FakeTracking = field(default_factory=FakeTracking)
     wireguard: FakeWireguard = field(default_factory=FakeWireguard)
-    flow_cache: FakeFlowCache = field(default_factory=FakeFlowCache)
     event_sources: list[EventSource] = field(default_factory=list)
-    # The results of `rule_changes`.
-    rule_events: list[FakeEvents] = field(default_factory=list)
     # The router's devices, addresses, routes and so on.
     objects: FakeObjects = field(default_factory=FakeObjects)
     # The reason why an operation is refused. Empty: it is accepted.
     refuses: Callable[[Operation], str] = lambda _: ""
     applied: list[Operation] = field(default_factory=list)
+    _observers: list[Callable[[], None]] = field(default_factory=list)
     _lock: threading.RLock = field(default_factory=threading.RLock)
 
     def __post_init__(self) -> None:
@@ -161,7 +154,7 @@ class FakeKernel:
         """See `api.Kernel`."""
         return dict(self.firewall.noted.get(name, {}))
 
-    def hold_back(self, addresses: Collection[Prefix], stem: str = HELD_BACK) -> None:
+    def hold_back(self, addresses: Collection[Prefix], stem: str) -> None:
         """See `api.Kernel`."""
         for address in addresses:
             self.firewall.noted.setdefault(f"{stem}{address.family}", {})[address.to_bytes()] = 0, 0
@@ -192,10 +185,22 @@ class FakeKernel:
         """See `api.Kernel`. Only tests cause events here."""
         return list(self.event_sources)
 
-    def rule_changes(self) -> EventSource:
-        """See `api.Kernel`. Only tests cause events here."""
-        self.rule_events.append(FakeEvents())
-        return self.rule_events[-1]
+    def nftables_ports(self) -> frozenset[int]:
+        """See `api.Kernel`."""
+        return frozenset()
+
+    def watched_chains(self) -> Container[tuple[str, str]]:
+        """See `api.Kernel`."""
+        return ()
+
+    def when_changed(self, observer: Callable[[], None]) -> None:
+        """See `api.Kernel`."""
+        self._observers.append(observer)
+
+    def changed(self) -> None:
+        """See `api.Kernel`."""
+        for observer in self._observers:
+            observer()
 
     def sandbox_events(self, netns_path: str, known: SandboxIdentity | None = None) -> EventSource:
         """See `api.Kernel`."""
@@ -260,18 +265,6 @@ class FakeKernel:
         if not self.has_link(name):
             raise OSError("No such device")
         return self.wireguard.arrange(name, tunnels)
-
-    def arrange_flow_cache(self, wanted: FlowCache) -> FlowCacheFound:
-        """See `api.Kernel`."""
-        return self.flow_cache.arrange(wanted, self.found(TRACKING).sysctls)
-
-    def renew_flow_cache(self) -> None:
-        """See `api.Kernel`."""
-        self.flow_cache.renewals += 1
-
-    def remove_flow_cache(self) -> int:
-        """See `api.Kernel`."""
-        return self.flow_cache.remove()
 
     def foreign_routes(self) -> list[HostRoute]:
         """See `api.Kernel`."""

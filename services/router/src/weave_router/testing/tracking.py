@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from weave_model.host_ports import Forward
 from weave_model.prefix import Prefix
 from weave_router.core.errors import KernelRefused
+from weave_router.core.rules.census import Census, Holder, Pods, Stage
 from weave_router.core.rules.connections import (
     Connection,
     Masquerade,
@@ -18,7 +19,6 @@ from weave_router.core.rules.connections import (
     is_misled,
     may_be_fast,
 )
-from weave_router.features.limits.core.shares import Census, Holder, Pods, Stage
 
 
 @dataclass

@@ -11,12 +11,12 @@ from weave_model.ring import RingView
 from weave_router.core.attach.ports import Port
 from weave_router.core.chosen_mode import Choice
 from weave_router.core.encryption import NO_OFFER, Mode, Offer
+from weave_router.core.old_network import OldNetwork
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.peer_path import PeerPath
-from weave_router.core.rules.addition import Addition
+from weave_router.core.rules.options import FeatureRules
 from weave_router.core.settings import Settings
 from weave_router.core.state import Accept, Element, Route, Rule, Sysctl
-from weave_router.features.migration.core.rules import OldNetwork
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +77,6 @@ class Options:
     # False if the kernel was started without IPv6.
     has_ipv6: bool = True
     encryption: Mode = Mode.OFF
-    # Known connections have a fast path.
-    fast_path: bool = False
-    multicast: bool = False
     # The WireGuard devices that the node has, or is to have. The second one has the next keys.
     wireguards: tuple[str, ...] = ()
     # A process does the work of the kernel's WireGuard (services/sleeve).
@@ -87,10 +84,11 @@ class Options:
 
 
 @dataclass(frozen=True, slots=True)
-class EgressShare:
-    """What the option `egress` adds to the plan. `egress.Planner` computes it."""
+class Share:
+    """What one feature adds to the plan."""
 
-    addition: Addition = field(default_factory=Addition)
+    firewall: FeatureRules | None = None
+    # The elements of its sets.
     sets: Mapping[str, frozenset[Element]] = field(default_factory=dict)
     routes: frozenset[Route] = frozenset()
     rules: frozenset[Rule] = frozenset()
@@ -117,7 +115,12 @@ class Inputs:
     aliases: frozenset[Prefix] | None = None
     # WireGuard does not have its peers yet. So the tunnels stay as found, and trust can only end.
     keeps_tunnels: bool = False
-    egress: EgressShare = field(default_factory=EgressShare)
+    shares: tuple[Share, ...] = ()
+
+    @property
+    def feature_sets(self) -> dict[str, frozenset[Element]]:
+        """The elements of the sets of all features."""
+        return {name: found for share in self.shares for name, found in share.sets.items()}
 
     @property
     def settled_paths(self) -> Mapping[PeerName, PeerPath] | None:

@@ -1,6 +1,7 @@
 """Computes what the kernel should hold, from ring, peers, attachments and options.
 
-The parts are in `tunnels`, `routes`, `sets`, `ruleset`, `ports` and `switches`.
+The parts are in `tunnels`, `routes`, `sets`, `ruleset`, `ports` and `switches`. Each feature
+adds a `Share`.
 
 After a start, ring and peers are unknown while their services are down. Until then, everything that
 depends on them stays as found.
@@ -31,7 +32,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     """The desired state. It depends on `inputs` and `found` alone: the `memo` of earlier plans
     only saves work."""
     memo = memo or Memo()
-    found, egress = found.without_egress(), inputs.egress
+    found, shares = found.without_egress(), inputs.shares
     # Also of links that are gone: a repair opens the new link without a round.
     subnets = frozenset((p.link, net) for p in inputs.ports for net in p.subnets)
     # When a sandbox ends, its link disappears with everything on it.
@@ -54,11 +55,11 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     return KernelState(
         links=frozenset(devices) | frozenset(ports.link(port) for port in inputs.ports),
         addresses=tunnels.addresses(inputs, devices, found),
-        routes=placed | egress.routes,
-        rules=rules | egress.rules,
+        routes=placed.union(*(each.routes for each in shares)),
+        rules=rules.union(*(each.rules for each in shares)),
         neighbours=neighbours,
         fdb=fdb,
-        sysctls=frozenset(switches.wanted(options, found)) | egress.sysctls,
+        sysctls=frozenset(switches.wanted(options, found)).union(*(s.sysctls for s in shares)),
         accepts=frozenset(b.where for b in _refusing(inputs, found) if _can_pass(b)),
         ruleset=ruleset.text(
             ruleset.RulesetOptions(
@@ -73,20 +74,24 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                     is_process=options.encrypts_by_process,
                     trusts=bool(options.settings.trusted_subnets),
                 ),
-                fast_path=options.fast_path,
-                multicast=options.multicast,
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
                 subnets=subnets,
                 lan_devices=options.lan_devices,
-                egress=egress.addition,
+                features=tuple(each.firewall for each in shares if each.firewall),
                 forwards=frozenset(each for p in alive if p.open for each in p.forwards),
                 shares_universe=any(
                     routes.host_networks(inputs, each) for each in routes.universes(inputs)
                 ),
             )
         ),
-        sets={**sets.elements(inputs, found, memo), **egress.sets},
+        sets={**sets.elements(inputs, found, memo), **inputs.feature_sets},
     )
+
+
+def sysctls(inputs: Inputs) -> list[str]:
+    """The settings that a found state must have for `plan`."""
+    of_features = (each.path for share in inputs.shares for each in share.sysctls)
+    return [*switches.paths(inputs.options), *of_features]
 
 
 def _refusing(inputs: Inputs, found: KernelState) -> frozenset[Blocker]:

@@ -84,7 +84,7 @@ def masquerade(inputs: Inputs, memo: Memo | None = None) -> Masquerade:
         tuple(tunnelled),
         hides_clients=not inputs.options.settings.no_masq_local,
         unmasqueraded=(*inputs.options.settings.non_masquerade_cidrs, *inputs.options.old.ranges),
-        spared=addresses(EGRESS_SETS, inputs.egress.sets),
+        spared=addresses(EGRESS_SETS, inputs.feature_sets),
     )
 
 

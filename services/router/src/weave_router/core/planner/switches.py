@@ -49,7 +49,6 @@ def wanted(options: Options, found: KernelState) -> list[Sysctl]:
         *_of_host(options),
         *_of_devices(options, found),
         *_of_old_tunnels(options, found),
-        *(Sysctl(path, "1") for path in _tracking(options)),
     ]
 
 
@@ -62,7 +61,6 @@ def paths(options: Options) -> list[str]:
         *_old_filters(options),
         *_REASSEMBLY_MEMORY,
         *_REASSEMBLY_TIME,
-        *_tracking(options),
     ]
 
 
@@ -131,10 +129,6 @@ def _of_old_tunnels(options: Options, found: KernelState) -> Iterable[Sysctl]:
     for path in _old_filters(options):
         if path in values and max(values[path], values.get(_FILTER_OF_ALL, _OFF)) == "1":
             yield Sysctl(path, _LOOSE)
-
-
-def _tracking(options: Options) -> tuple[str, ...]:
-    return (LATE_RESETS,) if options.fast_path else ()
 
 
 def _of_host(options: Options) -> Iterable[Sysctl]:

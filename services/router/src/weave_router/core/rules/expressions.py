@@ -9,6 +9,7 @@ HEADER = {Family.IPV4: "ip", Family.IPV6: "ip6"}
 PODS = f'"{naming.POD_LINK_PREFIX}*"'
 PROBE_PODS = "{ " + ", ".join(f'"{name}"' for name in naming.PROBE_LINKS) + " }"
 TUNNELS = "{ " + ", ".join(f'"{name}"' for name in naming.VXLAN.values()) + " }"
+TO_GROUP = {Family.IPV4: "ip daddr >= 224.0.0.0", Family.IPV6: "ip6 daddr ff00::/8"}
 # For packets to pods, the first comparison decides.
 TO_OUTSIDE = f"oifgroup != {naming.POD_GROUP} oifgroup != {naming.TUNNEL_GROUP}"
 

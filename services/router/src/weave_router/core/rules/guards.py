@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from weave_model.prefix import Family
 from weave_router.core import naming
 from weave_router.core.rules import closed_ports, direct_probes, spare_port, wireguard
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
 from weave_router.core.rules.expressions import (
@@ -27,10 +28,6 @@ from weave_router.core.rules.expressions import (
 )
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
-from weave_router.features.fast_path.core import rules as fast_path
-from weave_router.features.limits.core import rules as limits
-from weave_router.features.migration.core import rules as old_network
-from weave_router.features.multicast.core import rules as multicast
 
 NEIGHBOUR_DISCOVERY = (
     "{ nd-router-solicit, nd-router-advert, nd-neighbor-solicit, nd-neighbor-advert, nd-redirect }"
@@ -52,7 +49,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
     """The chains at the hooks, and those behind them."""
     return [
         Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
-        Chain("mesh_in", _mesh_in(options)),
+        Chain("mesh_in", _mesh_in()),
         Chain("mesh_fwd", _mesh_fwd()),
         Chain("unrouted", _unrouted(options)),
         Chain("configuring", _configuring(options.encryption)),
@@ -62,7 +59,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("guard_out", _guard_out(options), hook("filter", "output", -300)),
         Chain("guard_fwd", _guard_fwd(options), hook("filter", "forward", -300)),
         Chain("new_from", _new_from(), hook("nat", "prerouting", _FIRST)),
-        Chain("new_out", _new_out(options), hook("nat", "postrouting", _FIRST)),
+        Chain("new_out", _new_out(), hook("nat", "postrouting", _FIRST)),
     ]
 
 
@@ -71,9 +68,9 @@ def _guard_in(options: RulesetOptions) -> list[str]:
     known peers may send tunnel packets."""
     encryption = options.encryption
     return [
-        *old_network.guard_in(options.old),
+        Anchor.GUARD_IN_FIRST,
         *when(options.settings.direct, *direct_probes.inward()),
-        *when(options.multicast and not options.exposed, multicast.inward()),
+        Anchor.GUARD_IN_BEFORE_TUNNELS,
         *wireguard.datagrams(encryption, "saddr @peers"),
         *when(encryption.devices, f"iifname {encryption.names} udp dport {TUNNEL_PORT} accept"),
         # These sources cannot come from a pod or a tunnel: the chain `guard` has checked them.
@@ -109,7 +106,7 @@ def _unexposed_in(encryption: Encryption) -> list[str]:
 def _configuring(encryption: Encryption) -> list[str]:
     """By device, because the LAN and its DHCP server may be inside the universe."""
     ours = f"iifgroup {{ {naming.POD_GROUP}, {naming.TUNNEL_GROUP} }}"
-    origins = [ours, f'iifname "{multicast.DEVICE}"', "ip saddr @direct4"]
+    origins = [ours, f'iifname "{naming.GROUPS_DEVICE}"', "ip saddr @direct4"]
     origins += when(encryption.devices, f"iifname {encryption.names}")
     return [drop(origin, _NO_SERVER) for origin in origins]
 
@@ -118,9 +115,9 @@ def _loopback() -> list[str]:
     return ["ct status dnat accept", drop("", "pods must not reach the loopback device of a node")]
 
 
-def _mesh_in(options: RulesetOptions) -> list[str]:
+def _mesh_in() -> list[str]:
     return [
-        *old_network.mesh_in(options.old),
+        Anchor.MESH_IN_FIRST,
         f"iifname {PODS} goto mesh_ports",
         f"iifname {TUNNELS} goto mesh_ports",
         # They used a direct path, or their node was told not to track them.
@@ -132,21 +129,20 @@ def _mesh_in(options: RulesetOptions) -> list[str]:
 
 def _guard_fwd(options: RulesetOptions) -> list[str]:
     """Only VXLAN and trials of peers pass to the ports of the mesh on a host, also as answers.
-    Packets that leave the overlay from a pod must belong to a connection, and have `limits`."""
+    Packets that leave the overlay from a pod must belong to a connection, and have limits."""
     encryption = options.encryption
     is_kernel = encryption.devices and not encryption.is_process
     return [
-        *old_network.forged_sources(options.old, encryption),
+        Anchor.GUARD_FWD_FIRST,
         # The other node would take the packet for one of the tunnel, and inside it could have any
         # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
         *when(is_kernel, drop(f"oifname {encryption.names} udp dport {TUNNEL_PORT}", _FORGED)),
         f"{_TO_MESH_PORTS} jump mesh_fwd",
         f"{TO_OUTSIDE} ct status snat jump unrouted",
-        # Before the next rule, which ends the chain for packets to the uplink.
-        *when(options.fast_path and options.settings.direct, *fast_path.direct()),
-        *limits.where_pods_leave(),
-        *options.egress.guard_fwd,
-        *when(options.fast_path, *fast_path.between_ours()),
+        Anchor.GUARD_FWD_BEFORE_LEAVING,
+        Anchor.GUARD_FWD_LEAVING,
+        Anchor.GUARD_FWD_AFTER_LEAVING,
+        Anchor.GUARD_FWD_LAST,
     ]
 
 
@@ -193,7 +189,7 @@ def _guard_out(options: RulesetOptions) -> list[str]:
     inner = f"oifname {encryption.names} udp dport {TUNNEL_PORT} notrack accept"
     vxlan = f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}"
     return [
-        *when(options.multicast and not options.exposed, *multicast.outward()),
+        Anchor.GUARD_OUT_FIRST,
         *wireguard.datagrams(encryption, "daddr @peers"),
         *when(encryption.devices, inner),
         # No pod and no tunnel leads to a peer's address.
@@ -242,15 +238,15 @@ def _new_from() -> list[str]:
         drop(f"iifname {TUNNELS} iifgroup != {naming.TUNNEL_GROUP}", mismatch),
         # A pod may have put this device on the node. In the group of pods it has no binding.
         drop(f"iifgroup {naming.TUNNEL_GROUP} iifname != {TUNNELS}", mismatch),
-        *limits.at_the_beginning(),
+        Anchor.NEW_FROM_LAST,
     ]
 
 
-def _new_out(options: RulesetOptions) -> list[str]:
+def _new_out() -> list[str]:
     """Pods cannot reach the mesh and tunnel ports of other peers (after DNAT), or these ports
     outside the universe. Masqueraded, such packets would come from a peer."""
     return [
-        *old_network.new_out(options.old),
+        Anchor.NEW_OUT_FIRST,
         # Most connections end the chain here: the rules below close no other port of TCP.
         f"tcp dport != {_span(closed_ports.MESH_PORTS[closed_ports.TCP])} accept",
         *(f"{_TO_DHCP_CLIENT} {HEADER[f]} daddr @peers{f} jump configuring" for f in Family),

@@ -10,13 +10,12 @@ from collections.abc import Iterable
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.rules import spare_port, unmasqueraded
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, reject, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
 from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, hook
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption, datagrams, from_spare_port
-from weave_router.features.migration.core import rules as old_network
-from weave_router.features.multicast.core import rules as multicast
 
 # Before the kernel reassembles fragments (-400), which it does for each packet that it tracks
 # (-200).
@@ -29,7 +28,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("from_pod", _from_pod(options)),
         Chain("transit", _transit(options.encryption)),
         Chain("from_tunnel", _from_tunnel(options)),
-        Chain("from_elsewhere", _from_elsewhere(options)),
+        Chain("from_elsewhere", _from_elsewhere()),
         Chain("guard", _guard(options), hook("filter", "prerouting", _BEFORE_REASSEMBLY)),
     ]
 
@@ -37,10 +36,10 @@ def chains(options: RulesetOptions) -> list[Chain]:
 def _guard(options: RulesetOptions) -> list[str]:
     encryption = options.encryption
     return [
-        *old_network.forged_tunnels(options.old),
+        Anchor.GUARD_FIRST,
         f"iifgroup {naming.POD_GROUP} goto from_pod",
         f"iifgroup {naming.TUNNEL_GROUP} goto from_tunnel",
-        *when(options.multicast, multicast.from_device()),
+        Anchor.GUARD_OTHER_DEVICES,
         *when(encryption.devices, f"iifname {encryption.names} goto from_wireguard"),
         spare_port.to_trial(),
         *datagrams(encryption, "saddr != @universe"),
@@ -61,7 +60,7 @@ def _from_pod(options: RulesetOptions) -> list[str]:
     """Only packets with a binding pass."""
     bound = {f: f"iifname . ether saddr . {HEADER[f]} saddr @bindings{f}" for f in Family}
     return [
-        *when(options.multicast, *multicast.from_pod()),
+        Anchor.FROM_POD_FIRST,
         *(f"{WHOLE[f]} {bound[f]} accept" for f in Family),
         *(f"{bound[f]} goto fragments" for f in Family),
         # Every IPv6 stack sends these on its link from time to time. They are not spoofed.
@@ -84,7 +83,7 @@ def _from_gateways(gateways: Iterable[tuple[str, Prefix]]) -> list[str]:
 def _from_tunnel(options: RulesetOptions) -> list[str]:
     """Only packets from blocks of other peers to pods pass."""
     return [
-        *old_network.from_tunnel(options.old),
+        Anchor.FROM_TUNNEL_FIRST,
         *unmasqueraded.arriving(options.settings.non_masquerade_cidrs),
         # The rules below accept these packets, too. Nearly all packets are for pods of this node.
         *(
@@ -92,7 +91,7 @@ def _from_tunnel(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         f"{PROBES} ip6 saddr @ends6 accept",
-        *options.egress.from_tunnel,
+        Anchor.FROM_TUNNEL_BEFORE_DROPS,
         *(
             drop(
                 f"{HEADER[f]} saddr != @remote{f}",
@@ -119,10 +118,10 @@ def _transit(encryption: Encryption) -> list[str]:
     ]
 
 
-def _from_elsewhere(options: RulesetOptions) -> list[str]:
+def _from_elsewhere() -> list[str]:
     """Packets with a pod's address as source that come from neither a pod nor a tunnel."""
     return [
-        *old_network.from_elsewhere(options.old),
+        Anchor.FROM_ELSEWHERE_FIRST,
         *(f"{WHOLE[f]} {HEADER[f]} saddr @direct{f} accept" for f in Family),
         *(f"{HEADER[f]} saddr @direct{f} goto fragments" for f in Family),
         # The host's own packets, and networks of the host inside the range.

@@ -1,7 +1,7 @@
 """The nftables table `inet weave`: its text, and updates of the elements in its sets.
 
 `chains` lists all chains. One function lists the rules of each from top to bottom, and a feature
-only supplies rules to it. services/router/tests/golden has the finished text.
+only supplies rules for its `anchors`. services/router/tests/golden has the finished text.
 
 Each packet passes some of `guard`, `guard_in` and `guard_fwd`. So each of these first tests what
 decides about most packets (their origin, a port, a protocol), and the other tests are in separate
@@ -14,7 +14,8 @@ The table is replaced in one transaction, so no packet passes without its rules.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.core import state as kernel_state
@@ -28,32 +29,27 @@ from weave_router.core.rules import (
     unmasqueraded,
     wireguard,
 )
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, PortChange, when
 from weave_router.core.rules.expressions import HEADER, PODS, PROBE_PODS, PROBES, TUNNELS, hook
-from weave_router.core.rules.options import RulesetOptions
+from weave_router.core.rules.options import Addition, RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import Binding, Element
-from weave_router.features.fast_path.core import rules as fast_path
-from weave_router.features.host_ports.core import rules as host_ports
-from weave_router.features.limits.core import rules as limits
-from weave_router.features.migration.core import rules as old_network
-from weave_router.features.multicast.core import rules as multicast
 
 __all__ = ["RulesetOptions"]
 
 MAIN_TABLE = kernel_state.MAIN_TABLE
 TABLE = "inet weave"
-# The bits of the packet mark that we use are these, `fast_path.ACCEPTED` and `EGRESS_MASK`.
-# kube-proxy uses others.
+# The bits of the packet mark that we use are these and `EGRESS_MASK`. kube-proxy uses others.
 MARK = 0x00100000
+# Marks packets of connections that the programs of the fast path may store (services/router/bpf).
+ACCEPTED = 0x00200000
 # The bit for each number of shared foreign chains that a packet is in (`catch_all`).
 LEVEL_MARKS = (MARK, 0x00400000, 0x00800000)
 MARK_PRIORITY = -90
 # The first chain that translates a connection decides, so ours comes after those of the host. The
 # number only orders chains of type nat. A chain cannot change its priority without a new name.
 _LAST_NAT = 1_000_000
-# Also after kube-proxy, so that a Service at the same address and port keeps its precedence.
-_AFTER_PORTMAP = -99
 # Identifies our rule in a foreign chain.
 FOREIGN_COMMENT = "weave-net: forward overlay packets"
 # Two addresses per family for each peer that a mesh can have. This takes 1 MiB of kernel memory.
@@ -78,6 +74,10 @@ SETS: Mapping[str, str] = {
     # Overlay addresses of peers whose tunnels are probed over IPv4.
     "ends4": "type ipv4_addr",
 }
+# Counts packets with a forged source.
+SPOOFED = "spoofed"
+# A set whose elements keep the rate that they began with.
+_METER = re.compile(r"update @(\w+) \{[^}\n]* limit rate over ")
 
 
 class _Body(str):
@@ -89,36 +89,22 @@ class _Body(str):
 
 def chains(options: RulesetOptions) -> list[Chain]:
     """All chains of the table. Their order here means nothing to a packet."""
-    encryption, scopes = options.encryption, subnets.foreign_scopes(options.subnets)
-    return [
-        *(multicast.chains(options.settings, scopes) if options.multicast else ()),
-        *unmasqueraded.chains(options.settings.non_masquerade_cidrs),
-        *wireguard.chains(encryption),
-        *limits.chains(options),
-        *origins.chains(options),
-        *spare_port.chains(encryption),
-        *guards.chains(options),
-        *subnets.chains(options.subnets),
-        *other_networks.chains(options),
-        *old_network.chains(options.old),
-        *options.egress.chains,
-        *host_ports.chains(options.forwards, _AFTER_PORTMAP),
-        _last_nat(options),
-        *(_marking(encryption) if options.mark_forwarded else ()),
-    ]
+    return _chains(options, [rules(options) for rules in options.features])
 
 
 def text(options: RulesetOptions) -> str:
     """The table's body in the syntax of nft: sets, counters, then chains with their rules."""
-    declared = {**SETS, **limits.SETS, **(multicast.SETS if options.multicast else {})}
+    added = [rules(options) for rules in options.features]
+    of_features = {each.feature: each.sets for each in added}
+    declared = {**SETS, **of_features.pop("limits", {}), **of_features.pop("multicast", {})}
     declared |= direct_probes.SETS if options.settings.direct else {}
     declared |= unmasqueraded.SETS if options.settings.non_masquerade_cidrs else {}
-    declared |= options.egress.sets
+    declared |= {name: kind for sets in of_features.values() for name, kind in sets.items()}
     lines = [
         *(f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()),
-        *(f"counter {name} {{ }}" for name in limits.COUNTERS),
-        *when(options.fast_path, *fast_path.PATIENCE),
-        *(line for chain in chains(options) for line in chain.lines()),
+        f"counter {SPOOFED} {{ }}",
+        *(line for each in added for line in each.objects),
+        *(line for chain in _chains(options, added) for line in chain.lines()),
     ]
     body = _Body("\n".join(lines) + "\n")
     body.plain = "\n".join(line for line in lines if not isinstance(line, PortChange)) + "\n"
@@ -139,7 +125,7 @@ def replacement(
     commands += [f"delete set {TABLE} {name}" for name in of_egress if f"set {name} " not in body]
     commands.append(f"table {TABLE} {{\n{body}}}")
     # Otherwise a changed limit would not apply to a pod that keeps sending.
-    commands += [f"flush set {TABLE} {name}" for name in limits.METERS if f"set {name} " in body]
+    commands += [f"flush set {TABLE} {name}" for name in sorted(set(_METER.findall(body)))]
     return "\n".join(commands) + "\n"
 
 
@@ -171,6 +157,16 @@ def update(removed: Mapping[str, Iterable[Element]], added: Mapping[str, Iterabl
     return "\n".join(commands) + "\n" if commands else ""
 
 
+def hold_back(addresses: Iterable[Prefix], stem: str) -> str:
+    """Commands that put these addresses into the sets of this stem, for the time of the sets."""
+    commands = []
+    for address in addresses:
+        element = f"{stem}{address.family} {{ {_bare(address)} }}"
+        # Only a new element has the full timeout. The first `add` lets the deletion succeed.
+        commands += [f"{verb} element {TABLE} {element}" for verb in ("add", "delete", "add")]
+    return "\n".join(commands) + "\n" if commands else ""
+
+
 def holds_prefixes(name: str) -> bool:
     """Whether the elements of this set are prefixes. The kernel may merge these."""
     return "interval" in SETS.get(name, "")
@@ -183,13 +179,39 @@ def element_text(element: Element) -> str:
     return _bare(element) if element.is_host else str(element)
 
 
-def _last_nat(options: RulesetOptions) -> Chain:
+def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
+    def fill(rules: Iterable[str]) -> Iterator[str]:
+        for rule in rules:
+            if isinstance(rule, Anchor):
+                yield from (found for each in added for found in each.rules.get(rule, ()))
+            else:
+                yield rule
+
+    encryption, of_features = options.encryption, {each.feature: each.chains for each in added}
+    listed = [
+        # The chains of `origins` and `guards` lead to those of these two features.
+        *of_features.pop("multicast", ()),
+        *unmasqueraded.chains(options.settings.non_masquerade_cidrs),
+        *wireguard.chains(encryption),
+        *of_features.pop("limits", ()),
+        *origins.chains(options),
+        *spare_port.chains(encryption),
+        *guards.chains(options),
+        *subnets.chains(options.subnets),
+        *other_networks.chains(options),
+        *(chain for own in of_features.values() for chain in own),
+        _last_nat(options, added),
+        *(_marking(encryption) if options.mark_forwarded else ()),
+    ]
+    return [chain._replace(rules=list(fill(chain.rules))) for chain in listed]
+
+
+def _last_nat(options: RulesetOptions, added: Sequence[Addition]) -> Chain:
     """Masquerades packets from pods to the outside of the universe. Also masquerades packets that
     enter the overlay from outside, so that the answer returns through the overlay."""
     masquerade = "masquerade fully-random"
     from_outside = [f"{HEADER[f]} saddr != @universe{f} {masquerade}" for f in Family]
-    first = options.egress.before_masquerade
-    of_pods = [*when(first, f"jump {first}"), masquerade]
+    of_pods = [*(f"jump {name}" for each in added for name in each.before_masquerade), masquerade]
     rules = [
         f"oifname {TUNNELS} {PROBES} return",
         # The router's own pods have the same addresses on every node.

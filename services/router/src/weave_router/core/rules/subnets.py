@@ -11,8 +11,7 @@ from collections.abc import Collection, Iterator
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.rules.chain import Chain, drop
-from weave_router.core.rules.expressions import HEADER, hook
-from weave_router.features.multicast.core import rules as multicast
+from weave_router.core.rules.expressions import HEADER, TO_GROUP, hook
 
 _TTL = {Family.IPV4: "ip ttl", Family.IPV6: "ip6 hoplimit"}
 _SCOPED = 1
@@ -49,10 +48,10 @@ def _to_subnet(members: Members) -> Iterator[str]:
     for subnet, links in _links(members).items():
         f, ip = subnet.family, HEADER[subnet.family]
         other_source = f"{ip} saddr @universe{f} {ip} saddr != {subnet} fib saddr type != local"
-        copy = f"{ip} saddr {subnet} {multicast.TO_GROUP[f]}"
+        copy = f"{ip} saddr {subnet} {TO_GROUP[f]}"
         yield drop(f"oifname {links} {other_source}", _ISOLATED)
         yield drop(f"{copy} oifgroup {naming.POD_GROUP} oifname != {links}", _ISOLATED)
-        yield f'{copy} oifname "{multicast.DEVICE}" {_TTL[f]} set {_SCOPED}'
+        yield f'{copy} oifname "{naming.GROUPS_DEVICE}" {_TTL[f]} set {_SCOPED}'
 
 
 def _links(members: Members) -> dict[Prefix, str]:

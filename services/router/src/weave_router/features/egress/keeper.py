@@ -7,7 +7,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Sequence
-from concurrent.futures import Executor
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from weave_model.egress import bare
@@ -20,7 +20,7 @@ from weave_router.core.errors import KernelRefused
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner import sets
-from weave_router.core.planner.inputs import EgressShare, Inputs
+from weave_router.core.planner.inputs import Inputs, Share
 from weave_router.core.planner.peer_path import Cause, PathKind, PathState, PeerPath, Transport
 from weave_router.core.state import EGRESS_SETS, KernelState
 from weave_router.core.underlay import DeviceAddress, SourceRule
@@ -28,10 +28,10 @@ from weave_router.features.egress.core.gateways import Contact, Way
 from weave_router.features.egress.core.plan import Decision, Facts, Judge, Planner
 from weave_router.features.egress.exchange import Exchange
 from weave_router.features.egress.report import Report
-from weave_router.kernel.api import Failed, Kernel
-from weave_router.node.node import Node
-from weave_router.reconcile.reconciler import EndOfRound, Reconciler
+from weave_router.kernel.event_source import Concern
+from weave_router.node.signals import Applied
 from weave_router.reconcile.threads import run_in
+from weave_router.router import Router
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
@@ -49,22 +49,24 @@ _UNPROBED = Verdict()
 log = logging.getLogger(__name__)
 
 
-class Egress:
+@dataclass(frozen=True, slots=True)
+class _Proposal(Share):
+    """A share with what it came from. It returns with `applied` when the kernel has it."""
+
+    origin: tuple[Decision, Facts] = field(kw_only=True, compare=False)
+
+
+class EgressKeeper:
     """Belongs to one event loop. Without entries it only ends what an earlier option has left."""
 
-    def __init__(
-        self,
-        node: Node,
-        kernel: Kernel,
-        executor: Executor,
-        reconciler: Reconciler,
-        found: KernelState,
-    ) -> None:
+    def __init__(self, router: Router, found: KernelState) -> None:
+        self._node = node = router.node
         self.report = Report(node)
-        self._node = node
-        self._kernel = kernel
-        self._executor = executor
-        self._reconciler = reconciler
+        self._kernel = router.kernel
+        self._executor = router.threads.reconcile
+        self._reconciler = router.reconciler
+        # False: neither entries nor their connections are left.
+        self._has_share = False
         self._planner = Planner(node.settings.egress, found)
         self._wake = asyncio.Event()
         self._exchange = Exchange(node, self._wake.set)
@@ -87,6 +89,9 @@ class Egress:
     async def start(self) -> None:
         """Joins the rounds of the reconciler. Must come before the first one."""
         await self._read_host()
+        self._node.signals.applied.connect(self._on_applied)
+        self._node.signals.detached.connect(self._on_detached)
+        self._node.signals.kernel_changed.connect(self._on_kernel_change)
         self._join()
 
     def follow(self) -> None:
@@ -94,20 +99,22 @@ class Egress:
         self._planner.follow(self._node.settings.egress)
         self._join()
 
-    def look_at_devices(self) -> None:
-        """An address, a device or a policy rule of the host may have changed. Never blocks."""
-        self._has_new_devices = True
+    def plan(self, inputs: Inputs) -> Share:
+        """The share of egress in a round."""
+        if not self._has_share:
+            return Share()
+        facts = self._facts()
+        decision = self._planner.plan(inputs, facts)
+        self._in_kernel |= {*decision.pods, *decision.guests}
+        share, origin = decision.share, (decision, facts)
+        return _Proposal(
+            share.firewall, share.sets, share.routes, share.rules, share.sysctls, origin=origin
+        )
 
     def selects(self, record: Record) -> bool:
         """Whether the rules must know this attachment before its port opens."""
         is_inherited = not self._in_kernel.isdisjoint(record.attachment.addresses)
         return is_inherited or bool(self._planner.selectors_of(record.attachment.workload))
-
-    def release(self, record: Record) -> None:
-        """The attachment is gone. Never blocks."""
-        self._planner.forget(record.attachment.addresses)
-        if self.selects(record):
-            self._reconciler.request()
 
     async def admit(self, record: Record) -> None:
         """Returns when the first packet of a selected pod would leave with its egress address, or
@@ -150,28 +157,33 @@ class Egress:
             tasks.create_task(self._follow())
 
     def _join(self) -> None:
-        self._reconciler.plan_egress = self._begin_round
+        self._has_share = True
         (self._has_entries.set if self._node.settings.egress else self._has_entries.clear)()
 
     async def _read_host(self) -> None:
         self._devices = await run_in(self._executor, self._kernel.device_addresses)
         self._source_rules = await run_in(self._executor, self._kernel.source_rules)
 
-    def _begin_round(self, inputs: Inputs) -> tuple[EgressShare, EndOfRound]:
-        facts = self._facts()
-        decision = self._planner.plan(inputs, facts)
-        self._in_kernel |= {*decision.pods, *decision.guests}
+    def _on_kernel_change(self, concern: Concern) -> None:
+        self._has_new_devices |= Concern.UPLINKS in concern
 
-        def end_round(desired: KernelState, done: list[Operation], failed: list[Failed]) -> None:
-            if any(_concerns_rules(each.operation) for each in failed):
-                self._applied = None
-                return
-            self._peers = sets.peers(desired.sets)
-            self._in_kernel = {*decision.pods, *decision.guests}
-            is_reloaded = any(isinstance(operation, LoadRuleset) for operation in done)
-            self._note(decision, inputs, facts, is_reloaded=is_reloaded)
+    def _on_detached(self, record: Record) -> None:
+        self._planner.forget(record.attachment.addresses)
+        if self.selects(record):
+            self._reconciler.request()
 
-        return decision.share, end_round
+    def _on_applied(self, done: Applied) -> None:
+        proposal = next((each for each in done.inputs.shares if isinstance(each, _Proposal)), None)
+        if proposal is None:
+            return
+        if any(_concerns_rules(each.operation) for each in done.failed):
+            self._applied = None
+            return
+        decision, facts = proposal.origin
+        self._peers = sets.peers(done.desired.sets)
+        self._in_kernel = {*decision.pods, *decision.guests}
+        is_reloaded = any(isinstance(each, LoadRuleset) for each in done.operations)
+        self._note(decision, replace(done.inputs, shares=()), facts, is_reloaded=is_reloaded)
 
     def _note(
         self, decision: Decision, inputs: Inputs, facts: Facts, *, is_reloaded: bool = False
@@ -254,9 +266,9 @@ class Egress:
         while True:
             await self._sweep()
             is_unused = self._applied and not (self._applied.entries or self._node.settings.egress)
-            if is_unused and not self._unswept and self._reconciler.plan_egress:
+            if is_unused and not self._unswept and self._has_share:
                 # Until now the rules dropped packets of connections without a masquerade.
-                self._reconciler.plan_egress = None
+                self._has_share = False
                 self._reconciler.request()
             await asyncio.sleep(_SWEEP_PAUSE_S)
 

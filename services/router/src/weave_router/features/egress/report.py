@@ -14,6 +14,7 @@ from weave_router.features.egress.core.gateways import Contact, Way
 from weave_router.features.egress.core.plan import Decision, Judge, Key
 from weave_router.features.egress.core.rules import routed_mark
 from weave_router.features.egress.core.slots import Slots
+from weave_router.features.egress.problems import PROBLEM
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
 
@@ -47,7 +48,7 @@ class Report:
                     "address": bare(gateway.address),
                 }
                 log.info("chose an egress gateway", extra=fields)
-        self._node.problems.tell("egress", (Problem("egress", text) for text in self._faults()))
+        self._node.problems.tell("egress", (Problem(PROBLEM, text) for text in self._faults()))
 
     def stranded(self) -> Iterator[tuple[Key, int]]:
         """For each entry and family with an address: this node's pods that have no gateway."""

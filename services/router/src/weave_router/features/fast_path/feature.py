@@ -1,37 +1,48 @@
-"""Keeps the fast path of known connections (docs/adr/0022)."""
+"""Decides when the programs of the fast path run, and keeps conntrack in step with them."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Collection, Iterable
-from concurrent.futures import Executor
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
+from google.protobuf.message import Message
+
+from weave.router.v1 import router_pb2 as pb
 from weave_model.errors import Conflict
+from weave_router.core import settings
 from weave_router.core.attach.attachments import Phase
 from weave_router.core.changes.diff import Add
 from weave_router.core.encryption import Mode
 from weave_router.core.errors import KernelRefused
 from weave_router.core.planner import switches
-from weave_router.core.settings import FastPath
-from weave_router.core.state import Sysctl
-from weave_router.features.fast_path.core import flow_cache
+from weave_router.core.planner.inputs import Inputs, Share
+from weave_router.core.state import KernelState, Sysctl
+from weave_router.features.fast_path.core import flow_cache, rules
 from weave_router.features.fast_path.core.flow_cache import PAUSED, FlowCache, Found
-from weave_router.kernel.api import Kernel
+from weave_router.features.fast_path.kernel.api import Datapath
+from weave_router.kernel.event_source import Concern
 from weave_router.kernel.firewall.nftables import NftablesError
-from weave_router.node.node import Node
-from weave_router.reconcile.reconciler import Reconciler
+from weave_router.node.feature import Feature
 from weave_router.reconcile.threads import run_in
+from weave_router.router import Router
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
 
-# How often the devices are looked at without a reason. The kernel does not report all programs.
-_WATCH_S = 60.0
+if TYPE_CHECKING:
+    from prometheus_client import Metric
+
+    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
+    from weave.ipam.v1.ipam_pb2_grpc import IpamAsyncStub
+
+# How often the devices are compared without a reason. The kernel does not report all programs.
+_RESYNC_S = 60.0
 # New pods come in groups, and the next CNI plugin may limit their traffic. Until then their packets
 # take the normal path.
 PAUSE_S = 1.0
-# The programs stay after so many failed looks in a row.
+# The programs stay after so many failed updates in a row.
 _MOST_FAILURES = 2
 _OPTION_OFF = "the option --fast-path is off (`fastPath` in the chart)"
 
@@ -39,91 +50,131 @@ _OPTION_OFF = "the option --fast-path is off (`fastPath` in the chart)"
 log = logging.getLogger(__name__)
 
 
-class FastPathKeeper:
+class FastPath(Feature):
     """Keeps `node.fast_path`. Belongs to one event loop."""
 
-    def __init__(
-        self, node: Node, kernel: Kernel, executor: Executor, reconciler: Reconciler
-    ) -> None:
-        self._node = node
-        self._kernel = kernel
-        self._executor = executor
-        self._reconciler = reconciler
+    def __init__(self, router: Router, datapath: Datapath) -> None:
+        # `found.reason` is empty while packets use the fast path.
+        self.found = Found("it has not started yet")
+        self._node = router.node
+        self._kernel = router.kernel
+        self._executor = router.threads.reconcile
+        self._reconciler = router.reconciler
+        self._datapath = datapath
+        # The kernel can run the programs, so rules and settings are prepared for them.
+        self._is_supported = False
         self._wake = asyncio.Event()
-        self._told = ""
+        self._logged = ""
         self._is_paused = False
         self._failures = 0
         self._removing = Retried("remove the fast path")
-        self._tending = Retried("keep the conntrack entries of the fast path")
-        self._tend_at = 0.0
+        self._refreshing = Retried("keep the conntrack entries of the fast path")
+        self._refresh_at = 0.0
         self._lock = asyncio.Lock()
         # Until when other CNI plugins may configure the port of each pod.
         self._new_until: dict[str, float] = {}
+        router.kernel.when_changed(datapath.invalidate)
+        router.node.signals.facts_changed.connect(self.refresh)
+        router.node.signals.attached.connect(lambda _: self.refresh())
+        router.node.signals.kernel_changed.connect(self._on_kernel_change)
 
-    async def adopt(self) -> None:
+    async def start(self, found: KernelState) -> None:
         """Removes what a former process left, if this one has no fast path."""
         self._node.fast_path.learn_presence(is_there=True)
-        if self._node.settings.fast_path is FastPath.OFF:
-            self._node.fast_path.learn_found(Found(_OPTION_OFF))
+        if self._node.settings.fast_path is settings.FastPath.OFF:
+            self.found = Found(_OPTION_OFF)
         may_encrypt = self._node.paths.snapshot().mode is not Mode.OFF
-        if may_encrypt or self._node.settings.fast_path is FastPath.OFF:
+        if may_encrypt or self._node.settings.fast_path is settings.FastPath.OFF:
             await self._try_to_remove()
 
     def refresh(self) -> None:
         """The node's facts have changed. Never blocks."""
         self._wake.set()
 
-    async def run(self) -> None:
+    async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
         """Follows pods, peers and devices forever."""
-        while self._node.settings.fast_path is FastPath.OFF:
-            await asyncio.sleep(_WATCH_S)
-            await self._clear()
+        while self._node.settings.fast_path is settings.FastPath.OFF:
+            await asyncio.sleep(_RESYNC_S)
+            await self._detach_programs()
         while True:
             self._wake.clear()
             can_begin = self._node.data_path.stands and not self._node.lacks()
             if can_begin:
-                await self._look()
+                await self._sync()
             else:
                 # The programs of the former process go on.
-                await self._tend()
-            await is_set_within(self._wake, self._next_look_s() if can_begin else 0)
+                await self._refresh_conntrack()
+            await is_set_within(self._wake, self._next_sync_s() if can_begin else 0)
             await asyncio.sleep(PAUSE_S)
+
+    async def reset(self) -> list[str]:
+        """Raises KernelRefused if the programs stay."""
+        await self._remove()
+        return []
+
+    def close(self) -> None:
+        """See `Feature`."""
+        self._datapath.close()
+
+    def plan(self, inputs: Inputs) -> Share:
+        """See `Feature`."""
+        return rules.SHARE if self._is_supported else Share()
+
+    async def answer(self, request: Message, response: Message) -> None:
+        """See `Feature`."""
+        if isinstance(response, pb.GetStatusResponse):
+            response.fast_path.CopyFrom(_write_status(self.found))
+            # The next answer will have newer counters.
+            self.refresh()
+        elif isinstance(request, pb.SwitchFastPathRequest):
+            await self.switch(on=request.on)
+
+    def metrics(self) -> Iterable[Metric]:
+        """See `Feature`."""
+        from weave_router.features.fast_path.metrics import collect
+
+        return collect(self.found)
 
     async def switch(self, *, on: bool) -> None:
         """Lets packets use the fast path, or keeps them from it until this process exits. Raises
         Conflict if there is none, or if it has not changed."""
-        if self._node.settings.fast_path is FastPath.OFF:
+        if self._node.settings.fast_path is settings.FastPath.OFF:
             raise Conflict(_OPTION_OFF)
         if reason := self._node.lacks():
             raise Conflict(reason)
         self._is_paused = not on
-        await self._look()
-        reason = self._node.fast_path.found.reason
+        await self._sync()
+        reason = self.found.reason
         if reason and reason != PAUSED:
             raise Conflict(reason)
         if self._failures:
             raise Conflict("the kernel has refused it, see the log. The router tries again")
 
-    async def _look(self) -> None:
-        async with self._lock:
-            self._node.fast_path.learn_found(await self._arranged())
-            self._tell()
-            await self._tend()
+    def _on_kernel_change(self, concern: Concern) -> None:
+        # Chains of other programs are a part of the state.
+        if concern & (Concern.QUEUES | Concern.STATE):
+            self.refresh()
 
-    async def _tend(self) -> None:
+    async def _sync(self) -> None:
+        async with self._lock:
+            self.found = await self._attach_programs()
+            self._log_state()
+            await self._refresh_conntrack()
+
+    async def _refresh_conntrack(self) -> None:
         node, facts, now = self._node, self._node.fast_path, asyncio.get_running_loop().time()
         # The programs of 0.2.0 have just been replaced.
-        ends_liberal = switches.LIBERAL in facts.loosened and facts.is_possible
+        ends_liberal = switches.LIBERAL in facts.loosened and self._is_supported
         ends_liberal &= not self._failures and not node.lacks()
         if not facts.is_there:
-            self._tending.give_up()
-        elif now >= self._tend_at or ends_liberal:
-            with self._tending.attempt():
+            self._refreshing.give_up()
+        elif now >= self._refresh_at or ends_liberal:
+            with self._refreshing.attempt():
                 if ends_liberal:
                     await self._restore(frozenset([switches.LIBERAL]))
                     node.on_change()
                 await self._correct_entries()
-                self._tend_at = now + _WATCH_S
+                self._refresh_at = now + _RESYNC_S
 
     async def _correct_entries(self) -> None:
         """A reset must close a relaxed entry, and an idle one must stay. `PATIENCE` is not enough:
@@ -131,27 +182,27 @@ class FastPathKeeper:
         for correct in (self._kernel.tracking.forget_sequences, self._kernel.tracking.prolong):
             await asyncio.to_thread(correct, self._node.universes)
 
-    async def _arranged(self) -> Found:
+    async def _attach_programs(self) -> Found:
         node = self._node
         if reason := node.lacks():
             return Found(reason)
         pods = [record.link for record in node.attachments if record.phase is Phase.ACTIVE]
         wanted = flow_cache.wanted(node.inputs(), pods)
         if isinstance(wanted, str):
-            node.fast_path.learn_support(is_possible=False)
-            await self._clear()
+            self._is_supported = False
+            await self._detach_programs()
             return Found(wanted)
-        new = self._new_among(pods)
+        new = self._new_ports(pods)
         wanted = replace(wanted, new_pods=new, is_paused=self._is_paused)
         was_there = node.fast_path.is_there
         try:
             node.fast_path.learn_presence(is_there=True)
             found = await self._arrange(wanted)
-            if not node.fast_path.is_possible:
+            if not self._is_supported:
                 # Only these return to 0 later. kube-proxy may have set another one, and needs it.
-                if node.fast_path.loosen(await self._strict_among([switches.LATE_RESETS])):
+                if node.fast_path.loosen(await self._unset_sysctls([switches.LATE_RESETS])):
                     node.on_change()
-                node.fast_path.learn_support(is_possible=True)
+                self._is_supported = True
                 await self._reconciler.settled()
                 # The node may have been reset since then.
                 if reason := node.lacks():
@@ -164,23 +215,22 @@ class FastPathKeeper:
         return found
 
     async def _failed(self, reason: str, *, was_there: bool) -> Found:
-        facts = self._node.fast_path
         self._failures += 1
-        if facts.is_possible and self._failures <= _MOST_FAILURES:
+        if self._is_supported and self._failures <= _MOST_FAILURES:
             log.warning("cannot update the fast path: %s", reason)
             self._wake.set()
-            return facts.found
-        facts.learn_support(is_possible=False)
-        # A report of a change would begin the next look, again and again.
-        await (self._clear() if was_there else self._try_to_remove())
+            return self.found
+        self._is_supported = False
+        # A report of a change would begin the next update, again and again.
+        await (self._detach_programs() if was_there else self._try_to_remove())
         return Found(reason)
 
-    async def _strict_among(self, paths: Collection[str]) -> list[str]:
+    async def _unset_sysctls(self, paths: Collection[str]) -> list[str]:
         """The settings of connection tracking that are not 1."""
         found = await run_in(self._executor, lambda: self._kernel.found(paths))
         return [path for path in paths if Sysctl(path, "1") not in found.sysctls]
 
-    def _new_among(self, links: Iterable[str]) -> frozenset[str]:
+    def _new_ports(self, links: Iterable[str]) -> frozenset[str]:
         """The ports that other CNI plugins may still configure. After a restart of the router all
         are new."""
         now = asyncio.get_running_loop().time()
@@ -188,12 +238,12 @@ class FastPathKeeper:
         self._new_until = {link: known.get(link, end) for link in links}
         return frozenset(link for link, until in self._new_until.items() if until > now)
 
-    def _next_look_s(self) -> float:
+    def _next_sync_s(self) -> float:
         now = asyncio.get_running_loop().time()
-        ends = self._tend_at, *self._new_until.values()
-        return min([_WATCH_S, *(end - now for end in ends if end > now)])
+        ends = self._refresh_at, *self._new_until.values()
+        return min([_RESYNC_S, *(end - now for end in ends if end > now)])
 
-    async def _clear(self) -> None:
+    async def _detach_programs(self) -> None:
         """Removes the programs once, also those of a former process. If the kernel refuses it, the
         next call tries again."""
         facts = self._node.fast_path
@@ -206,14 +256,14 @@ class FastPathKeeper:
 
     async def _try_to_remove(self) -> None:
         with self._removing.attempt():
-            await self.remove()
+            await self._remove()
 
-    async def remove(self) -> None:
+    async def _remove(self) -> None:
         """Removes the programs, and restores the settings of connection tracking. Raises
         KernelRefused."""
-        kernel, facts = self._kernel, self._node.fast_path
+        facts = self._node.fast_path
         try:
-            removed = await run_in(self._executor, kernel.remove_flow_cache)
+            removed = await run_in(self._executor, self._datapath.remove)
             facts.learn_presence(is_there=False)
             if removed or facts.loosened or self._removing.failure:
                 await self._restore(facts.loosened & {switches.LIBERAL})
@@ -227,18 +277,35 @@ class FastPathKeeper:
         if switches.LIBERAL in paths:
             # Tracking has not seen most of their packets, and would call the next one invalid.
             await run_in(self._executor, lambda: kernel.tracking.loosen(universes))
-        changed = paths.difference(await self._strict_among(paths))
+        changed = paths.difference(await self._unset_sysctls(paths))
         settings = [Add(Sysctl(path, "0")) for path in sorted(changed)]
         if failed := await run_in(self._executor, lambda: kernel.apply(settings)):
             raise OSError(failed[0].reason)
         self._node.fast_path.restore(paths)
 
     async def _arrange(self, wanted: FlowCache) -> Found:
-        return await run_in(self._executor, lambda: self._kernel.arrange_flow_cache(wanted))
+        return await run_in(self._executor, lambda: self._datapath.arrange(wanted))
 
-    def _tell(self) -> None:
-        reason = self._node.fast_path.found.reason
+    def _log_state(self) -> None:
+        reason = self.found.reason
         text = f"no fast path: {reason}" if reason else "known connections take the fast path"
-        if text != self._told:
-            self._told = text
+        if text != self._logged:
+            self._logged = text
             log.info("%s", text)
+
+
+def _write_status(found: Found) -> pb.GetStatusResponse.FastPath:
+    counters = found.counters
+    return pb.GetStatusResponse.FastPath(
+        reason=found.reason,
+        sent=counters.sent,
+        received=counters.received,
+        local=counters.local,
+        learned=counters.learned,
+        stale=counters.stale,
+        missed=counters.missed,
+        left_alone=[
+            pb.GetStatusResponse.FastPath.Device(name=name, reason=reason)
+            for name, reason in sorted(found.left_alone.items())
+        ],
+    )

@@ -1,61 +1,71 @@
-"""Keeps the rules of the plugin portmap and the host ports of attachments in agreement.
-
-portmap runs once for each pod, and a reload of the firewall removes its rules. So the plan has the
-same ports in `inet weave`, behind those of portmap. Three things are left for this module:
-
-- A saved ruleset brings rules of former pods back. They would come first, so they are removed.
-- An attachment of a former release, or from a lost store, gets its ports from portmap's rules.
-- UDP flows that began under other rules are ended.
-
-CRI-O writes rules of its own instead of portmap. An attachment gets its ports from those, too, but
-they are never removed.
-"""
+"""Keeps the rules of portmap and the host ports of attachments in agreement."""
 
 from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from weave_model.attachment import AttachmentKey
 from weave_model.host_ports import Forward, HostPort
 from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Record
-from weave_router.core.planner.inputs import Inputs
+from weave_router.core.changes.diff import LoadRuleset
+from weave_router.core.planner.inputs import Inputs, Share
 from weave_router.features.host_ports import crio, portmap
-from weave_router.kernel.tracking import Tracking
-from weave_router.node.node import Node
-from weave_router.node.records import Records
+from weave_router.features.host_ports.core import rules
+from weave_router.node.feature import Feature
+from weave_router.node.signals import Applied
+from weave_router.router import Router
 from weave_runtime.cancelling import in_thread
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
+
+if TYPE_CHECKING:
+    from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
+    from weave.ipam.v1.ipam_pb2_grpc import IpamAsyncStub
 
 _RETRY_S = 1.0
 _SCOPE = "host ports"
 
 
-class HostPorts:
+class HostPorts(Feature):
     """Belongs to one event loop."""
 
-    def __init__(self, node: Node, tracking: Tracking, records: Records) -> None:
-        self._node = node
-        self._tracking = tracking
-        self._records = records
+    def __init__(self, router: Router) -> None:
+        self._node = router.node
+        self._tracking = router.kernel.tracking
+        self._records = router.records
         self._check = Retried("repair the host ports of pods")
         self._wake = asyncio.Event()
         self._planned = frozenset[Forward]()
         # Ports whose rules have changed since their flows were last looked at.
         self._changed: set[Forward] = set()
+        router.node.signals.port_opened.connect(self._on_pod)
+        router.node.signals.detached.connect(self._on_pod)
+        router.node.signals.resynced.connect(self._on_resync)
 
-    def follow(self, inputs: Inputs, has_new_rules: bool) -> None:
-        """Takes the result of a round that has read the kernel."""
-        before = self._planned
+    def plan(self, inputs: Inputs) -> Share:
+        """See `Feature`."""
+        return Share(rules.addition)
+
+    def watches(self, table: str, chain: str) -> bool:
+        """See `Feature`."""
+        return portmap.is_its_chain(table, chain) or crio.is_its_chain(table, chain)
+
+    def _on_pod(self, record: Record) -> None:
+        if record.attachment.host_ports:
+            self._node.on_change()
+
+    def _on_resync(self, done: Applied) -> None:
+        before, inputs = self._planned, done.inputs
         self._planned = frozenset(each for p in inputs.ports if p.open for each in p.forwards)
-        if has_new_rules:
+        if any(isinstance(each, LoadRuleset) for each in done.operations):
             self._changed |= before | self._planned
         self._wake.set()
 
-    async def run(self) -> None:
+    async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
         """Works after each round forever."""
         while True:
             await is_set_within(self._wake, _RETRY_S if self._check.failure else None)

@@ -1,4 +1,4 @@
-"""Keeps pods from filling the table of tracked connections, as `core.rules.shares` decides.
+"""Keeps pods from filling the table of tracked connections, as `core.shares` decides.
 
 When the table is full, the whole node cannot open new connections. Rules could count the
 connections of each pod. But the kernel would look at all of them again and again, at the cost of a
@@ -12,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from weave_model.prefix import Prefix
+from weave_router.core.rules.census import NO_POD, Pods, Stage
 from weave_router.features.limits.core import rules as limits
 from weave_router.features.limits.core import shares
 from weave_router.features.limits.report import LimitReport
@@ -77,7 +78,7 @@ class Crowding:
         """Waits for the work in progress."""
         self._thread.shutdown()
 
-    def _pods(self) -> shares.Pods:
+    def _pods(self) -> Pods:
         node = self._node
         local = (a for record in node.attachments for a in record.attachment.addresses)
         # Clients of a NodePort come from the overlay address of another node.
@@ -86,24 +87,24 @@ class Crowding:
             *(a for endpoint in node.mesh.endpoints.values() for a in endpoint.overlay),
             *(a for peer in node.mesh.peers or () for a in peer.underlay),
         ]
-        return shares.Pods(
+        return Pods(
             frozenset(a.to_bytes() for a in local),
             node.universes,
             frozenset(a.to_bytes() for a in nodes),
         )
 
-    def _relieve(self, pods: shares.Pods, capacity: int) -> shares.Relief:
+    def _relieve(self, pods: Pods, capacity: int) -> shares.Relief:
         tracking, is_overrun = self._kernel.tracking, self._full_rounds >= _OVERRUN_ROUNDS
         relief = shares.relief(tracking.census(pods), capacity, self._limit, is_overrun=is_overrun)
-        self._kernel.hold_back([_host(address) for address in relief.held_back])
+        self._kernel.hold_back([_host(address) for address in relief.held_back], limits.HELD_BACK)
         if relief.removed:
-            self.ended += tracking.remove_excess(pods, relief.removed)[shares.Stage.LIVE]
+            self.ended += tracking.remove_excess(pods, relief.removed)[Stage.LIVE]
         return relief
 
     def _tell(self, relief: shares.Relief) -> None:
         for address in sorted(relief.held_back):
             self._report.of_address(_host(address), _HELD_BACK)
-        if relief.largest == shares.NO_POD:
+        if relief.largest == NO_POD:
             self._report.of_node(_LARGEST)
         elif relief.largest.address not in relief.held_back:
             self._report.of_address(_host(relief.largest.address), _LARGEST)

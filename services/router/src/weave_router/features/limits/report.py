@@ -7,8 +7,10 @@ from collections.abc import Callable
 
 from weave_model.prefix import Prefix, address_text
 from weave_router.node.node import Node
-from weave_router.node.problems import Problem
+from weave_router.node.problems import FeatureKind, Problem
 
+PROBLEM = FeatureKind("limit")
+REMEDIES = {PROBLEM: "Find out why that pod needs so much, or raise the limit"}
 SHOWN_S = 60.0
 # For each limit. Status, logs and the mesh carry each problem.
 MOST_NAMED = 5
@@ -52,7 +54,7 @@ class LimitReport:
             for text, names in self._hits.items()
         }
         texts = (f"{name} {text}" for text, names in self._hits.items() for name in names)
-        self._node.problems.tell("limits", [Problem("limit", text) for text in texts])
+        self._node.problems.tell("limits", [Problem(PROBLEM, text) for text in texts])
 
     def _note(self, name: str, text: str) -> None:
         names = self._hits.setdefault(text, {})

@@ -11,8 +11,8 @@ from weave_model.prefix import Prefix, overlap
 from weave_netlink import addresses, generic, wire
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
+from weave_router.core.old_network import FLANNEL_BRIDGE
 from weave_router.core.state import MAIN_TABLE
-from weave_router.features.migration.core.rules import FLANNEL_BRIDGE
 from weave_router.kernel.netlink import links, routes
 from weave_router.kernel.netlink.links import FoundLink
 

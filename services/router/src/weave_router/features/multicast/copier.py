@@ -78,6 +78,12 @@ def arrange(
         _write_ends(netlink, plan, families, index)
 
 
+def read_rules() -> list[objects.Rule]:
+    """The rules of the tables, to notice a change."""
+    with NetlinkSocket(NETLINK_NETFILTER) as netlink:
+        return [r for each in groups.TABLES.values() for r in objects.rules(netlink, *each.split())]
+
+
 def remove(nft: Nftables) -> None:
     """Removes the device and the tables. Idempotent."""
     with NetlinkSocket() as netlink:

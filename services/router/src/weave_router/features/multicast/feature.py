@@ -9,10 +9,12 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
+
+from google.protobuf.message import Message
 
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2 as pb
@@ -21,27 +23,36 @@ from weave_model.errors import DomainError, NotReady
 from weave_model.groups import BROADCASTS
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_router.config import Config
-from weave_router.core.attach.attachments import Phase
+from weave_nftables.keeper import Keeper
+from weave_router.core.attach.attachments import Phase, Record
 from weave_router.core.mtu import MIN_IPV4_MTU
+from weave_router.core.planner.inputs import Inputs, Share
+from weave_router.core.state import KernelState
 from weave_router.features.limits.report import LimitReport
 from weave_router.features.multicast import codec, copier, members
-from weave_router.features.multicast.core import groups
-from weave_router.features.multicast.core import rules as rules
+from weave_router.features.multicast.core import groups, rules
 from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.kernel.firewall.objects import Rule
+from weave_router.node.codec import write_own_item
 from weave_router.node.documents import follow_documents
-from weave_router.node.node import Node
-from weave_router.node.problems import Problem
+from weave_router.node.feature import Feature
+from weave_router.node.inputs import OVERLAY_KEY
+from weave_router.node.problems import FeatureKind, Problem
 from weave_router.reconcile.threads import run_in
+from weave_router.router import Router
 from weave_runtime import replication
 from weave_runtime.messages import read_all, read_interface, write_address, write_key
 from weave_runtime.retried import Retried
 from weave_runtime.status import domain_errors
 
 if TYPE_CHECKING:
+    from prometheus_client import Metric
+
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub
     from weave.ipam.v1.ipam_pb2_grpc import IpamAsyncStub
 
+PROBLEM = FeatureKind("multicast")
+REMEDIES = {PROBLEM: "Run `weave status multicast`, and remove the cause in the message"}
 KEY = AttachmentKey("weave", NODE_CONTAINER_ID, rules.DEVICE)
 # Between two rounds: at least this, and so many times the CPU time of the last one.
 _PAUSE_S, _PAUSE_FACTOR = 0.1, 4
@@ -69,20 +80,22 @@ _NODE_IS_FULL = (
 log = logging.getLogger(__name__)
 
 
-class Multicast:
+class Multicast(Feature):
     """Does nothing before `start`. Belongs to one event loop."""
 
-    def __init__(self, node: Node, config: Config, report: LimitReport) -> None:
-        self._node = node
+    remedies = REMEDIES
+
+    def __init__(self, router: Router, report: LimitReport) -> None:
+        self._node = node = router.node
+        self._kernel = router.kernel
         self._report = report
-        self._config = config
+        self._config = router.config
         # Its own thread, so that no attach and no route waits for it.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="multicast")
         self._opened = contextlib.ExitStack()
         self._woken = asyncio.Event()
         self._is_started = False
         self._is_used = False
-        self._is_damaged = False
         self._off = "turned off by WEAVE_MULTICAST"
         # The extra addresses of this node.
         self.addresses: tuple[Prefix, ...] = ()
@@ -94,23 +107,39 @@ class Multicast:
         self._reading = Retried("read the multicast groups of a pod")
         self._documents: dict[PeerName, groups.Document] | None = None
         self._applied: groups.Plan | None = None
+        # False: the kernel may differ from `_applied`, so the next write replaces everything.
+        self._is_intact = False
+        # The rules as they were written.
+        self._written: list[Rule] = []
+        self._writing = asyncio.Lock()
+        self._own_ports = frozenset[int]()
+        self._keeper = Keeper(
+            router.monitor,
+            groups.TABLES.values(),
+            self._restore,
+            own_ports=lambda: self._own_ports,
+            interval_s=lambda: node.settings.resync_interval_s,
+        )
+        node.signals.facts_changed.connect(self.refresh)
+        node.signals.attached.connect(self._on_attached)
 
     @cached_property
     def _nft(self) -> Nftables:
         return self._opened.enter_context(contextlib.closing(Nftables()))
 
-    def start(self) -> None:
-        """Finds out whether the kernel can copy packets. Call it before the first plan."""
+    async def start(self, found: KernelState) -> None:
+        """Finds out whether the kernel can copy packets."""
         self._is_started = True
         node, loop = self._node, asyncio.get_running_loop()
         try:
             self.addresses = copier.own_addresses()
             # Also if multicast is off: later the pods may have all low descriptors.
             nft = self._nft
+            self._own_ports = self._kernel.nftables_ports()
             if not self._config.multicast:
                 return
             copier.halt_without_policies(nft)
-            copier.try_out(nft, node.families if node.host.has_ipv6 else [Family.IPV4])
+            copier.try_out(nft, node.families if self._kernel.has_ipv6() else [Family.IPV4])
             reports = self._opened.enter_context(members.Reports())
             reports.listen()
         except copier.REFUSALS as error:
@@ -119,7 +148,7 @@ class Multicast:
             return
         loop.add_reader(reports.fileno(), self._on_reports, reports)
         self._opened.callback(loop.remove_reader, reports.fileno())
-        self._off, self._is_used, node.has_multicast = "", bool(self.addresses), True
+        self._off, self._is_used = "", bool(self.addresses)
         self._doubt_all()
 
     def close(self) -> None:
@@ -132,22 +161,41 @@ class Multicast:
         if self._is_used or self._unread:
             self._woken.set()
 
-    def repair(self) -> None:
-        """Another program has changed the tables."""
-        self._is_damaged = True
-        self.refresh()
+    def plan(self, inputs: Inputs) -> Share:
+        """See `Feature`."""
+        return Share() if self._off else Share(rules.addition)
 
-    def attached(self, link: str) -> None:
-        """A pod is new. A former one may have had the same link."""
-        if link in self._members:
-            self._unread.add(link)
+    async def answer(self, request: Message, response: Message) -> None:
+        """See `Feature`."""
+        match request, response:
+            case _, pb.ListGroupsResponse() as listed:
+                listed.CopyFrom(self.status())
+            case pb.ListAttachmentsRequest(netns_path=""), pb.ListAttachmentsResponse() as found:
+                # It follows the node's overlay address.
+                first = found.items[0].attachment.key if found.items else None
+                if self.addresses and first == write_key(OVERLAY_KEY):
+                    found.items.insert(1, write_own_item(KEY, self.addresses, KEY.interface))
+            case _:
+                pass
+
+    def metrics(self) -> Iterable[Metric]:
+        """See `Feature`."""
+        from weave_router.features.multicast.metrics import collect
+
+        return collect(self.refused)
+
+    def _on_attached(self, record: Record) -> None:
+        """A former pod may have had the same link."""
+        if record.link in self._members:
+            self._unread.add(record.link)
         self.refresh()
 
     async def reset(self) -> list[str]:
         """Removes everything from the kernel of a node that is idle. Returns what stays."""
         try:
             if self._is_started:
-                await run_in(self._thread, partial(copier.remove, self._nft))
+                async with self._writing:
+                    await run_in(self._thread, partial(copier.remove, self._nft))
         except copier.REFUSALS as error:
             return [f"{rules.DEVICE}: {error}"]
         self.addresses, self._applied = (), None
@@ -173,9 +221,15 @@ class Multicast:
                 )
         return answer
 
-    async def follow(self, gossip: GossipAsyncStub) -> None:
-        """Follows the documents of all nodes forever."""
+    async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
+        """See `Feature`."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_members(gossip, ipam))
+            tasks.create_task(self._follow_documents(gossip))
+            if not self._off:
+                tasks.create_task(self._keeper.run())
 
+    async def _follow_documents(self, gossip: GossipAsyncStub) -> None:
         def learn(told: Mapping[PeerName, groups.Document]) -> None:
             # gossip may have lost its state, while the members are still there.
             known, had = {peer.name for peer in self._node.others}, self._documents or {}
@@ -185,19 +239,17 @@ class Multicast:
 
         await follow_documents(gossip, codec.TOPIC, codec.read, learn)
 
-    async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
-        """Works forever."""
+    async def _follow_members(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
         node, document = self._node, replication.OwnDocument(gossip, codec.TOPIC)
         due, repairs = 0.0, 0
         while not node.idle:
             self._woken.clear()
             began, faults, is_done = time.process_time(), [], False
-            # Whatever has damaged the other objects of the router may have damaged these.
-            is_due = time.monotonic() >= due or repairs != node.data_path.drift.repairs
-            is_due, self._is_damaged = is_due or self._is_damaged, False
-            if is_due:
+            if repairs != node.data_path.drift.repairs:
+                # Whatever has damaged the other objects of the router may have damaged the device.
+                due, repairs, self._is_intact = 0.0, node.data_path.drift.repairs, False
+            if is_due := time.monotonic() >= due:
                 due = time.monotonic() + node.settings.resync_interval_s
-                repairs = node.data_path.drift.repairs
             try:
                 if self._off:
                     is_done = await self._leave(document, ipam)
@@ -208,7 +260,7 @@ class Multicast:
             if self._applied and self._applied.refused:
                 faults.append(_NODE_IS_FULL)
             self._name_refused_pods()
-            node.problems.tell("multicast", [Problem("multicast", text) for text in faults])
+            node.problems.tell("multicast", [Problem(PROBLEM, text) for text in faults])
             await asyncio.sleep(max(_PAUSE_S, _PAUSE_FACTOR * (time.process_time() - began)))
             with contextlib.suppress(TimeoutError):
                 # Nothing reports a removed pod or a repair.
@@ -251,12 +303,29 @@ class Multicast:
             return False
         pods = (each for _, each in sorted(self._members.items()))
         plan = groups.plan(name, self.addresses, pods, self._documents, ring, node.settings)
-        if plan != self._applied or (is_due and node.settings.repairs_drift):
-            before = None if is_due else self._applied
-            work = partial(copier.arrange, self._nft, plan, self._config.proc_sys, before)
-            await run_in(self._thread, work)
-            self._applied = plan
+        if plan != self._applied or (not self._is_intact and node.settings.repairs_drift):
+            async with self._writing:
+                await self._write(plan)
         return await document.publish(codec.write(groups.Document(plan.own[0], (*plan.local,))))
+
+    async def _restore(self, _changed_at: float | None) -> Sequence[str]:
+        """Writes everything again, because the device and the elements of sets are not compared."""
+        async with self._writing:
+            self._is_intact = False
+            if self._applied is None or not self._node.settings.repairs_drift:
+                return ()
+            has_changed = await run_in(self._thread, copier.read_rules) != self._written
+            await self._write(self._applied)
+        return ["the rules of multicast"] if has_changed else ()
+
+    async def _write(self, plan: groups.Plan) -> None:
+        if self._node.idle:
+            return
+        before, self._is_intact = self._applied if self._is_intact else None, False
+        work = partial(copier.arrange, self._nft, plan, self._config.proc_sys, before)
+        await run_in(self._thread, work)
+        self._written = await run_in(self._thread, copier.read_rules)
+        self._applied, self._is_intact = plan, True
 
     async def _leave(self, document: replication.OwnDocument, ipam: IpamAsyncStub) -> bool:
         """Undoes what a former process did. The document goes last, and so says what is left."""

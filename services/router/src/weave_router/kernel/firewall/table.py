@@ -18,7 +18,6 @@ from weave_model.prefix import Prefix, coalesce, cover, parse_address
 from weave_router.core.planner.memo import Memo
 from weave_router.core.rules import ruleset
 from weave_router.core.state import Binding, Element
-from weave_router.features.limits.core import rules as limits
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
 from weave_runtime.messages import read_address, read_prefix
@@ -88,7 +87,7 @@ class WeaveTable:
 
     def hold_back(self, addresses: Iterable[Prefix], stem: str) -> None:
         """Puts these addresses into the sets of a limit. Raises NftablesError."""
-        commands = limits.hold_back(addresses, stem)
+        commands = ruleset.hold_back(addresses, stem)
         if commands:
             self._nft.run(ruleset.TABLE, commands)
 
@@ -165,7 +164,7 @@ def _rules(objects: Sequence[Mapping[str, Any]]) -> str:
 
 def _elements(objects: Iterable[Mapping[str, Any]], memo: Memo) -> dict[str, frozenset[Element]]:
     sets = [item["set"] for item in objects if "set" in item]
-    # Packets fill the sets with a timeout (`core.rules.limits`).
+    # Packets fill the sets with a timeout, as those of the limits.
     kept = [found for found in sets if "timeout" not in found.get("flags", ())]
     return {found["name"]: memo.latest(found["name"], _set_elements, found) for found in kept}
 

@@ -16,6 +16,7 @@ from weave_netlink import conntrack, conntrack_search
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_netlink.wire import HEADER, Request
 from weave_router.core.errors import KernelRefused
+from weave_router.core.rules.census import Census, Holder, Pods, Stage
 from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import (
     Connection,
@@ -25,7 +26,6 @@ from weave_router.core.rules.connections import (
     is_misled,
     may_be_fast,
 )
-from weave_router.features.limits.core.shares import Census, Holder, Pods, Stage
 from weave_router.kernel import sysctl
 
 _MESH_PORTS = conntrack_search.port_pattern(CLOSED_PORTS)

@@ -10,13 +10,10 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
-from weave_netlink import addresses, wire
+from weave_netlink import addresses
 from weave_netlink.wire import Message
 from weave_router.core import naming
-from weave_router.core.rules import ruleset
 from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
-from weave_router.features.host_ports import crio, portmap
-from weave_router.features.multicast.core import rules as multicast
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.host.own_entries import OwnEntries
 from weave_router.kernel.netlink import links, neighbours, netconf, queues, routes, rules
@@ -24,8 +21,6 @@ from weave_router.kernel.netlink import links, neighbours, netconf, queues, rout
 # Multicast groups of NETLINK_ROUTE (linux/rtnetlink.h), as bits of a bind mask.
 ROUTE_GROUPS = sum(1 << (group - 1) for group in (1, 3, 4, 5, 7, 8, 9, 11, 19, 24, 25))
 SANDBOX_GROUPS = sum(1 << (group - 1) for group in (1, 3, 5, 7, 8, 9, 11, 19))
-# NFNLGRP_NFTABLES of NETLINK_NETFILTER.
-NFTABLES_GROUPS = 1 << (7 - 1)
 
 _LINK_EVENTS = {links.RTM_NEWLINK, links.RTM_DELLINK}
 _ADDRESS_EVENTS = {addresses.RTM_NEWADDR, addresses.RTM_DELADDR}
@@ -47,22 +42,6 @@ _ROUTE_TABLE_OFFSET = 4
 _ROUTE_PROTOCOL_OFFSET = 5
 _INDEX = struct.Struct("=i")
 _INDEX_OFFSET = 4
-
-_NFNL_SUBSYS_NFTABLES = 10
-_NFT_MSG_NEWCHAIN = 3
-_NFT_MSG_DELCHAIN = 5
-_NFT_MSG_NEWRULE = 6
-_NFT_MSG_DELRULE = 8
-_NFT_MSG_NEWGEN = 15
-# struct nfgenmsg, before the attributes. In all messages attribute 1 names the table.
-_NFGENMSG_BYTES = 4
-_TABLE_ATTRIBUTE = 1
-_RULE_CHAIN_ATTRIBUTE = 2
-_CHAIN_HOOK_ATTRIBUTE = 4
-# inet and netdev
-_OWN_FAMILIES = (1, 5)
-_OWN_TABLE = "weave"
-_GROUPS_TABLE = wire.text(_TABLE_ATTRIBUTE, multicast.DEVICE)
 
 
 @dataclass(slots=True)
@@ -174,51 +153,6 @@ class RouteEvents:
         # Changes of a new link are reported without the port of the socket that requested them.
         self._suspects[found.name] = found.link if is_there else None
         return Concern.PORT
-
-
-@dataclass(slots=True)
-class NftablesEvents:
-    """Evaluates events of nf_tables. A transaction is many messages, and the last one is NEWGEN."""
-
-    own_ports: frozenset[int]
-    # Table and name of the foreign chains whose rules decide the places of ours.
-    watched: Callable[[], Container[tuple[str, str]]] = tuple
-    _pending: Concern = Concern.NOTHING
-
-    def judge(self, messages: Iterable[Message]) -> Concern:
-        """What these events require."""
-        concern = Concern.NOTHING
-        for message in messages:
-            kind = message.kind & 0xFF
-            if message.kind >> 8 != _NFNL_SUBSYS_NFTABLES:
-                continue
-            if kind == _NFT_MSG_NEWGEN:
-                if message.port not in self.own_ports:
-                    concern |= self._pending
-                self._pending = Concern.NOTHING
-            elif message.payload.startswith(_GROUPS_TABLE, _NFGENMSG_BYTES):
-                self._pending |= Concern.GROUPS
-            elif Concern.STATE not in self._pending and _concerns_us(kind, message, self.watched()):
-                self._pending |= Concern.STATE
-        return concern
-
-
-def _concerns_us(kind: int, message: Message, watched: Container[tuple[str, str]]) -> bool:
-    attributes = wire.parse_attributes(message.payload, _NFGENMSG_BYTES)
-    table = wire.read_text(attributes.get(_TABLE_ATTRIBUTE, b""))
-    if table == _OWN_TABLE and message.payload[0] in _OWN_FAMILIES:
-        return True
-    # kube-proxy changes chains all day. Only chains at a hook can drop packets that we forward.
-    if kind in (_NFT_MSG_NEWCHAIN, _NFT_MSG_DELCHAIN):
-        return _CHAIN_HOOK_ATTRIBUTE in attributes
-    if kind not in (_NFT_MSG_NEWRULE, _NFT_MSG_DELRULE):
-        return False
-    chain = wire.read_text(attributes.get(_RULE_CHAIN_ATTRIBUTE, b""))
-    is_of_host_ports = portmap.is_its_chain(table, chain) or crio.is_its_chain(table, chain)
-    if kind == _NFT_MSG_NEWRULE and is_of_host_ports:
-        return True
-    # Our rule in a foreign chain has this comment.
-    return (table, chain) in watched or ruleset.FOREIGN_COMMENT.encode() in message.payload
 
 
 def _index(message: Message) -> int:

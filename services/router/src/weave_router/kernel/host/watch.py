@@ -8,7 +8,7 @@ from weave_netlink.listener import Listener, Overrun
 from weave_netlink.wire import Message
 from weave_router.kernel.event_source import Concern
 
-_EVERYTHING = Concern.STATE | Concern.UPLINKS | Concern.OVERLAPS | Concern.GROUPS
+_EVERYTHING = Concern.STATE | Concern.UPLINKS | Concern.OVERLAPS
 
 
 class Watch:

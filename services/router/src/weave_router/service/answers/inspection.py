@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import AttachmentKey
@@ -16,17 +15,9 @@ from weave_router.kernel.pods import views
 from weave_router.node.node import Node
 from weave_runtime.messages import write_address
 
-if TYPE_CHECKING:
-    from weave_router.features.egress.report import Report
-
 
 async def inspect(
-    node: Node,
-    key: AttachmentKey,
-    destination: Prefix,
-    *,
-    is_bound: bool,
-    egress: Report | None = None,
+    node: Node, key: AttachmentKey, destination: Prefix, *, is_bound: bool
 ) -> pb.InspectResponse:
     """See the proto. Raises Absent, NoEntry, KernelRefused."""
     record = node.attachments.get(key)
@@ -36,11 +27,9 @@ async def inspect(
         # The path may lead to another namespace, even to that of the node.
         raise NoEntry(f"the sandbox of {key} is not identified yet")
     # A packet with a chosen source stands for an answer, which takes no gateway.
-    choice, mark = egress.choice(record, destination) if egress and not is_bound else (None, 0)
+    mark = 0 if is_bound else max((f.mark(record, destination) for f in node.features), default=0)
     view = await asyncio.to_thread(views.look, record, destination, is_bound=is_bound, mark=mark)
     answer = write(view)
-    if choice:
-        answer.egress.CopyFrom(choice)
     answer.refused_gateway = _refused_gateway(node, answer.second.interface, destination)
     return answer
 

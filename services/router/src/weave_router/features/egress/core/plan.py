@@ -16,7 +16,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
 from weave_router.core.planner import routes, sets
-from weave_router.core.planner.inputs import EgressShare, Inputs
+from weave_router.core.planner.inputs import Inputs, Share
 from weave_router.core.planner.peer_path import PathKind
 from weave_router.core.rules.connections import Connection, Masquerade
 from weave_router.core.rules.wireguard import Encryption
@@ -24,7 +24,7 @@ from weave_router.core.state import EGRESS_TABLES, Element, KernelState, Route, 
 from weave_router.core.underlay import DeviceAddress, SourceRule
 from weave_router.features.egress.core import exits as egress_exits
 from weave_router.features.egress.core import gateways as egress_gateways
-from weave_router.features.egress.core import rules as rules
+from weave_router.features.egress.core import rules
 from weave_router.features.egress.core import slots as egress_slots
 from weave_router.features.egress.core.exits import PREFERENCE
 from weave_router.features.egress.core.gateways import Contact, Document, Gateway, Selection, Way
@@ -54,7 +54,7 @@ class Facts:
 class Decision:
     """What this node does for the entries."""
 
-    share: EgressShare = field(default_factory=EgressShare)
+    share: Share = field(default_factory=Share)
     pods: Selection = field(default_factory=dict)
     guests: Selection = field(default_factory=dict)
     # The egress addresses on this node, and those that can be used at all.
@@ -138,7 +138,7 @@ class Planner:
         ways = [*_with_exits(inputs, tables.values()), *_ways_back(inputs, guests)]
         of_pods = _uses(pods)
         return Decision(
-            EgressShare(
+            Share(
                 rules.addition(situation),
                 self._sets(families),
                 frozenset(ways),

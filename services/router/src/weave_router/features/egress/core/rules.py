@@ -23,12 +23,13 @@ from typing import NamedTuple
 from weave_model.egress import MAX_ENTRIES, Entry, bare
 from weave_model.prefix import Family, Prefix, coalesce
 from weave_router.core import naming
-from weave_router.core.rules.addition import Addition
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, ICMP, ICMPV6, TO_OUTSIDE, TUNNELS, hook
+from weave_router.core.rules.options import Addition
+from weave_router.core.rules.ruleset import ACCEPTED
 from weave_router.core.settings import Settings
 from weave_router.core.state import EGRESS_MASK, EGRESS_SETS
-from weave_router.features.fast_path.core import rules as fast_path
 from weave_router.features.limits.core import rules as limits
 
 ALL = EGRESS_SETS
@@ -99,7 +100,7 @@ def set_of(selector: str, family: Family) -> str:
 def addition(at: Situation) -> Addition:
     """All rules. Without entries they only keep the addresses of pods from leaving."""
     rules = [_Rules(at, family) for family in at.families]
-    cleared = f"meta mark set meta mark and {0xFFFFFFFF ^ EGRESS_MASK ^ fast_path.ACCEPTED:#010x}"
+    cleared = f"meta mark set meta mark and {0xFFFFFFFF ^ EGRESS_MASK ^ ACCEPTED:#010x}"
     check = [
         f"meta mark and {(_HERE | _ROUTED) << 24:#010x} != 0 jump egress_marked",
         *(f"oifgroup {group} accept" for group in (naming.POD_GROUP, naming.TUNNEL_GROUP)),
@@ -125,6 +126,7 @@ def addition(at: Situation) -> Addition:
         for device, network, address in at.substitutes
     ]
     return Addition(
+        "egress",
         sets={name: kind for each in rules for name, kind in each.sets()}
         | dict.fromkeys(at.notes, f"type {_TYPE[Family.IPV4]}"),
         chains=[
@@ -147,10 +149,12 @@ def addition(at: Situation) -> Addition:
             Chain("egress_marked", marked),
             Chain("egress_check", check, hook("filter", "postrouting", _CHECK)),
         ],
-        from_tunnel=[rule for each in rules for rule in each.from_tunnel()],
-        guard_fwd=[each.guard_fwd() for each in rules],
-        few_neighbours=[rule for each in rules for rule in each.few_neighbours()],
-        before_masquerade="egress_substitute",
+        rules={
+            Anchor.FROM_TUNNEL_BEFORE_DROPS: [r for each in rules for r in each.from_tunnel()],
+            Anchor.FEW_NEIGHBOURS_FIRST: [r for each in rules for r in each.few_neighbours()],
+            Anchor.GUARD_FWD_AFTER_LEAVING: [each.guard_fwd() for each in rules],
+        },
+        before_masquerade=["egress_substitute"],
     )
 
 

@@ -6,10 +6,14 @@ from collections.abc import Iterable
 
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.planner.inputs import Share
+from weave_router.core.planner.switches import LATE_RESETS
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.expressions import HEADER
+from weave_router.core.rules.options import Addition, RulesetOptions
+from weave_router.core.rules.ruleset import ACCEPTED
+from weave_router.core.state import Sysctl
 
-# Marks packets of connections that the programs of the fast path may store (services/router/bpf).
-ACCEPTED = 0x00200000
 # On the fast path, connection tracking may see data and not its acknowledgement. Then it would
 # forget the connection after 5 idle minutes, and a connection through a Service would break. The
 # number is the time for acknowledged data, the default of Linux.
@@ -26,14 +30,18 @@ _DIRECT = (
 )
 
 
-def between_ours() -> list[str]:
-    """For `guard_fwd`: packets among pods and tunnels."""
-    return [*_accepted(_BETWEEN_OURS), *_patient(_BETWEEN_OURS, Family)]
+def addition(options: RulesetOptions) -> Addition:
+    """The rules for packets among pods and tunnels, and for those on a direct path."""
+    direct = [rule for way in _DIRECT for rule in (*_accepted(way), *_patient(way, [Family.IPV4]))]
+    rules = {
+        Anchor.GUARD_FWD_BEFORE_LEAVING: direct if options.settings.direct else [],
+        Anchor.GUARD_FWD_LAST: [*_accepted(_BETWEEN_OURS), *_patient(_BETWEEN_OURS, Family)],
+    }
+    return Addition("fast path", rules, objects=PATIENCE)
 
 
-def direct() -> list[str]:
-    """For `guard_fwd`: packets on a direct path."""
-    return [rule for way in _DIRECT for rule in (*_accepted(way), *_patient(way, [Family.IPV4]))]
+# What the plan has while the kernel can run the programs.
+SHARE = Share(addition, sysctls=frozenset({Sysctl(LATE_RESETS, "1")}))
 
 
 def _accepted(way: str) -> list[str]:

@@ -17,16 +17,16 @@ if TYPE_CHECKING:
 class HeldPrograms:
     """Nodes without a fast path load neither the programs nor libbpf."""
 
-    def __init__(self, path: Path, rtnetlink: NetlinkSocket, nft: Nftables) -> None:
+    def __init__(self, path: Path, nft: Nftables) -> None:
         self._path = path
-        self._rtnetlink = rtnetlink
+        self._rtnetlink = NetlinkSocket()
         self._nft = nft
         self._programs: Programs | None = None
         # Why the kernel cannot run them. That does not change while this process runs.
         self._refusal = ""
 
     def arrange(self, wanted: FlowCache) -> Found:
-        """See `api.Kernel.arrange_flow_cache`."""
+        """See `Datapath`."""
         if self._refusal:
             raise OSError(self._refusal)
         if self._programs is None:
@@ -40,17 +40,21 @@ class HeldPrograms:
         return self._programs.arrange(wanted)
 
     def remove(self) -> int:
-        """See `api.Kernel.remove_flow_cache`."""
-        self.close()
-        self._programs = None
+        """See `Datapath`."""
+        self._release()
         return remove_all(self._rtnetlink)
 
     def invalidate(self) -> None:
-        """The kernel has changed: the next packet of each connection takes the normal path."""
+        """See `Datapath`."""
         if (programs := self._programs) is not None:
             programs.invalidate()
 
     def close(self) -> None:
-        """The programs continue."""
-        if self._programs is not None:
-            self._programs.close()
+        """See `Datapath`."""
+        self._release()
+        self._rtnetlink.close()
+
+    def _release(self) -> None:
+        programs, self._programs = self._programs, None
+        if programs is not None:
+            programs.close()

@@ -12,7 +12,7 @@ import struct
 import time
 from dataclasses import replace
 
-from weave_router.features.fast_path.core.rules import ACCEPTED
+from weave_router.core.rules.ruleset import ACCEPTED
 from weave_router.features.fast_path.kernel import layout
 from weave_router.features.fast_path.kernel.layout import FIRST, HOPS, Config, Connection
 from weave_router.features.fast_path.kernel.library import Library, Loaded

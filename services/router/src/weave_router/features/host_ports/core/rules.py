@@ -14,14 +14,22 @@ from weave_model.host_ports import Forward
 from weave_model.prefix import Family, Prefix
 from weave_router.core.rules.chain import Chain, PortChange
 from weave_router.core.rules.expressions import HEADER, PODS
+from weave_router.core.rules.options import Addition, RulesetOptions
+
+# Also after kube-proxy, so that a Service at the same address and port keeps its precedence.
+_AFTER_PORTMAP = -99
 
 
-def chains(forwards: Collection[Forward], priority: int) -> Iterator[Chain]:
-    """`priority` is that of the DNAT."""
+def addition(options: RulesetOptions) -> Addition:
+    """All chains. Without host ports there are none."""
+    return Addition("host ports", chains=list(_chains(options.forwards)))
+
+
+def _chains(forwards: Collection[Forward]) -> Iterator[Chain]:
     if not forwards:
         return
     guards = ["fib daddr type local jump published_pods"]
-    yield from (Chain(*each) for each in host_ports.chains(forwards, priority, guards))
+    yield from (Chain(*each) for each in host_ports.chains(forwards, _AFTER_PORTMAP, guards))
     yield Chain("published_pods", [_question(each) for each in sorted(forwards)])
     for family in Family:
         restore = f"{HEADER[family]} daddr set ct original {HEADER[family]} daddr"

@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from weave_model.prefix import Family
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, WHOLE, hook, over
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.settings import Settings
-from weave_router.features.multicast.core import rules as multicast
 
 # All senders with the low limit together may send as much as this many of them.
 ALL_SENDERS = 3
@@ -41,7 +41,6 @@ SETS: Mapping[str, str] = {
     for stem, timeout in _TIMEOUTS.items()
     for f in Family
 }
-METERS = tuple(f"{stem}{f}" for stem in (_LOW, _HIGH) for f in Family)
 
 # Only while the kernel reassembles (-400). `ruleset.LEVEL_MARKS` use the bit later on the way.
 _MARK = 0x00400000
@@ -84,7 +83,7 @@ def _fragments(options: RulesetOptions) -> list[str]:
         f"{WHOLE[Family.IPV4]} accept",
         # A whole IPv6 packet with other headers.
         "meta nfproto ipv6 exthdr frag missing accept",
-        *when(options.multicast, multicast.fragments()),
+        Anchor.FRAGMENTS_BEFORE_LIMITS,
         *(f"{_SOURCE[f]} @{_PAUSED}{f} goto too_many_fragments" for f in Family),
         *when(options.settings.incomplete_fragment_limit, *doubts),
         *_streams(options.settings),

@@ -13,17 +13,17 @@ Elements of these sets expire.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
-from weave_model.prefix import Family, Prefix, format_address
+from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, ICMPV6, TO_OUTSIDE, over
-from weave_router.core.rules.options import RulesetOptions
+from weave_router.core.rules.options import Addition, RulesetOptions
+from weave_router.core.rules.ruleset import SPOOFED
 from weave_router.core.settings import Settings
 from weave_router.features.limits.core import fragments
-from weave_router.features.migration.core import rules as old_network
-from weave_router.features.multicast.core import rules as multicast
 
 # Per second, and as a burst, with the default of `neighbour_limit`: while there is room.
 # The kernel keeps 1,024 entries by default. When they are too many, it removes those that are older
@@ -63,40 +63,31 @@ SETS: Mapping[str, str] = {
     ),
     LIMITED: "type ifname; size 4096; flags dynamic, timeout; timeout 5s",
 }
-# Sets whose elements keep the rate that they began with.
-METERS = (
-    *fragments.METERS,
-    "explorers",
-    "modest",
-    *multicast.METERS,
-    *(f"{stem}{f}" for stem in GUEST_METERS for f in Family),
-)
 # Counters of dropped packets, by reason.
-COUNTERS = ("spoofed", "fragments", "neighbours", "connections", "joins", "broadcasts")
+COUNTERS = (SPOOFED, "fragments", "neighbours", "connections", "joins", "broadcasts")
 
 
-def chains(options: RulesetOptions) -> list[Chain]:
+def addition(options: RulesetOptions) -> Addition:
     """One chain for each limit, and those behind it."""
-    return [
-        *fragments.chains(options),
-        Chain("strays", _strays()),
-        Chain("neighbours", _neighbours(options)),
-        Chain("few_neighbours", _few_neighbours(options)),
-        Chain("leaving", _leaving(options)),
-    ]
+    return Addition(
+        "limits",
+        {
+            Anchor.NEW_FROM_LAST: _held_back(),
+            Anchor.GUARD_FWD_LEAVING: [f"{TO_OUTSIDE} iifgroup {naming.POD_GROUP} goto leaving"],
+        },
+        [
+            *fragments.chains(options),
+            Chain("strays", _strays()),
+            Chain("neighbours", _neighbours(options)),
+            Chain("few_neighbours", _few_neighbours(options)),
+            Chain("leaving", _leaving(options)),
+        ],
+        SETS,
+        [f"counter {name} {{ }}" for name in COUNTERS if name != SPOOFED],
+    )
 
 
-def hold_back(addresses: Iterable[Prefix], stem: str = HELD_BACK) -> str:
-    """Commands that put these addresses into the sets of this stem, for the time of the sets."""
-    commands = []
-    for address in addresses:
-        element = f"{stem}{address.family} {{ {format_address(address.family, address.address)} }}"
-        # Only a new element has the full timeout. The first `add` lets the deletion succeed.
-        commands += [f"{verb} element inet weave {element}" for verb in ("add", "delete", "add")]
-    return "\n".join(commands) + "\n" if commands else ""
-
-
-def at_the_beginning() -> list[str]:
+def _held_back() -> list[str]:
     """Rules for the first packet of a connection on its way in."""
     purpose = "the pod had too many connections, and may open no new ones for some seconds"
     return [
@@ -104,14 +95,9 @@ def at_the_beginning() -> list[str]:
     ]
 
 
-def where_pods_leave() -> list[str]:
-    """Rules for each forwarded packet. They find packets that leave the overlay from a pod."""
-    return [f"{TO_OUTSIDE} iifgroup {naming.POD_GROUP} goto leaving"]
-
-
 def _leaving(options: RulesetOptions) -> list[str]:
     return [
-        *old_network.leaving(options.old),
+        Anchor.LEAVING_FIRST,
         # The next hop has answered.
         "ct status seen-reply accept",
         "ct state invalid,untracked jump strays",
@@ -147,7 +133,7 @@ def _neighbours(options: RulesetOptions) -> list[str]:
 
 def _few_neighbours(options: RulesetOptions) -> list[str]:
     of_links = of_one_pod(options.settings, "iifname", "explorers", "modest", LIMITED)
-    return [*options.egress.few_neighbours, *of_links]
+    return [Anchor.FEW_NEIGHBOURS_FIRST, *of_links]
 
 
 def of_one_pod(settings: Settings, pod: str, explorers: str, modest: str, hit: str) -> list[str]:

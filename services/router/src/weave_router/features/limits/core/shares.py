@@ -14,15 +14,13 @@ stay.
 
 from __future__ import annotations
 
-import enum
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from math import ceil
-from typing import NamedTuple
 
-from weave_model.prefix import Prefix
+from weave_router.core.rules.census import NO_POD, Census, Holder, Stage
 
 # Parts of the table. Steps 1 and 2 free this much below the limit, so that rounds are rare. Step 3
 # takes the pods that would have to give up half of that.
@@ -31,54 +29,8 @@ MARGIN = 0.2
 FLOOR, HIGHEST_FLOOR = 1 / 64, 1 / 4
 
 
-class Stage(enum.IntEnum):
-    """How far a connection has come. Entries go in this order."""
-
-    # Both ends have forgotten the connection.
-    FORGOTTEN = 0
-    # The far end may still be in TIME_WAIT. A new connection with the same ports then begins late.
-    CLOSED = 1
-    # Such as a DNS query with its answer, or half a TCP handshake.
-    EXCHANGED = 2
-    UNANSWERED = 3
-    # One of those two, whose answer may be on its way.
-    RECENT = 4
-    LIVE = 5
-
-
 _CLOSED = [Stage.FORGOTTEN, Stage.CLOSED]
 _UNASSURED = [Stage.EXCHANGED, Stage.UNANSWERED, Stage.RECENT]
-
-
-class Holder(NamedTuple):
-    """The pod that entries count for. The address is empty if they have none."""
-
-    address: bytes
-    has_opened: bool
-
-
-NO_POD = Holder(b"", has_opened=False)
-Census = Mapping[tuple[Holder, Stage], int]
-
-
-@dataclass(frozen=True, slots=True)
-class Pods:
-    """Tells pods from other hosts. `nodes` may be inside the universes."""
-
-    local: frozenset[bytes]
-    universes: tuple[Prefix, ...] = ()
-    nodes: frozenset[bytes] = frozenset()
-
-    def is_pod(self, address: bytes) -> bool:
-        """Whether a pod of any node may have this address."""
-        host = Prefix.from_bytes(address, len(address) * 8)
-        return address not in self.nodes and any(each.contains(host) for each in self.universes)
-
-    def holder(self, source: bytes, answerer: bytes, *, is_from_pod: bool) -> Holder:
-        """The holder of a connection. `is_from_pod`: `is_pod` of its source."""
-        if is_from_pod:
-            return Holder(source, has_opened=True)
-        return Holder(answerer, has_opened=False) if answerer in self.local else NO_POD
 
 
 @dataclass(frozen=True, slots=True)

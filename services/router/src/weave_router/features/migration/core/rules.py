@@ -7,15 +7,16 @@ tunnel carries sources of the other range, and both nodes still see both directi
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from weave_model.prefix import Family, Prefix
+from weave_router.core.old_network import BRIDGES, WEAVE_BRIDGE, OldNetwork
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop
 from weave_router.core.rules.closed_ports import ALL_PORTS
 from weave_router.core.rules.expressions import HEADER, hook
+from weave_router.core.rules.options import Addition, RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 
-WEAVE_BRIDGE, FLANNEL_BRIDGE = BRIDGES = ("weave", "cni0")
 # Weave Net's sleeve and fastdp, and flannel's VXLAN. `weave migration check` refuses other ports.
 _TUNNEL_PORTS = ", ".join(str(port) for port in (4789, 6783, 6784, 8472) if port not in ALL_PORTS)
 _OWN_PORTS = f"{ALL_PORTS[0]}-{ALL_PORTS[-1]}"
@@ -26,18 +27,23 @@ _MASQUERADE_MARK = 0x4000
 _BEFORE_IPTABLES = 90
 
 
-@dataclass(frozen=True, slots=True)
-class OldNetwork:
-    """The network that pods move away from. Without `ranges` there is none."""
+def addition(options: RulesetOptions) -> Addition:
+    """All rules. Without an old network there are none."""
+    old = options.old
+    rules = {
+        Anchor.GUARD_FIRST: _forged_tunnels(old),
+        Anchor.FROM_TUNNEL_FIRST: _from_tunnel(old),
+        Anchor.FROM_ELSEWHERE_FIRST: _from_elsewhere(old),
+        Anchor.GUARD_IN_FIRST: _guard_in(old),
+        Anchor.MESH_IN_FIRST: _mesh_in(old),
+        Anchor.GUARD_FWD_FIRST: _forged_sources(old, options.encryption),
+        Anchor.LEAVING_FIRST: _leaving(old),
+        Anchor.NEW_OUT_FIRST: _new_out(old),
+    }
+    return Addition("migration", {at: list(each) for at, each in rules.items()}, list(_chains(old)))
 
-    ranges: tuple[Prefix, ...] = ()
-    # The devices of its routes to other nodes, except bridges and uplinks.
-    tunnels: frozenset[str] = frozenset()
-    # Uplinks on which peers may send packets of pods without a tunnel.
-    direct: tuple[str, ...] = ()
 
-
-def chains(old: OldNetwork) -> Iterator[Chain]:
+def _chains(old: OldNetwork) -> Iterator[Chain]:
     """With these and the rules below, old and new pods see the addresses of each other."""
     if old.ranges:
         before = "postrouting", _BEFORE_IPTABLES
@@ -45,7 +51,7 @@ def chains(old: OldNetwork) -> Iterator[Chain]:
         yield Chain("to_old", list(_to_old(old)), hook("filter", *before))
 
 
-def forged_tunnels(old: OldNetwork) -> Iterator[str]:
+def _forged_tunnels(old: OldNetwork) -> Iterator[str]:
     """For `guard`. Inside the tunnel of the other network, the packet of a pod could have any
     source."""
     devices = _names([*BRIDGES, *old.tunnels])
@@ -56,14 +62,14 @@ def forged_tunnels(old: OldNetwork) -> Iterator[str]:
         )
 
 
-def from_tunnel(old: OldNetwork) -> Iterator[str]:
+def _from_tunnel(old: OldNetwork) -> Iterator[str]:
     """For `from_tunnel`: packets of old pods of other nodes."""
     for prefix, ip, f in _ranges(old):
         yield f"{ip} saddr {prefix} {ip} daddr @local{f} goto fragments"
         yield f"{ip} saddr {prefix} {ip} daddr @remote{f} goto transit"
 
 
-def from_elsewhere(old: OldNetwork) -> Iterator[str]:
+def _from_elsewhere(old: OldNetwork) -> Iterator[str]:
     """For `from_elsewhere`: packets of new pods of other nodes, to old pods."""
     from_afar = _names([WEAVE_BRIDGE, *old.tunnels])
     for prefix, ip, f in _ranges(old):
@@ -72,7 +78,7 @@ def from_elsewhere(old: OldNetwork) -> Iterator[str]:
         yield f"iifname {from_afar} {new_to_old} fib daddr type != local accept"
 
 
-def forged_sources(old: OldNetwork, encryption: Encryption) -> Iterator[str]:
+def _forged_sources(old: OldNetwork, encryption: Encryption) -> Iterator[str]:
     """For `guard_fwd`. Policies take such a source for an old pod."""
     elsewhere = f"iifname != {encryption.tunnels} iifname != {_all_devices(old)}"
     for prefix, ip, f in _ranges(old):
@@ -82,22 +88,22 @@ def forged_sources(old: OldNetwork, encryption: Encryption) -> Iterator[str]:
         )
 
 
-def leaving(old: OldNetwork) -> list[str]:
+def _leaving(old: OldNetwork) -> list[str]:
     """For `leaving`. On a bridge each old pod is a next hop, and would count against that limit."""
     return [f"{ip} daddr {prefix} accept" for prefix, ip, _ in _ranges(old)]
 
 
-def guard_in(old: OldNetwork) -> list[str]:
+def _guard_in(old: OldNetwork) -> list[str]:
     """For `guard_in`: new pods cannot reach the old tunnel of this node."""
     return [drop(_to_old_tunnel(f), _OLD_TUNNEL) for _, _, f in _ranges(old)]
 
 
-def mesh_in(old: OldNetwork) -> list[str]:
+def _mesh_in(old: OldNetwork) -> list[str]:
     """For `mesh_in`: old pods cannot reach the mesh ports of this node."""
     return [f"{ip} saddr {prefix} goto mesh_ports" for prefix, ip, _ in _ranges(old)]
 
 
-def new_out(old: OldNetwork) -> Iterator[str]:
+def _new_out(old: OldNetwork) -> Iterator[str]:
     """For `new_out`: the same two for the ports of peers."""
     for prefix, ip, f in _ranges(old):
         yield drop(f"{_to_old_tunnel(f)} {ip} daddr @peers{f}", _OLD_TUNNEL)

@@ -18,9 +18,9 @@ from weave_model.prefix import Family, Prefix, address_text
 from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.rules.chain import drop
-from weave_router.core.rules.expressions import HEADER, hook
+from weave_router.core.rules.expressions import HEADER, TO_GROUP, hook
 from weave_router.core.settings import Settings
-from weave_router.features.multicast.core.rules import DEVICE, IS_MARKED, MARK, PORT, TO_GROUP
+from weave_router.features.multicast.core.rules import DEVICE, IS_MARKED, MARK, PORT
 
 # The groups in the document of a node. Peers refuse one with more.
 MAX_LOCAL = 2048
@@ -33,7 +33,7 @@ _COPIED = drop("", "each member of the group has its copy")
 _NO_MEMBERS = drop("", "the group has no members")
 
 # `dup` forbids fragments. But a member may have a smaller MTU, which no sender learns.
-# Some kernels skip this write, so `multicast.members` also makes senders fragment.
+# Some kernels skip this write, so `members` also makes senders fragment.
 _FRAGMENTABLE = "ip frag-off 0x4000 ip frag-off set 0"
 # Policies know the member by the next hop. Without its route, IPv4 takes the group for that.
 _UNROUTED = drop(

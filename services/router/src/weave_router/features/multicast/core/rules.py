@@ -1,6 +1,6 @@
 """The part of `inet weave` for multicast: it guards, limits and marks packets to groups.
 
-The tables of `planner.groups` copy only marked packets. So they do nothing without these rules,
+The tables of `groups` copy only marked packets. So they do nothing without these rules,
 such as after a rollback to a release whose policies do not know copies.
 """
 
@@ -11,11 +11,14 @@ from collections.abc import Iterable, Sequence
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.rules import subnets
+from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
-from weave_router.core.rules.expressions import HEADER, over
+from weave_router.core.rules.expressions import HEADER, TO_GROUP, over
+from weave_router.core.rules.options import Addition, RulesetOptions
 from weave_router.core.settings import Settings
 
-DEVICE = "weave-groups"
+DEVICE = naming.GROUPS_DEVICE
 PORT = FOOTPRINT.udp_ports.stop
 # Each is a tracked connection for each peer, so a pod must not choose among many.
 SOURCE_PORTS = range(61000, 61008)
@@ -23,7 +26,6 @@ LOG_GROUP = 88
 # The bit of `ruleset.MARK`. That is only for forwarded packets, and these are never forwarded.
 MARK = "meta mark set meta mark or 0x00100000"
 IS_MARKED = "meta mark and 0x00100000 != 0"
-TO_GROUP = {Family.IPV4: "ip daddr >= 224.0.0.0", Family.IPV6: "ip6 daddr ff00::/8"}
 # 240.0.0.0/4 may be a pod CIDR.
 _GROUPS = {**TO_GROUP, Family.IPV4: "ip daddr { 224.0.0.0/4, 255.255.255.255 }"}
 _TO_ALL = "ip daddr { 224.0.0.1, 255.255.255.255 }"
@@ -40,27 +42,24 @@ SETS = {
 }
 
 
-def from_device() -> str:
-    """For `guard`: copies from other nodes."""
-    return f'iifname "{DEVICE}" goto from_groups'
+def addition(options: RulesetOptions) -> Addition:
+    """All rules, for a node that carries multicast."""
+    is_hidden = not options.exposed
+    rules = {
+        # Copies from other nodes.
+        Anchor.GUARD_OTHER_DEVICES: [f'iifname "{DEVICE}" goto from_groups'],
+        # Packets to a group return from there, for the test of their source.
+        Anchor.FROM_POD_FIRST: [f"{TO_GROUP[f]} jump to_group" for f in Family],
+        # A full packet becomes two fragments between the nodes.
+        Anchor.FRAGMENTS_BEFORE_LIMITS: [f"iifgroup != {naming.POD_GROUP} {IS_MARKED} accept"],
+        Anchor.GUARD_IN_BEFORE_TUNNELS: when(is_hidden, f"udp dport {PORT} {IS_MARKED} accept"),
+        Anchor.GUARD_OUT_FIRST: when(is_hidden, *_outward()),
+    }
+    chains = _chains(options.settings, subnets.foreign_scopes(options.subnets))
+    return Addition("multicast", rules, chains, SETS)
 
 
-def from_pod() -> list[str]:
-    """For `from_pod`. Packets to a group return to it, for the test of their source."""
-    return [f"{TO_GROUP[f]} jump to_group" for f in Family]
-
-
-def fragments() -> str:
-    """For `fragments`. A full packet becomes two fragments between the nodes."""
-    return f"iifgroup != {naming.POD_GROUP} {IS_MARKED} accept"
-
-
-def inward() -> str:
-    """For `guard_in` of a host that is not exposed."""
-    return f"udp dport {PORT} {IS_MARKED} accept"
-
-
-def outward() -> list[str]:
+def _outward() -> list[str]:
     """For `guard_out` of a host that is not exposed."""
     return [
         f"udp sport {SOURCE_PORTS[0]}-{SOURCE_PORTS[-1]} udp dport {PORT} accept",
@@ -68,7 +67,7 @@ def outward() -> list[str]:
     ]
 
 
-def chains(settings: Settings, foreign_scopes: Iterable[str]) -> list[Chain]:
+def _chains(settings: Settings, foreign_scopes: Iterable[str]) -> list[Chain]:
     """The chains that those rules lead to. `foreign_scopes`: see `subnets`."""
     ends = drop(_log(REPORT), "membership reports end at the router")
     noted = f"limit rate 1/second {_log(BROADCAST)}"

@@ -1,0 +1,20 @@
+"""What a node knows of the pod network that it migrates from."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from weave_model.prefix import Prefix
+
+WEAVE_BRIDGE, FLANNEL_BRIDGE = BRIDGES = ("weave", "cni0")
+
+
+@dataclass(frozen=True, slots=True)
+class OldNetwork:
+    """The network that pods move away from. Without `ranges` there is none."""
+
+    ranges: tuple[Prefix, ...] = ()
+    # The devices of its routes to other nodes, except bridges and uplinks.
+    tunnels: frozenset[str] = frozenset()
+    # Uplinks on which peers may send packets of pods without a tunnel.
+    direct: tuple[str, ...] = ()

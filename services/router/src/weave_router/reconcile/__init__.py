@@ -1,0 +1,1 @@
+"""Keeps the kernel as planned: the reconciler, and the events and paths that feed it."""

@@ -1,0 +1,1 @@
+"""What the router tells others: its gRPC service, its metrics, and answers to other nodes."""
