@@ -2,7 +2,7 @@
 /* Keeps a TCP connection on the normal path until the router has relaxed its conntrack entry.
  *
  * conntrack sees few packets of a stored connection, and a strict entry would call them invalid. The programs count the
- * first packets and then ask the router (kernel/flow_cache/admission.py), so a short connection costs only a counter.
+ * first packets and then ask the router (features/fast_path/kernel/admission.py), so a short connection costs only a counter.
  *
  * A key is that of the packets which the pod of this node sends. conntrack knows it as one of the entry's directions. */
 #pragma once

@@ -3,7 +3,7 @@
 #pragma once
 #include "packet.h"
 
-/* The last forwarding rule sets this bit of the packet mark (core/rules/fast_path.py). */
+/* The last forwarding rule sets this bit of the packet mark (core/rules/ruleset.py). */
 #define ACCEPTED 0x00200000u
 /* Headers of older kernels lack it. */
 #define DECAP_L3_IPV6 (1ULL << 8)
@@ -19,7 +19,7 @@
 enum stage { NOTHING_NOTED, SENT_BY_POD, LEFT_BY_TUNNEL };
 enum way { BY_TUNNEL, TO_POD, DIRECT };
 
-/* User space writes it (kernel/flow_cache/layout.py has the same layout). */
+/* User space writes it (features/fast_path/kernel/layout.py has the same layout). */
 struct config {
 	__u64 lease_ns;
 	__u32 is_on, epoch, own_address, vni, tunnel_device;
@@ -89,7 +89,7 @@ MAP(weave_flows, BPF_MAP_TYPE_LRU_HASH, 16384, struct key, struct flow);
 MAP(weave_peers, BPF_MAP_TYPE_HASH, 16384, __u32, struct peer);
 MAP(weave_note, BPF_MAP_TYPE_PERCPU_ARRAY, 1, __u32, struct note);
 MAP(weave_counters, BPF_MAP_TYPE_PERCPU_ARRAY, 1, __u32, struct counters);
-/* Of the compiled file. Only the next router reads it (kernel/flow_cache/adoption.py). */
+/* Of the compiled file. Only the next router reads it (features/fast_path/kernel/adoption.py). */
 MAP(weave_digest, BPF_MAP_TYPE_ARRAY, 1, __u32, struct digest);
 
 static __always_inline void *only(void *map)
@@ -105,7 +105,7 @@ static __always_inline void *only(void *map)
 			found->field++;                                                                                        \
 	} while (0)
 
-/* A polynomial of all words of the flow before its seal, and of the key (kernel/flow_cache/layout.py has the same one). */
+/* A polynomial of all words of the flow before its seal, and of the key (features/fast_path/kernel/layout.py has the same one). */
 static __always_inline __u32 seal(const struct key *key, const struct flow *flow)
 {
 	const __u64 *parts = (const void *)flow, *ends = (const void *)key;

@@ -1,6 +1,6 @@
 """The nftables table `inet weave`: its text, and updates of the elements in its sets.
 
-`chains` lists all chains. One function lists the rules of each from top to bottom, and a feature
+`_chains` lists all chains. One function lists the rules of each from top to bottom, and a feature
 only supplies rules for its `anchors`. services/router/tests/golden has the finished text.
 
 Each packet passes some of `guard`, `guard_in` and `guard_fwd`. So each of these first tests what

@@ -35,7 +35,7 @@ _ANY_GROUP = Prefix.parse("239.0.0.1")
 
 
 class Reports(NetlinkSocket):
-    """The log group of `core.rules.multicast`."""
+    """The log group of `core.rules`."""
 
     def __init__(self) -> None:
         super().__init__(NETLINK_NETFILTER)
