@@ -8,8 +8,8 @@ import pytest
 
 from cli.tests.command import Done, Weave
 from cli.tests.why_node import pods
-from weave_cli import sandboxes
 from weave_cli.__main__ import main
+from weave_cli.actions import sandboxes
 from weave_client.testing.fixtures import node
 from weave_client.testing.node import FakeNode
 

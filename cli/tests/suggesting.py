@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import yaml
 
-from weave_cli.record.facts import Facts
-from weave_cli.record.joining import join
-from weave_cli.suggest.policies import Policy
-from weave_cli.suggest.suggestion import Wishes, suggest
+from weave_cli.policies.record.facts import Facts
+from weave_cli.policies.record.joining import join
+from weave_cli.policies.suggest.policies import Policy
+from weave_cli.policies.suggest.suggestion import Wishes, suggest
 from weave_client import Edge, Party, Record
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World

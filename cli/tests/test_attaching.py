@@ -9,9 +9,9 @@ import pytest
 
 from cli.tests.command import Weave
 from weave.router.v1 import router_pb2
-from weave_cli import sandboxes
-from weave_cli.failure import Failure
-from weave_cli.sandboxes import Sandbox
+from weave_cli.actions import sandboxes
+from weave_cli.actions.sandboxes import Sandbox
+from weave_cli.console.failure import Failure
 from weave_client.testing.answers import key
 from weave_client.testing.node import FakeNode
 from weave_model.prefix import Prefix

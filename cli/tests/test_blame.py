@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from cli.tests.test_cluster import cluster, item
-from weave_cli.dry_run import Answer
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done, Kubectl
-from weave_cli.record import blame
-from weave_cli.record.facts import Facts
-from weave_cli.record.joining import join
+from weave_cli.console.failure import Unusable
+from weave_cli.policies.dry_run import Answer
+from weave_cli.policies.record import blame
+from weave_cli.policies.record.facts import Facts
+from weave_cli.policies.record.joining import join
+from weave_cli.sources.kubectl import Done, Kubectl
 from weave_client import Edge, Party, Record
 
 __all__ = ["cluster"]

@@ -13,8 +13,8 @@ from tests.k8s.plugin import results
 from weave.router.v1.router_pb2 import ListGroupsResponse
 from weave_cli.cluster import check, probe
 from weave_cli.cluster.status import Summary
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done, Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.sources.kubectl import Done, Kubectl
 from weave_kubernetes.testing.service_account import write_account
 
 __all__ = ["cluster"]

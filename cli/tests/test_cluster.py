@@ -12,13 +12,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from weave_cli import policy_files
 from weave_cli.cluster import __main__ as command
 from weave_cli.cluster import probe, redaction, verdicts
 from weave_cli.cluster.agents import selector
 from weave_cli.cluster.status import Summary
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done, Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.policies import policy_files
+from weave_cli.sources.kubectl import Done, Kubectl
 
 REPORT = (Path(__file__).parent / "golden" / "report.txt").read_text()
 READY = [{"type": "Ready", "status": "True"}]
@@ -272,7 +272,7 @@ def test_plugin_imports_nothing_that_needs_linux():
 
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
 
-    assert not {"pyroute2", "weave_netlink", "weave_cli.sandboxes", "ctypes"} & set(modules)
+    assert not {"pyroute2", "weave_netlink", "weave_cli.actions.sandboxes", "ctypes"} & set(modules)
 
 
 def test_report_hides_the_key_of_the_page_if_a_variable_holds_its_host():

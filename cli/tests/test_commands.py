@@ -14,8 +14,8 @@ from cli.tests.command import Weave
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import containers
 from weave_cli.__main__ import main
+from weave_cli.actions import containers
 from weave_client.testing.node import FakeNode
 from weave_model.version import VERSION
 

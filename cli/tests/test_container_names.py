@@ -3,9 +3,9 @@
 import pytest
 
 from weave.ipam.v1 import ipam_pb2
-from weave_cli import host, sandboxes
-from weave_cli.failure import Failure
-from weave_cli.parser import make_parser
+from weave_cli.actions import host, sandboxes
+from weave_cli.console.failure import Failure
+from weave_cli.parsers.parser import make_parser
 
 OTHER, NAMED = "dfa9" * 16, "1234" * 16
 

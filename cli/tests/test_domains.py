@@ -10,9 +10,9 @@ from cli.tests.why_node import WEB, pods
 from weave.npc.v1 import npc_pb2 as pb
 from weave.router.v1 import router_pb2
 from weave_cli.cluster import names
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done
-from weave_cli.why import far
+from weave_cli.console.failure import Unusable
+from weave_cli.diagnosis.why import far
+from weave_cli.sources.kubectl import Done
 
 __all__ = ["cluster", "pods"]
 

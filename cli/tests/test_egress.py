@@ -13,8 +13,8 @@ from weave.router.v1 import router_pb2 as pb
 from weave_cli.cluster import check
 from weave_cli.cluster.egress import faults
 from weave_cli.cluster.status import Summary, with_lags
-from weave_cli.egress import Entry, Gateway, Holder
-from weave_cli.kubectl import Done
+from weave_cli.diagnosis.egress import Entry, Gateway, Holder
+from weave_cli.sources.kubectl import Done
 from weave_client.testing.answers import N2
 
 __all__ = ["cluster", "pods", "world"]

@@ -7,9 +7,9 @@ from dataclasses import replace
 from cli.tests.command import Weave
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2, router_pb2
-from weave_cli import status
-from weave_cli.answers import Answers
-from weave_cli.encryption import encryption
+from weave_cli.actions.encryption import encryption
+from weave_cli.diagnosis.status import status
+from weave_cli.sources.answers import Answers
 from weave_client.testing.node import FakeNode
 
 

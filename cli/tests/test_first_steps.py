@@ -10,7 +10,7 @@ import pytest
 
 from weave.cni.v1 import cni_pb2
 from weave.ipam.v1 import ipam_pb2
-from weave_cli import retired, terminal
+from weave_cli.console import retired, terminal
 from weave_client import Node
 
 

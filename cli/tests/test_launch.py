@@ -7,11 +7,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 from weave_cli.launch import adoption, checks, old_host, programs, settings
 from weave_cli.launch.old_host import Container, Survey
 from weave_cli.launch.parser import variables
-from weave_cli.parser import make_parser
+from weave_cli.parsers.parser import make_parser
 
 SAMPLES = Path(__file__).parents[2] / "tests/formats/launch"
 KEPT = {"WEAVE_PASSWORD": "kept", "KUBE_PEERS": "a b"}

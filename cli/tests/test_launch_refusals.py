@@ -4,7 +4,7 @@ import pytest
 
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 from weave_cli.launch import refusals
 from weave_client import Node
 from weave_client.testing.answers import N2

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from cli.tests.command import Weave
-from weave_cli import sandboxes
-from weave_cli.failure import Failure
-from weave_cli.leftovers import Places, remove
+from weave_cli.actions import sandboxes
+from weave_cli.actions.leftovers import Places, remove
+from weave_cli.console.failure import Failure
 from weave_client.testing.node import FakeNode
 
 OUR_EXECUTABLE = b"\x7fELF /run/weave/cni/exec.sock"

@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from weave_cli.__main__ import main
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.migration import ANNOTATION, LABEL
 
 

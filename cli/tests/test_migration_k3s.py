@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from weave_cli.__main__ import main
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Unusable
 from weave_cli.migration.switch import Switch
+from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.k3s import start_of
 from weave_kubernetes.migration import ANNOTATION, K3S_ANNOTATION, LABEL
 

@@ -8,10 +8,10 @@ import pytest
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.parser import make_parser
 from weave_cli.cluster.rig import NotAdmitted, Rig
-from weave_cli.failure import Failure, Unusable
-from weave_cli.kubectl import Done
+from weave_cli.console.failure import Failure, Unusable
 from weave_cli.migration import switch
 from weave_cli.migration.objects import SWITCHING, is_labelled
+from weave_cli.sources.kubectl import Done
 from weave_kubernetes.migration import ANNOTATION
 
 OLD, NEW = "10.32.0.5", "10.48.0.5"

@@ -10,11 +10,11 @@ from cli.tests.why_node import OF_N3, REMOTE, answer_of_n2, item
 from weave.gossip.v1 import gossip_pb2 as pb
 from weave.npc.v1 import npc_pb2
 from weave.router.v1.inspection_pb2 import InspectionAnswer, InspectionQuestion
-from weave_cli.answers import Answers
+from weave_cli.diagnosis.why import passing
 from weave_cli.sidecar import peers
+from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Cluster, Problem
 from weave_cli.web.problems import Published, problems
-from weave_cli.why import passing
 from weave_client.testing.answers import N2, gossip_status
 from weave_runtime.testing.waiting import eventually
 

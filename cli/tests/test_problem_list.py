@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from weave_cli.answers import Answers, ask
 from weave_cli.cluster import status as cluster_status
-from weave_cli.problem_list import problem_list
+from weave_cli.diagnosis.problem_list import problem_list
 from weave_cli.sidecar import events, observer
 from weave_cli.sidecar.events import LASTS_S, PAUSE_S, Events, Notices
+from weave_cli.sources.answers import Answers, ask
 from weave_cli.web import problems as web
 from weave_cli.web.model import Cluster
 from weave_client import Node

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from collections.abc import Iterator
 
-from weave_cli.progress import show
+from weave_cli.console.progress import show
 
 
 class Ending:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from cli.tests.command import Weave
-from weave_cli import reader
+from weave_cli.console import reader
 from weave_client.testing.node import FakeNode
 
 

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from weave_cli.answers import Answers
 from weave_cli.sidecar import scheduling as module
 from weave_cli.sidecar.scheduling import Scheduling
 from weave_cli.sidecar.story import Line, Story
+from weave_cli.sources.answers import Answers
 from weave_client.testing.answers import UNIVERSE, gossip_status, ipam_status, router_status
 from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.taints import NOT_READY, parse_key

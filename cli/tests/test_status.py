@@ -17,9 +17,9 @@ from cli.tests.command import Weave
 from weave.gossip.v1 import gossip_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
-from weave_cli import lists, status
 from weave_cli.__main__ import main
-from weave_cli.answers import Answers
+from weave_cli.diagnosis.status import lists, status
+from weave_cli.sources.answers import Answers
 from weave_client.testing.answers import CONTAINER
 from weave_client.testing.node import FakeNode
 

@@ -30,12 +30,12 @@ from cli.tests.suggesting import (
     specs,
     text_of,
 )
-from weave_cli.failure import Unusable
-from weave_cli.record.facts import Facts
-from weave_cli.record.joining import join
-from weave_cli.suggest.needs import Subnets
-from weave_cli.suggest.policies import Block, Policy
-from weave_cli.suggest.selectors import Selector
+from weave_cli.console.failure import Unusable
+from weave_cli.policies.record.facts import Facts
+from weave_cli.policies.record.joining import join
+from weave_cli.policies.suggest.needs import Subnets
+from weave_cli.policies.suggest.policies import Block, Policy
+from weave_cli.policies.suggest.selectors import Selector
 from weave_client import Party
 from weave_model.workloads import JOB_NAME
 

@@ -20,12 +20,12 @@ from cli.tests.suggesting import (
     service,
     shop,
 )
-from weave_cli.failure import Unusable
-from weave_cli.record import words
-from weave_cli.record.joining import join
-from weave_cli.suggest.allowing import Allower
-from weave_cli.suggest.ends import Ends
-from weave_cli.suggest.needs import Subnets
+from weave_cli.console.failure import Unusable
+from weave_cli.policies.record import words
+from weave_cli.policies.record.joining import join
+from weave_cli.policies.suggest.allowing import Allower
+from weave_cli.policies.suggest.ends import Ends
+from weave_cli.policies.suggest.needs import Subnets
 
 WEB, SEARCH = pod("web"), pod("search")
 GIT = outside("203.0.113.1", "git.example")

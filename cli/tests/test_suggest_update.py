@@ -18,8 +18,8 @@ from cli.tests.suggesting import (
     shop,
     text_of,
 )
-from weave_cli.failure import Unusable
-from weave_cli.suggest.editing import PolicyFile
+from weave_cli.console.failure import Unusable
+from weave_cli.policies.suggest.editing import PolicyFile
 from weave_model.workloads import JOB_NAME
 
 WEB, DB, CART = map(pod, ("web", "db", "cart"))

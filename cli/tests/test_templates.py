@@ -7,8 +7,8 @@ import json
 import pytest
 
 from cli.tests.command import Weave
-from weave_cli.failure import Unusable
-from weave_cli.templates import render
+from weave_cli.console.failure import Unusable
+from weave_cli.diagnosis.status.templates import render
 
 REPORT = {
     "Version": "0.1.0",

@@ -4,10 +4,10 @@ import pytest
 
 from weave.gossip.v1 import gossip_pb2
 from weave_cli.cluster import parser as plugin
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 from weave_cli.launch import checks, settings
 from weave_cli.launch.parser import variables
-from weave_cli.parser import make_parser
+from weave_cli.parsers.parser import make_parser
 from weave_model.footprint import Footprint
 
 

@@ -6,8 +6,8 @@ import pytest
 
 from cli.tests.test_check import world
 from cli.tests.test_cluster import cluster, item
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done, Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.sources.kubectl import Done, Kubectl
 
 __all__ = ["cluster", "world"]
 

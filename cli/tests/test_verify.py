@@ -13,12 +13,12 @@ from cli.tests.command import Weave
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cli.answers import ask
-from weave_cli.verify import command, kernel_reader
-from weave_cli.verify.beliefs import Beliefs
-from weave_cli.verify.firewall import _policies, ranges
-from weave_cli.verify.seen import Element, Hop, Seen, Table
-from weave_cli.verify.ways import probe
+from weave_cli.diagnosis.verify import command, kernel_reader
+from weave_cli.diagnosis.verify.beliefs import Beliefs
+from weave_cli.diagnosis.verify.firewall import _policies, ranges
+from weave_cli.diagnosis.verify.seen import Element, Hop, Seen, Table
+from weave_cli.diagnosis.verify.ways import probe
+from weave_cli.sources.answers import ask
 from weave_client import Node
 from weave_client.testing.answers import N2, key
 from weave_client.testing.node import FakeNode

@@ -15,8 +15,8 @@ from cli.tests.why_node import REMOTE
 from services.remote.tests.place import Place
 from weave.gossip.v1 import gossip_pb2
 from weave.npc.v1 import npc_pb2
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.sources.kubectl import Kubectl
 from weave_cli.viewer.messages import Question, line
 from weave_client.testing import answers
 from weave_client.testing.answers import N1, N2

@@ -3,10 +3,10 @@
 import pytest
 
 from weave.gossip.v1.gossip_pb2 import GetStatusResponse
-from weave_cli.answers import Answers
-from weave_cli.verify.seen import Hop
-from weave_cli.why import offline
-from weave_cli.why.facts import Case, End, Place
+from weave_cli.diagnosis.verify.seen import Hop
+from weave_cli.diagnosis.why import offline
+from weave_cli.diagnosis.why.facts import Case, End, Place
+from weave_cli.sources.answers import Answers
 from weave_client.testing.answers import N2, N3
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix

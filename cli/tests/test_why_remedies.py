@@ -7,10 +7,10 @@ import pytest
 from cli.tests.why_node import GATEWAY_MAC, REMOTE, WEB, item, view
 from weave.npc.v1.npc_pb2 import ExplainResponse
 from weave.router.v1 import router_pb2 as pb
-from weave_cli.answers import Answers
-from weave_cli.verify.seen import Hop
-from weave_cli.why import offline, pod, way
-from weave_cli.why.facts import Case, End, Place, Sandbox
+from weave_cli.diagnosis.verify.seen import Hop
+from weave_cli.diagnosis.why import offline, pod, way
+from weave_cli.diagnosis.why.facts import Case, End, Place, Sandbox
+from weave_cli.sources.answers import Answers
 from weave_client.testing.answers import N2, gossip_status, router_status
 from weave_model.prefix import Prefix
 

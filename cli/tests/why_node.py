@@ -10,8 +10,8 @@ import pytest
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave.types.v1 import types_pb2
-from weave_cli.why import far, trial
-from weave_cli.why.trial import Trial
+from weave_cli.diagnosis.why import far, trial
+from weave_cli.diagnosis.why.trial import Trial
 from weave_client.testing.answers import N2, key
 from weave_client.testing.node import FakeNode
 

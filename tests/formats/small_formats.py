@@ -6,10 +6,10 @@ import zlib
 
 import msgspec
 
+from weave_cli.diagnosis.why import passing
 from weave_cli.launch import adoption, settings
 from weave_cli.web import problems
 from weave_cli.web.model import Problem
-from weave_cli.why import passing
 from weave_cni_shim.core.conflist import render
 from weave_cni_shim.migration import SwitchedConflist
 from weave_gossip.config import Config

@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 
+from weave_cli.diagnosis.why import passing
 from weave_cli.web import problems
 from weave_cli.web.model import Problem
-from weave_cli.why import passing
 
 SAMPLES = {
     "why-1": b'{"id":"7f","source":"shop/web","destination":"n2","port":"53/UDP"}',

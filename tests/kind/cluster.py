@@ -135,7 +135,9 @@ def test_second_run_starts_stopped_nodes_and_brings_changed_sources(laptop, past
     # Helm is killed while it waits, and leaves its operation pending.
     pending = f"{HELM} list --pending | grep -q weave-net"
     paste(f"{upgrade} --wait & until {pending}; do kill -0 $!; done; kill -KILL $!")
-    laptop.sh(f"docker kill $({NODES}); rm -r build; echo >>cli/src/weave_cli/terminal.py", USER)
+    laptop.sh(
+        f"docker kill $({NODES}); rm -r build; echo >>cli/src/weave_cli/console/terminal.py", USER
+    )
 
     printed = make_kind(laptop)
 

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from weave_cli.kubectl import Done
+from weave_cli.sources.kubectl import Done
 
 _POD = {"metadata": {}, "status": {"phase": "Running", "conditions": []}}
 

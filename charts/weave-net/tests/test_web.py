@@ -7,7 +7,7 @@ from pathlib import Path
 import yaml
 
 from tests.k8s.rendering import CHART, Object, render
-from weave_cli.parser import make_parser
+from weave_cli.parsers.parser import make_parser
 
 VALUES: Object = yaml.safe_load(Path(CHART / "ci" / "web-values.yaml").read_text())
 

@@ -8,9 +8,9 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
-from weave_cli import retired, terminal
-from weave_cli.failure import Failure
-from weave_cli.parser import make_parser
+from weave_cli.console import retired, terminal
+from weave_cli.console.failure import Failure
+from weave_cli.parsers.parser import make_parser
 from weave_client import Node, ServiceError
 
 # The output may go into a file.

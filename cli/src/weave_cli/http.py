@@ -20,11 +20,13 @@ from pathlib import Path
 
 import h11
 
-from weave_cli import containers, formats, terminal
-from weave_cli.answers import ask
-from weave_cli.failure import Failure
+from weave_cli.actions import containers
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure
+from weave_cli.diagnosis.status import formats
+from weave_cli.diagnosis.status.status_parts import PARTS, show_status
 from weave_cli.sidecar import peers
-from weave_cli.status_parts import PARTS, show_status
+from weave_cli.sources.answers import ask
 from weave_client import RUN_DIR, Node, ServiceError
 from weave_model.errors import DomainError
 from weave_model.footprint import FOOTPRINT

@@ -13,7 +13,7 @@ import pytest
 from cli.tests.web import applications
 from cli.tests.web.plugin import KEY, serving
 from weave_cli.cluster import web_proxy
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
 
 EDGES = applications.well_known()
 MAP = "workloads/60/"

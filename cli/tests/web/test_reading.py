@@ -5,7 +5,7 @@ from __future__ import annotations
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2
-from weave_cli.answers import Answers
+from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Arc, Limit, Problem
 from weave_cli.web.reading import Documents, read
 from weave_client.testing.answers import (

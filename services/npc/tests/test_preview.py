@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from services.npc.tests.test_manifests import network, read
-from weave_cli import policy_files
+from weave_cli.policies import policy_files
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
 from weave_npc.core.changes.change import Outcome, compare

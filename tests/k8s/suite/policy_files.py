@@ -7,8 +7,8 @@ import yaml
 
 from tests.k8s import lone_api_server
 from tests.k8s.conformance.suites import define_cluster_policies
-from weave_cli import policy_files
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
+from weave_cli.policies import policy_files
 from weave_model.errors import Absent, Invalid
 from weave_npc.core.cluster.world import World
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy

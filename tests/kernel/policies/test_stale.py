@@ -8,8 +8,8 @@ import pytest
 
 from tests.kernel.policies.rig import CLOSED, DB, OTHER, WEB, Rig, admit
 from weave.npc.v1 import npc_pb2
-from weave_cli import report, status
-from weave_cli.answers import Answers
+from weave_cli.diagnosis.status import report, status
+from weave_cli.sources.answers import Answers
 from weave_cli.web import problems
 from weave_cni_shim.core.failure import Code, failure_of
 from weave_kubernetes import follower

@@ -24,7 +24,7 @@ from tests.lab.containers.plain_hosts import (
 )
 from tests.lab.multicast.members import assert_groups_work
 from tests.waiting import wait_until
-from weave_cli import host
+from weave_cli.actions import host
 from weave_client import Node as Client
 from weave_lab.engines import Docker, install_compose, shell
 from weave_lab.errors import LabError

@@ -19,7 +19,7 @@ from tests.lab.containers.plain_hosts import (
 )
 from tests.waiting import wait_until
 from weave.gossip.v1 import gossip_pb2
-from weave_cli import host
+from weave_cli.actions import host
 from weave_client import Node as Client
 from weave_lab.engines import install_podman, shell
 from weave_lab.errors import LabError

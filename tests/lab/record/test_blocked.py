@@ -9,7 +9,7 @@ from tests.lab.kubernetes import cluster_with_npc
 from tests.lab.record.test_record import PORT, call, expect, known_everywhere, serving, turn
 from tests.lab.spaces import inside
 from tests.waiting import wait_until
-from weave_cli.record import blame
+from weave_cli.policies.record import blame
 
 pytestmark = pytest.mark.lab
 

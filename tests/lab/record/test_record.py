@@ -16,8 +16,8 @@ from tests.lab.encryption import encrypted_lab
 from tests.lab.kubernetes import PODS, cluster_with_npc
 from tests.lab.spaces import host, inside
 from tests.waiting import wait_until
-from weave_cli.record import words
-from weave_cli.record.joining import join
+from weave_cli.policies.record import words
+from weave_cli.policies.record.joining import join
 from weave_client import Node
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

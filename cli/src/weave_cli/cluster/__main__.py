@@ -11,10 +11,10 @@ from weave_cli.cluster import cleanup
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.parser import common_options, make_parser
 from weave_cli.cluster.rig import ENDINGS
-from weave_cli.failure import Failure
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Failure
+from weave_cli.console.terminal import say, warn
 from weave_cli.migration import command as migration
-from weave_cli.terminal import say, warn
+from weave_cli.sources.kubectl import Kubectl
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -8,11 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from weave_cli.cluster.viewer import NoAccess, Viewer
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done, Kubectl, OnLine
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import warn
+from weave_cli.console.text import printable
 from weave_cli.migration.objects import Cluster
-from weave_cli.terminal import warn
-from weave_cli.text import printable
+from weave_cli.sources.kubectl import Done, Kubectl, OnLine
 from weave_kubernetes.answers import Object
 
 K = TypeVar("K")

@@ -5,19 +5,19 @@ from __future__ import annotations
 import argparse
 import datetime as dt
 
-from weave_cli import traffic
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.facts import add_declarations, read_facts, read_policies, version_for_names
 from weave_cli.cluster.names import own_namespace
 from weave_cli.cluster.record import ask_record
-from weave_cli.failure import Unusable
-from weave_cli.record.joining import POD
-from weave_cli.suggest.allowing import Allower
-from weave_cli.suggest.ends import Ends, namespace_of
-from weave_cli.suggest.needs import Subnets
-from weave_cli.suggest.policies import PLAIN
-from weave_cli.terminal import say, warn
-from weave_cli.text import printable
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.console.text import printable
+from weave_cli.policies import traffic
+from weave_cli.policies.record.joining import POD
+from weave_cli.policies.suggest.allowing import Allower
+from weave_cli.policies.suggest.ends import Ends, namespace_of
+from weave_cli.policies.suggest.needs import Subnets
+from weave_cli.policies.suggest.policies import PLAIN
 
 _KEPT = dt.timedelta(days=8)
 

@@ -6,10 +6,10 @@ import json
 import re
 from collections.abc import Callable, Sequence
 
-from weave_cli import policy_files
 from weave_cli.cluster.agents import Agents
-from weave_cli.failure import Unusable
-from weave_cli.terminal import warn
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import warn
+from weave_cli.policies import policy_files
 
 _DOCUMENT = re.compile(r"standard input: document (\d+)")
 _TOO_OLD = re.compile(r"invalid choice: '(staged|record)'|unrecognized arguments: ")

@@ -13,9 +13,9 @@ from weave_cli.cluster.agents import Agents, addresses, host_addresses, place, p
 from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
 from weave_cli.cluster.status import NO_ANSWER, summaries
 from weave_cli.cluster.verdicts import Result, Verdict, judge
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
 from weave_cli.migration.objects import Cluster, full_name, variables
-from weave_cli.terminal import say, warn
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import prefixes
 

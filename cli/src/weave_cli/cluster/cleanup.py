@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Any
 
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.console.text import printable
 from weave_cli.migration.objects import Cluster, full_name
-from weave_cli.terminal import say, warn
-from weave_cli.text import printable
+from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes import cleanup
 from weave_kubernetes.answers import Object
 from weave_model.footprint import DEFAULT_PORT, VARIABLE, Footprint

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from weave_cli.egress import FAILED, OWN, REACHED, Entry, by_title, few, holders
+from weave_cli.diagnosis.egress import FAILED, OWN, REACHED, Entry, by_title, few, holders
 from weave_cli.migration.objects import variables
 from weave_kubernetes.answers import Object
 

@@ -7,9 +7,9 @@ import re
 from collections.abc import Collection
 
 from weave_cli.cluster.agents import Agents
-from weave_cli.failure import Unusable
-from weave_cli.record.facts import Facts, Object
-from weave_cli.suggest.policies import CLUSTER, PLAIN, Policy
+from weave_cli.console.failure import Unusable
+from weave_cli.policies.record.facts import Facts, Object
+from weave_cli.policies.suggest.policies import CLUSTER, PLAIN, Policy
 
 _WEBHOOKS = "validatingwebhookconfigurations,mutatingwebhookconfigurations,apiservices"
 _CONTROLLERS = "deployments", "statefulsets", "daemonsets", "cronjobs"

@@ -10,14 +10,15 @@ from collections.abc import Sequence
 
 import msgspec
 
-from weave_cli import blocked_flows, flows, text
-from weave_cli.blocked_flows import Judged
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.record import read_services
-from weave_cli.failure import Unusable
-from weave_cli.record.blame import not_translated, service_names
-from weave_cli.record.offers import Offers
-from weave_cli.terminal import say, warn
+from weave_cli.console import text
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.policies import blocked_flows, flows
+from weave_cli.policies.blocked_flows import Judged
+from weave_cli.policies.record.blame import not_translated, service_names
+from weave_cli.policies.record.offers import Offers
 from weave_client import Flow
 
 # The Services are listed again after this time, because new ones come.

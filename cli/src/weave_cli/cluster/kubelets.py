@@ -10,7 +10,7 @@ from datetime import datetime
 
 from weave_cli.cluster import runtime
 from weave_cli.cluster.agents import Agents, addresses
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
 from weave_cli.migration import nodes
 from weave_cli.migration.objects import Cluster, full_name
 from weave_kubernetes import shared_addresses

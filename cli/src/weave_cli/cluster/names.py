@@ -7,9 +7,9 @@ import ipaddress
 from typing import NamedTuple
 
 from weave_cli.cluster.agents import Agents, addresses, is_ready, selector
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import warn
 from weave_cli.migration.objects import full_name
-from weave_cli.terminal import warn
 from weave_kubernetes.answers import Object
 from weave_model.domain import as_domain
 

@@ -7,16 +7,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from weave_cli import breaking
 from weave_cli.cluster import check, questions, record, report, status, web
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.cleanup import add_cleanup
 from weave_cli.cluster.policy_writing import add_policy_writing
 from weave_cli.cluster.switch import add_switch
-from weave_cli.flows import FORMATS
+from weave_cli.console.strict_parser import StrictParser
 from weave_cli.migration.parser import add_migration
-from weave_cli.record.listing import duration
-from weave_cli.strict_parser import StrictParser
+from weave_cli.policies import breaking
+from weave_cli.policies.flows import FORMATS
+from weave_cli.policies.record.listing import duration
 from weave_model.version import VERSION
 
 _END = "[NAMESPACE/][KIND/]NAME of a pod or workload, a node, an address, or outside"

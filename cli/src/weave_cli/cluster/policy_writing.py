@@ -9,8 +9,8 @@ from typing import Any
 
 from weave_cli.cluster.allowing import allow
 from weave_cli.cluster.suggesting import suggestions
-from weave_cli.record.listing import duration
-from weave_cli.suggest.policies import Block
+from weave_cli.policies.record.listing import duration
+from weave_cli.policies.suggest.policies import Block
 
 
 def add_policy_writing(verb: Callable[..., Any]) -> None:

@@ -8,15 +8,15 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from weave_cli import staged as node_staged
-from weave_cli import traffic
 from weave_cli.cluster import record
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.asking import ask_all, told
 from weave_cli.cluster.flow_table import FlowTable
 from weave_cli.cluster.names import own_namespace, resolve
-from weave_cli.failure import Unusable
-from weave_cli.terminal import say, warn
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.policies import staged as node_staged
+from weave_cli.policies import traffic
 
 # Ctrl-C reaches kubectl first, and that is no fault of a node.
 _INTERRUPT_S = 0.5

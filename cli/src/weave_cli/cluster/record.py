@@ -11,16 +11,16 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
-from weave_cli import breaking, policy_files
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.asking import TOO_OLD, ask_all, told, with_places
 from weave_cli.cluster.names import own_namespace
-from weave_cli.dry_run import Answer
-from weave_cli.failure import Unusable
-from weave_cli.record import listing, words
-from weave_cli.record.facts import Facts
-from weave_cli.record.joining import OUTSIDE, POD, Joined, join
-from weave_cli.terminal import say, warn
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.policies import breaking, policy_files
+from weave_cli.policies.dry_run import Answer
+from weave_cli.policies.record import listing, words
+from weave_cli.policies.record.facts import Facts
+from weave_cli.policies.record.joining import OUTSIDE, POD, Joined, join
 from weave_client import Record
 
 T = TypeVar("T")

@@ -15,8 +15,8 @@ from pathlib import Path
 from weave_cli.cluster import redaction
 from weave_cli.cluster.agents import Agents, place
 from weave_cli.cluster.status import summaries, table
-from weave_cli.failure import Unusable
-from weave_cli.terminal import say, warn
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
 from weave_kubernetes.answers import Object
 from weave_model.version import VERSION
 

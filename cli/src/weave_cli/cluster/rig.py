@@ -11,7 +11,7 @@ from importlib.resources import files
 
 from weave_cli.cluster import probe, runtime
 from weave_cli.cluster.agents import Agents, addresses, obstacle
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
 from weave_cli.migration.objects import containers
 from weave_kubernetes.answers import Object
 

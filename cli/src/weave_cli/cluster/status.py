@@ -10,16 +10,17 @@ from dataclasses import asdict, dataclass, field, replace
 
 import msgspec
 
-from weave_cli import egress, text
 from weave_cli.cluster import api_status
 from weave_cli.cluster import egress as egress_faults
 from weave_cli.cluster.agents import Agents, is_ready, obstacle
 from weave_cli.cluster.kubelets import Kubelets
 from weave_cli.cluster.questions import on_all
 from weave_cli.cluster.viewer import NoAccess
-from weave_cli.failure import Unusable
-from weave_cli.problem_list import read_entry
-from weave_cli.terminal import say, warn
+from weave_cli.console import text
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.diagnosis import egress
+from weave_cli.diagnosis.problem_list import read_entry
 from weave_kubernetes.answers import Object
 
 _COLUMNS = ("NODE", "STATE", "VERSION", "PEERS", "PATHS", "ENCRYPTED")

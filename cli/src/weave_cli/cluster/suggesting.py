@@ -11,22 +11,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from weave_cli import policy_files
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.facts import add_declarations, read_facts, read_policies, version_for_names
 from weave_cli.cluster.names import own_namespace
 from weave_cli.cluster.record import Tried, read_record, try_on_all
-from weave_cli.failure import Unusable
-from weave_cli.kubernetes_yaml import MAX_BYTES
-from weave_cli.record import listing, words
-from weave_cli.record.blame import excused
-from weave_cli.record.joining import Joined
-from weave_cli.suggest.editing import PolicyFile
-from weave_cli.suggest.needs import Subnets, without_named
-from weave_cli.suggest.policies import CLUSTER, EGRESS, INGRESS, PLAIN, Policy
-from weave_cli.suggest.suggestion import Suggestion, Wishes, suggest
-from weave_cli.terminal import say, warn
-from weave_cli.text import printable
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.console.text import printable
+from weave_cli.policies import policy_files
+from weave_cli.policies.kubernetes_yaml import MAX_BYTES
+from weave_cli.policies.record import listing, words
+from weave_cli.policies.record.blame import excused
+from weave_cli.policies.record.joining import Joined
+from weave_cli.policies.suggest.editing import PolicyFile
+from weave_cli.policies.suggest.needs import Subnets, without_named
+from weave_cli.policies.suggest.policies import CLUSTER, EGRESS, INGRESS, PLAIN, Policy
+from weave_cli.policies.suggest.suggestion import Suggestion, Wishes, suggest
 
 _CHECKED = 20
 

@@ -11,10 +11,10 @@ from typing import Any
 from weave_cli.cluster import probe
 from weave_cli.cluster.agents import Agents, addresses, is_ready, place
 from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
-from weave_cli.failure import Failure, Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Failure, Unusable
 from weave_cli.migration.objects import Cluster, state
 from weave_cli.migration.switch import Switch
+from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import prefixes
 

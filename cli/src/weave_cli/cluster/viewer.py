@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Done, Kubectl, OnLine
+from weave_cli.console.failure import Unusable
+from weave_cli.sources.kubectl import Done, Kubectl, OnLine
 from weave_cli.viewer.messages import MAX_QUESTION_BYTES, PORT, Part, Question, line
 
 _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+)")

@@ -13,11 +13,11 @@ from weave_cli.cluster.agents import Agents, is_ready, place
 from weave_cli.cluster.facts import read_facts
 from weave_cli.cluster.record import read_record
 from weave_cli.cluster.web_proxy import Proxy
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Kubectl
-from weave_cli.record.blame import excused
-from weave_cli.record.facts import Facts
-from weave_cli.terminal import say, warn
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import say, warn
+from weave_cli.policies.record.blame import excused
+from weave_cli.policies.record.facts import Facts
+from weave_cli.sources.kubectl import Kubectl
 from weave_cli.web.drawing import Drawing, draw, period_of
 from weave_kubernetes.answers import Object
 

@@ -14,7 +14,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
 
 # The map as JSON, for minutes and a namespace. None: the pod shall answer.
 Draw = Callable[[int, str], bytes | None]

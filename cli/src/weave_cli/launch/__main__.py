@@ -11,8 +11,9 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
-from weave_cli import commands, host, leftovers, terminal
-from weave_cli.failure import Failure
+from weave_cli.actions import commands, host, leftovers
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure
 from weave_cli.launch import (
     adoption,
     checks,

@@ -19,8 +19,9 @@ import msgspec
 from weave.host.v1 import host_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.types.v1 import types_pb2
-from weave_cli import attaching, host, terminal
-from weave_cli.failure import Failure
+from weave_cli.actions import attaching, host
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure
 from weave_cli.launch import dockerd, old_host, old_networks, refusals, service, settings
 from weave_cli.launch.old_host import Container, Name, Survey
 from weave_cli.launch.old_networks import Member, Network

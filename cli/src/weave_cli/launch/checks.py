@@ -10,8 +10,9 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from weave_cli import leftovers, terminal
-from weave_cli.failure import Failure, Unusable
+from weave_cli.actions import leftovers
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure, Unusable
 from weave_cli.launch import service, settings, units
 from weave_cli.launch.programs import listing
 from weave_client import RUN_DIR

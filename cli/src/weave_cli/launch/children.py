@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from weave_cli import terminal
+from weave_cli.console import terminal
 from weave_cli.launch import service
 
 # The shortest time between two starts of a service.

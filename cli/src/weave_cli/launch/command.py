@@ -7,8 +7,8 @@ import os
 from collections.abc import Iterator
 from typing import NoReturn
 
-from weave_cli import terminal
-from weave_cli.failure import Failure
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure
 from weave_cli.launch import adoption, checks, lock, old_host, service, settings, units
 
 

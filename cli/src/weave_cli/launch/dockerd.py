@@ -8,7 +8,7 @@ import json
 import socket
 from typing import Any
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 
 _SOCKET = "/run/docker.sock"
 # dockerd tries a plugin that does not answer for a minute.

@@ -9,7 +9,7 @@ import os
 import signal
 import struct
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 
 _FLOCK = struct.Struct("hhqqi4x")
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import msgspec
 
-from weave_cli import sandboxes
-from weave_cli.failure import Failure
+from weave_cli.actions import sandboxes
+from weave_cli.console.failure import Failure
 from weave_cli.launch import dockerd
 from weave_cli.launch.old_networks import Member
 from weave_cli.launch.programs import listing

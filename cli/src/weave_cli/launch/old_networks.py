@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from weave_cli import terminal
-from weave_cli.failure import Failure
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure
 from weave_cli.launch import dockerd
 from weave_cli.launch.subnets import Subnets
 

@@ -10,9 +10,9 @@ from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any
 
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
+from weave_cli.console.verbs import add_verb
 from weave_cli.launch import settings
-from weave_cli.verbs import add_verb
 from weave_client import RUN_DIR, Node
 from weave_runtime.variable_names import SECRETS
 from weave_runtime.variables import warnings

@@ -7,7 +7,7 @@ import os
 import subprocess
 from typing import Any
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 
 _TIMEOUT_S = 120
 _ABSENT = ("no such", "not found", "does not exist", "connect to the docker")

@@ -6,11 +6,12 @@ import time
 from collections.abc import Mapping
 
 from weave.gossip.v1 import gossip_pb2
-from weave_cli import mismatches, terminal, text
-from weave_cli.answers import Answers, ask
-from weave_cli.failure import Failure
+from weave_cli.console import terminal, text
+from weave_cli.console.failure import Failure
+from weave_cli.diagnosis import mismatches
+from weave_cli.diagnosis.mismatches import Mismatch
 from weave_cli.launch import checks
-from weave_cli.mismatches import Mismatch
+from weave_cli.sources.answers import Answers, ask
 from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
 from weave_model.prefix import Prefix, overlap
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
 from weave_runtime.files import replace_file, sync_folder

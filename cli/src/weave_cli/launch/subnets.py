@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from ipaddress import IPv4Network
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 from weave_cli.launch import checks
 
 

@@ -8,14 +8,14 @@ import textwrap
 
 import yaml
 
-from weave_cli.failure import Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Unusable
+from weave_cli.console.text import printable
 from weave_cli.migration import k3s, old
 from weave_cli.migration.objects import Cluster
 from weave_cli.migration.status import status
 from weave_cli.migration.traps import Level, find_traps, why_k3s_cannot_move
 from weave_cli.migration.values import chart_values, new_ranges
-from weave_cli.text import printable
+from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import Survey, prefixes
 from weave_model.prefix import Prefix

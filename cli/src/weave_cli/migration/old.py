@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
 from weave_cli.migration import k3s
 from weave_cli.migration.nodes import addresses
 from weave_cli.migration.objects import Cluster, containers, full_name, names, pod_spec

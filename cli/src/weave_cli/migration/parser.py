@@ -6,8 +6,8 @@ import argparse
 from pathlib import Path
 from typing import Any
 
-from weave_cli.completion import offer_files
-from weave_cli.verbs import add_verb
+from weave_cli.console.completion import offer_files
+from weave_cli.console.verbs import add_verb
 from weave_client import Node
 
 

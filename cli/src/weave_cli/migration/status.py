@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from weave_cli.console.text import Columns, printable
 from weave_cli.migration import k3s
 from weave_cli.migration.objects import (
     Cluster,
@@ -15,7 +16,6 @@ from weave_cli.migration.objects import (
 )
 from weave_cli.migration.traps import why_k3s_cannot_move
 from weave_cli.migration.values import covering, new_ranges
-from weave_cli.text import Columns, printable
 from weave_kubernetes.survey import Survey, prefixes
 
 _FROM = "WEAVE_MIGRATION_FROM"

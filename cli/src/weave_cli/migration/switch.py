@@ -11,8 +11,8 @@ import json
 import time
 from collections.abc import Callable, Sequence
 
-from weave_cli.failure import Failure, Unusable
-from weave_cli.kubectl import Kubectl
+from weave_cli.console.failure import Failure, Unusable
+from weave_cli.console.terminal import say, warn
 from weave_cli.migration import drain, k3s
 from weave_cli.migration.objects import (
     SWITCHING,
@@ -24,7 +24,7 @@ from weave_cli.migration.objects import (
     state,
 )
 from weave_cli.migration.status import next_step
-from weave_cli.terminal import say, warn
+from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import LABEL
 from weave_kubernetes.survey import prefixes

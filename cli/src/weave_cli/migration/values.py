@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from weave_cli.failure import Unusable
+from weave_cli.console.failure import Unusable
 from weave_cli.migration.objects import joined
 from weave_cli.migration.old import K3S, WEAVE_NET, OldNetwork
 from weave_kubernetes.survey import Survey, prefixes

@@ -8,9 +8,9 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
-from weave_cli.answers import ask
-from weave_cli.problem_list import problem_list
+from weave_cli.diagnosis.problem_list import problem_list
 from weave_cli.sidecar.story import Story
+from weave_cli.sources.answers import ask
 from weave_client import Node
 from weave_model.problem import Problem
 from weave_runtime import removal

@@ -9,9 +9,9 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from weave_cli.answers import ask
+from weave_cli.diagnosis.why import passing
+from weave_cli.sources.answers import ask
 from weave_cli.web import problems
-from weave_cli.why import passing
 from weave_client import AsyncNode, Node, NotAnswering
 from weave_model.errors import DomainError
 from weave_model.version import VERSION

@@ -8,9 +8,9 @@ from typing import NamedTuple
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2, router_pb2
-from weave_cli import text
-from weave_cli.answers import Answers, nicknames_of
-from weave_cli.states import LIVE, path_state, takes_spare_port
+from weave_cli.console import text
+from weave_cli.diagnosis.states import LIVE, path_state, takes_spare_port
+from weave_cli.sources.answers import Answers, nicknames_of
 from weave_client import read_path
 from weave_model.problem import Problem, Severity
 

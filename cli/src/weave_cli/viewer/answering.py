@@ -6,14 +6,14 @@ import argparse
 import ipaddress
 from collections.abc import Sequence
 
-from weave_cli import terminal
-from weave_cli.answers import ask
-from weave_cli.failure import Failure, Unusable
-from weave_cli.parser import make_parser
+from weave_cli.console import terminal
+from weave_cli.console.failure import Failure, Unusable
+from weave_cli.diagnosis.why import passing
+from weave_cli.diagnosis.why.ends import Ends
+from weave_cli.parsers.parser import make_parser
+from weave_cli.sources.answers import ask
 from weave_cli.viewer.messages import Question
 from weave_cli.web.access import Access
-from weave_cli.why import passing
-from weave_cli.why.ends import Ends
 from weave_client import Node, ServiceError
 from weave_model.prefix import Prefix
 

@@ -9,7 +9,7 @@ import secrets
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from weave_cli.failure import Failure
+from weave_cli.console.failure import Failure
 from weave_cli.web.access import Access
 from weave_cli.web.documents import Follower
 from weave_cli.web.node_source import NodeSource

@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from weave_cli.record import words
-from weave_cli.record.facts import Facts
-from weave_cli.record.joining import NODE, OUTSIDE, POD, Joined, Link, workload
-from weave_cli.suggest.snippets import rules_by_link
+from weave_cli.policies.record import words
+from weave_cli.policies.record.facts import Facts
+from weave_cli.policies.record.joining import NODE, OUTSIDE, POD, Joined, Link, workload
+from weave_cli.policies.suggest.snippets import rules_by_link
 from weave_client import Party
 
 # The busiest that are not blocked. So a port scan hides no working call.

@@ -16,15 +16,15 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
-from weave_cli.answers import Answers, left_by
-from weave_cli.failure import Failure
-from weave_cli.flows import NO_NPC
+from weave_cli.console.failure import Failure
+from weave_cli.diagnosis.why.command import why
+from weave_cli.policies.flows import NO_NPC
+from weave_cli.sources.answers import Answers, left_by
 from weave_cli.web.access import Access, Pace
 from weave_cli.web.cluster_flows import cluster_flows
 from weave_cli.web.documents import Follower
 from weave_cli.web.model import Cluster, Pod
 from weave_cli.web.reading import read
-from weave_cli.why.command import why
 from weave_client import Allocation, AsyncNode, Flows, Record, ServiceError, Verdict, errors_of
 from weave_model.attachment import NODE_CONTAINER_ID
 

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from weave_cli.answers import Answers
-from weave_cli.problem_list import problem_list
+from weave_cli.diagnosis.problem_list import problem_list
+from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Cluster, Limit, Problem
 
 UNREACHABLE = "the node is unreachable"

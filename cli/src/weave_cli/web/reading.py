@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2
-from weave_cli import egress
-from weave_cli.answers import Answers, paths_of
+from weave_cli.diagnosis import egress
+from weave_cli.sources.answers import Answers, paths_of
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Ring
 from weave_cli.web.problems import Published, problems
 from weave_model.prefix import Prefix

@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from weave_cli.failure import Failure
-from weave_cli.states import path_state
+from weave_cli.console.failure import Failure
+from weave_cli.diagnosis.states import path_state
 from weave_cli.web.events import events
 from weave_cli.web.history import History
 from weave_cli.web.live import Live

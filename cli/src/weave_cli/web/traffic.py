@@ -8,7 +8,7 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from weave_cli.flows import place
+from weave_cli.policies.flows import place
 from weave_client import End, Flow
 
 MINUTES = 60

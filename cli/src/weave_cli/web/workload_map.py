@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from weave_cli.record.blame import excused
-from weave_cli.record.facts import Facts
-from weave_cli.record.joining import join
+from weave_cli.policies.record.blame import excused
+from weave_cli.policies.record.facts import Facts
+from weave_cli.policies.record.joining import join
 from weave_cli.web.drawing import Drawing, draw, period_of
 from weave_cli.web.model import Node
 from weave_cli.web.source import Source

@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from weave_cli.answers import Answers
+from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Pod, Ring
 from weave_cli.web.problems import problems
 from weave_client import Cause, Decision, Edge, End, Flow, Flows, Party, Path, Record, Verdict

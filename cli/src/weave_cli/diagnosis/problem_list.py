@@ -1,0 +1,54 @@
+"""The one list of a node's problems, which all tools print. The services decide what is in it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from weave_cli.sources.answers import Answers
+from weave_model.problem import Problem, Severity
+from weave_runtime.problem_list import read_log, read_problem
+
+# The names in `Answers` and of the processes. Each service needs those before it.
+_SERVICES = {
+    "gossip": "gossip",
+    "ipam": "ipam",
+    "router": "router",
+    "npc": "npc",
+    "cni": "cni-shim",
+}
+_RANKS = {name: rank for rank, name in enumerate(_SERVICES.values())}
+
+
+def problem_list(answers: Answers) -> list[Problem]:
+    """The root cause comes first: the worst problem of the service that the others need."""
+    found = [problem for service in _SERVICES for problem in _of_service(answers, service)]
+    return sorted(found, key=lambda each: (each.severity, _RANKS.get(each.service, len(_RANKS))))
+
+
+def as_entry(problem: Problem) -> dict[str, str]:
+    """An entry of `ProblemList` in the report."""
+    return {
+        "Service": problem.service,
+        "Kind": problem.kind,
+        "Severity": problem.severity.name.lower(),
+        "Cause": problem.cause,
+        "Remedy": problem.remedy,
+    }
+
+
+def read_entry(entry: Mapping[str, str]) -> Problem:
+    """Raises KeyError. A severity of a later release counts as a warning."""
+    severity = Severity.__members__.get(entry["Severity"].upper(), Severity.WARNING)
+    return Problem(entry["Service"], entry["Kind"], severity, entry["Cause"], entry["Remedy"])
+
+
+def _of_service(answers: Answers, service: str) -> Iterator[Problem]:
+    if service in answers.left:
+        yield from answers.left[service]
+    elif service in answers.problems:
+        name, cause = _SERVICES[service], answers.problems[service].removeprefix(f"{service}: ")
+        if cause.startswith(f"{service} "):
+            cause = name + cause.removeprefix(service)
+        yield Problem(name, "no-answer", Severity.ERROR, cause, read_log(name))
+    elif answer := getattr(answers, service):
+        yield from map(read_problem, answer.problem_list)

@@ -1,0 +1,1 @@
+"""`weave status` with its parts, and `weave report` with its formats."""

@@ -1,0 +1,36 @@
+"""The command that prints the rules for a connection that no rule allows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from weave_cli.diagnosis.why import way
+from weave_cli.diagnosis.why.facts import Case, End, Place
+from weave_cli.diagnosis.why.steps import Step
+from weave_cli.policies.record import words
+from weave_cli.policies.record.joining import NODE, OUTSIDE, POD, UNKNOWN
+from weave_cli.policies.record.offers import lacks_rule
+from weave_client import Party
+
+
+def lines(case: Case, found: Sequence[Step]) -> Iterator[str]:
+    """None where such rules would be for the wrong ends, or could not help."""
+    stopping = {step.part for step in found if step.is_blocking}
+    if "policies" not in stopping or "service" in stopping or case.policies is None:
+        return
+    if case.masqueraded_as or way.may_be_service(case):
+        return
+    ends = _party(case.source), _party(case.destination, case.domain.domain if case.domain else "")
+    command = words.allow_command(*ends, case.protocol, case.port)
+    if command and lacks_rule([each.text for each in case.policies.directions]):
+        yield "To print the rules that allow it:"
+        yield f"  {command}"
+
+
+def _party(end: End, domain: str = "") -> Party:
+    if end.place is Place.OUTSIDE:
+        return Party(OUTSIDE, address="" if end.is_example else end.bare, domain=domain)
+    if end.place in (Place.NODE, Place.REMOTE_NODE):
+        return Party(NODE, name=end.name.removeprefix("node "))
+    namespace, _, name = end.name.partition("/")
+    return Party(POD, namespace, name) if name else Party(UNKNOWN)

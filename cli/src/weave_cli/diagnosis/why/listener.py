@@ -1,0 +1,99 @@
+"""Whether a program in the pod receives the packets."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from weave.router.v1 import router_pb2 as pb
+from weave_cli.diagnosis.why.facts import Case, End, Sandbox
+from weave_cli.diagnosis.why.steps import Step, passes, stops, unclear
+from weave_cli.diagnosis.why.trial import Trial
+from weave_model.prefix import Family, Prefix
+
+Listener = pb.InspectResponse.Listener
+_PROTOCOLS = ("TCP", "UDP")
+_PART = "program"
+_MOST_NAMED = 5
+
+
+def steps(case: Case, sandbox: Sandbox) -> Iterator[Step]:
+    """The sockets of the destination's sandbox, and its own firewall rules."""
+    view, pod = sandbox.view, sandbox.end
+    if view is None:
+        return
+    yield from firewall(sandbox)
+    chains = ", ".join(view.chains)
+    if case.protocol not in _PROTOCOLS:
+        return
+    if not view.HasField("first"):
+        # Nobody could look into the pod.
+        if case.trial is Trial.REFUSED:
+            text = f"nothing listens on {case.traffic} in {pod}, or a firewall refuses connections"
+            yield stops(_PART, text, "Start the program, or let it listen on all addresses")
+        return
+    same = [each for each in view.listeners if each.protocol == case.protocol]
+    on_port = [each for each in same if each.port == case.port]
+    if sockets := receiving(case, sandbox):
+        yield _listening(case, pod, sockets, chains)
+    elif case.trial is Trial.ACCEPTED:
+        yield passes(_PART, f"a rule in {pod} leads {case.traffic} to another program")
+    elif view.incomplete:
+        yield unclear(_PART, f"{pod} has more sockets than the router reads")
+    elif chains and case.trial is not Trial.REFUSED:
+        # Its rules may redirect the packets to another port.
+        yield unclear(_PART, f"nothing listens on {case.traffic} in {pod}")
+    elif on_port:
+        where = _listed(each.address for each in on_port)
+        text = f"the program on {case.traffic} of {pod} only listens on {where}"
+        yield stops(_PART, text, "Let it listen on all addresses")
+    else:
+        others = _listed(str(port) for port in sorted({each.port for each in same}))
+        text = f"nothing listens on {case.traffic} in {pod}"
+        advice = f"It listens on {case.protocol} {others}" if others else "Start the program"
+        yield stops(_PART, text, advice)
+
+
+def firewall(sandbox: Sandbox) -> Iterator[Step]:
+    """Rules inside a pod."""
+    if sandbox.view and sandbox.view.chains:
+        chains = ", ".join(sandbox.view.chains)
+        text = f"{sandbox.end} has firewall rules of its own, which may drop packets: {chains}"
+        yield unclear("pod firewall", text, "Look at them inside the pod")
+
+
+def _listening(case: Case, pod: End, sockets: Sequence[Listener], chains: str) -> Step:
+    if all(each.waiting > each.backlog for each in sockets):
+        waiting = sum(each.waiting for each in sockets)
+        text = f"the program on {case.traffic} of {pod} accepts no connections: {waiting} wait"
+        return stops(_PART, text, "Look at the program: it hangs, or it is too slow")
+    if case.trial in (Trial.NONE, Trial.ACCEPTED):
+        return passes(_PART, f"{pod} listens on {case.traffic}")
+    text = f"{pod} listens on {case.traffic}, but {case.trial.value}"
+    if chains:
+        return stops(_PART, text, f"Look at the firewall rules in the pod: {chains}")
+    return unclear(_PART, text, "Look for firewall rules in the pod")
+
+
+def receiving(case: Case, sandbox: Sandbox) -> list[Listener]:
+    """The sockets that get the packets of the connection."""
+    return [
+        each
+        for each in (sandbox.view.listeners if sandbox.view else ())
+        if (each.protocol, each.port) == (case.protocol, case.port)
+        and receives(each, sandbox.end.address)
+    ]
+
+
+def receives(listener: Listener, address: Prefix) -> bool:
+    """Whether packets to an address reach this socket."""
+    own = Prefix.parse(listener.address)
+    if own.address:
+        return own == address
+    # An IPv6 socket on all addresses also gets IPv4 packets, unless it refuses them.
+    return own.family is address.family or (own.family is Family.IPV6 and not listener.only_ipv6)
+
+
+def _listed(texts: Iterable[str]) -> str:
+    known = list(dict.fromkeys(texts))
+    more = " and others" if len(known) > _MOST_NAMED else ""
+    return ", ".join(known[:_MOST_NAMED]) + more

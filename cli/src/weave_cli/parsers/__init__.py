@@ -1,0 +1,1 @@
+"""The words of `weave`: its commands, their options, and the function that each one runs."""

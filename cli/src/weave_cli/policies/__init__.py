@@ -1,0 +1,1 @@
+"""`weave policy` and `weave flows`: what policies allow and block, and suggested policies."""

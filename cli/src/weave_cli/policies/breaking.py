@@ -1,0 +1,90 @@
+"""`policy dry-run --recorded`: whether a change would block a call that has worked."""
+
+from __future__ import annotations
+
+import datetime as dt
+import json
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from weave.npc.v1 import npc_pb2
+from weave_cli.console.terminal import say, warn
+from weave_cli.console.text import printable
+from weave_cli.policies.record import listing, words
+from weave_cli.policies.record.joining import ALL, join
+from weave_client import Record
+
+HELP = "list only recorded calls that would break. Exit status 0: none, 1: some, 2: cannot tell"
+# A line of a dry run. Only its text names the policies that npc has found in the documents.
+_POLICY = re.compile(
+    r"^\w*NetworkPolicy (?:(\S+)/)?(\S+): (?:new|changed|unchanged|deleted)$", re.MULTILINE
+)
+
+
+def show(
+    text: str,
+    documents: Sequence[npc_pb2.DryRunRequest.Document],
+    records: Sequence[Record],
+    limit: int,
+    missing: Mapping[str, str] | None = None,
+    born: Mapping[str, dt.datetime] | None = None,
+) -> int:
+    """Prints the calls that would break, and returns the exit status.
+
+    `text` and `records` are those of dry runs. The last two are those of `join`.
+    """
+    # Pods of one workload can differ in their labels. Those that gain must not hide the others.
+    joined = join([_without_allowed(each) for each in records], "", missing, born)
+    broken = [link for link in listing.turned(joined) if link.connections]
+    unjudged = [link for link in joined.links if link.is_allowed is None]
+    for line in listing.outcomes(replace(joined, links=broken), limit):
+        say(line)
+    notes = [*listing.outcomes(replace(joined, links=unjudged), limit)]
+    notes += (f"note: {each}" for each in joined.remarks)
+    subjects = _subjects(documents)
+    concerned = {
+        namespace or subjects.get(name) or ALL for namespace, name in _POLICY.findall(text)
+    }
+    doubts = [f"no record came from {words.few(list(missing))}"] if missing else []
+    if off := {e for r in records if ALL not in r.namespaces for e in concerned - {*r.namespaces}}:
+        where = "some namespaces" if ALL in off else words.few(sorted(off))
+        doubts.append(f"recording is off for {where}; see the chart value networkPolicy.record")
+    elif idle := [each.node for each in records if _is_idle(each)]:
+        doubts.append(f"nothing is being recorded on {words.few(idle)}")
+    if joined.period:
+        notes.insert(0, words.period(joined.period))
+    if doubts:
+        notes.append(f"cannot tell whether {'more' if broken else 'any'} calls would break:")
+        notes += (f"  {each}" for each in doubts)
+    elif not broken:
+        notes.append("no recorded call that got an answer would be blocked")
+    for line in notes:
+        warn(printable(line))
+    return 1 if broken else 2 if doubts else 0
+
+
+def _subjects(documents: Sequence[npc_pb2.DryRunRequest.Document]) -> dict[str, str]:
+    """For each ClusterNetworkPolicy, the namespace that its subject names."""
+    # Most commands of a node do without this package.
+    from weave_cli.policies.suggest.policies import CLUSTER, Policy
+
+    found = {}
+    for whole in (json.loads(each.object) for each in documents):
+        if not isinstance(whole, dict):
+            continue
+        for raw in whole.get("items") or [whole]:
+            with suppress(ValueError):
+                if raw.get("kind") == CLUSTER:
+                    found[raw["metadata"]["name"]] = Policy(raw).namespace
+    return found
+
+
+def _is_idle(record: Record) -> bool:
+    """It has not begun, or has failed. Earlier gaps are usual, for example from a reboot."""
+    return any(end >= record.until for end in (record.since, *(gap[1] for gap in record.gaps)))
+
+
+def _without_allowed(record: Record) -> Record:
+    return replace(record, edges=tuple(edge for edge in record.edges if not edge.is_allowed))

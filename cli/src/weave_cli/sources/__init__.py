@@ -1,0 +1,1 @@
+"""Where commands get their facts: from the services of a node, or through kubectl."""

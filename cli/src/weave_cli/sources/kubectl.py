@@ -1,0 +1,251 @@
+"""Reaches a cluster through kubectl, which knows every kind of kubeconfig and login."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import json
+import os
+import re
+import subprocess
+import tempfile
+import threading
+from collections.abc import Callable, Sequence
+from subprocess import PIPE
+from typing import IO, Any, NamedTuple
+
+from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import warn
+from weave_cli.console.text import printable
+from weave_cli.sources.login import SharedLogin, kubeconfigs, user_of
+
+_TIMEOUT_S = 300
+_UNKNOWN_KIND = "the server doesn't have a resource type"
+_REFUSED = "You must be logged in"
+_EXITED = "command terminated with exit code"
+# `kubectl exec` passes no signal on, but the standard input ends with it. The first line is the
+# input of the program.
+_LEASH = """
+import io, json, os, signal, sys, threading, time
+sys.stdin = io.TextIOWrapper(io.BytesIO(json.loads(sys.stdin.readline()).encode()))
+def leash():
+    os.read(0, 1)
+    os.kill(os.getpid(), signal.SIGINT)
+    time.sleep(2)
+    os._exit(130)
+threading.Thread(target=leash, daemon=True).start()
+exec(sys.argv.pop(1))
+"""
+
+OnLine = Callable[[str], None]
+
+
+class Done(NamedTuple):
+    """A program that has ended."""
+
+    status: int
+    out: str
+    err: str
+
+    @property
+    def cause(self) -> str:
+        """The last line of its errors. That of the API server names a missing right."""
+        last = self.err.strip().rpartition("\n")[2].removeprefix("ERROR: ")
+        # The URL of an exec holds the whole program.
+        last = re.sub(r"\?command=[^\s\"]*", "", last)
+        return printable(last) or f"exit status {self.status}"
+
+
+class Kubectl:
+    """Has the rights of the user. Its methods raise Unusable, and any thread may call them."""
+
+    def __init__(
+        self, kubeconfig: str = "", context: str = "", user: str = "", others: Sequence[str] = ()
+    ) -> None:
+        """`user` is impersonated. `others` are further global options, each as one word."""
+        given = {"kubeconfig": kubeconfig, "context": context, "as": user}
+        self._launcher = _Launcher([*(f"--{k}={v}" for k, v in given.items() if v), *others])
+        self._running: set[subprocess.Popen[str]] = set()
+        self.closed = threading.Event()
+
+    def another(self) -> Kubectl:
+        """One for the same cluster, which is not closed."""
+        other = copy.copy(self)
+        other._running, other.closed = set(), threading.Event()  # noqa: SLF001
+        return other
+
+    def close(self) -> None:
+        """Ends all calls, also later ones."""
+        self.closed.set()
+        for process in self._running.copy():
+            process.kill()
+
+    def objects(
+        self, kind: str, namespace: str = "", name: str = "", labels: str = "", fields: str = ""
+    ) -> list[dict[str, Any]]:
+        """The objects of a kind. None if the cluster does not define it."""
+        words = ["get", kind, "--output=json"]
+        words.append(f"--namespace={namespace}" if namespace else "--all-namespaces")
+        if chosen := ",".join(filter(None, [name and f"metadata.name={name}", fields])):
+            words.append(f"--field-selector={chosen}")
+        if labels:
+            words.append(f"--selector={labels}")
+        try:
+            return list(json.loads(self.run(*words))["items"])
+        except Unusable as error:
+            if _UNKNOWN_KIND in str(error):
+                return []
+            raise
+
+    def run(
+        self,
+        *words: str,
+        stdin: str = "",
+        timeout_s: float = _TIMEOUT_S,
+        on_line: OnLine | None = None,
+    ) -> str:
+        """The output. With `on_line`, that gets each line instead, and there is no time limit."""
+        done = self._call(words, stdin, timeout_s, on_line)
+        if done.status:
+            raise Unusable(f"kubectl {' '.join(words[:2])}: {done.cause}")
+        return done.out
+
+    def python(
+        self,
+        where: Sequence[str],
+        *program: str,
+        stdin: str = "",
+        timeout_s: float,
+        on_line: OnLine | None = None,
+    ) -> Done:
+        """Runs source text with arguments in a container. It ends when this process does."""
+        words = ["exec", *where, "--stdin", "--", "python3", "-c", _LEASH, *program]
+        done = self._call(words, f"{json.dumps(stdin)}\n", timeout_s, on_line)
+        if done.status and _EXITED not in done.err:
+            raise Unusable(f"kubectl exec: {done.cause}")
+        return done._replace(err=done.err.partition(_EXITED)[0])
+
+    def _call(
+        self, words: Sequence[str], stdin: str, timeout_s: float, on_line: OnLine | None
+    ) -> Done:
+        lines: list[str] = []
+        is_late = threading.Event()
+
+        def give_up() -> None:
+            is_late.set()
+            process.kill()
+
+        timer = threading.Timer(timeout_s, give_up)
+        launcher = self._launcher
+        launcher.log_in(timeout_s)
+        with tempfile.TemporaryFile() as errors, launcher.start(words, errors) as process:
+            assert process.stdin
+            assert process.stdout
+            try:
+                self._running.add(process)
+                if self.closed.is_set():
+                    raise Unusable("interrupted")
+                if not on_line:
+                    timer.start()
+                # kubectl may have failed already. Windows has no BrokenPipeError for that.
+                with contextlib.suppress(OSError):
+                    print(stdin, end="", file=process.stdin, flush=True)
+                    if words[0] != "exec":
+                        process.stdin.close()
+                for line in process.stdout:
+                    (on_line or lines.append)(line)
+                status = process.wait()
+            finally:
+                timer.cancel()
+                process.kill()
+                self._running.discard(process)
+                with contextlib.suppress(OSError):
+                    process.stdin.close()
+            if is_late.is_set():
+                raise Unusable(f"kubectl {' '.join(words[:2])}: no answer in {timeout_s:g} s")
+            errors.seek(0)
+            done = Done(status, "".join(lines), errors.read().decode(errors="replace"))
+        launcher.ended(done)
+        return done
+
+
+class _Launcher:
+    """Starts kubectl with the user's options and login."""
+
+    def __init__(self, options: Sequence[str]) -> None:
+        self._options = options
+        self._turn = threading.Lock()
+        self._is_prepared = False
+        self._login: SharedLogin | None = None
+
+    def log_in(self, timeout_s: float) -> None:
+        """The first call may ask the user, who has no time limit."""
+        with self._turn:
+            if self._is_prepared:
+                return
+            self._is_prepared = True
+            config = self._output("config", "view", "--raw", "--output=json", timeout_s=timeout_s)
+            name, user = user_of(config, self._value("context"), self._value("user"))
+            if not user.get("exec"):
+                return
+            # The folder for temporary files may have too long a name for a socket.
+            with contextlib.suppress(OSError):
+                files = kubeconfigs(self._value("kubeconfig"))
+                self._login = SharedLogin(name, user, files) if SharedLogin.fits(user) else None
+            if self._login:
+                self._output("get", "--raw=/version", "--request-timeout=10s")
+                if self._login.failure:
+                    raise Unusable(self._login.failure)
+                if self._login.was_asked:
+                    return
+            # kubectl has another credential, or allows only certain plugins. Then the plugin itself
+            # must keep what it gets in this call.
+            self._login = None
+            self._output("get", "--raw=/version", has_terminal=True)
+
+    def start(
+        self, words: Sequence[str], errors: IO[bytes] | int | None, stdin: int | None = PIPE
+    ) -> subprocess.Popen[str]:
+        """Its output is a pipe."""
+        login = self._login
+        # This option would hide the kubeconfig of the login.
+        options = [o for o in self._options if not (login and o.startswith("--kubeconfig="))]
+        try:
+            return subprocess.Popen(
+                ["kubectl", *options, *words],
+                env=os.environ | login.variables if login else None,
+                stdin=stdin,
+                stdout=PIPE,
+                stderr=errors,
+                encoding="utf-8",
+                errors="replace",
+            )
+        except OSError as error:
+            raise Unusable(f"this command needs kubectl in PATH: {error.strerror}") from error
+
+    def ended(self, done: Done) -> None:
+        """Shows the log that `-v` asks for. Raises Unusable if the login has failed."""
+        if done.err and self._value("v") not in ("", "0"):
+            warn(done.err.rstrip())
+        if done.status and self._login:
+            if self._login.failure:
+                raise Unusable(self._login.failure)
+            if _REFUSED in done.err:
+                self._login.forget()
+
+    def _output(
+        self, *words: str, timeout_s: float | None = None, has_terminal: bool = False
+    ) -> str:
+        """Errors are left to the next call."""
+        stream = None if has_terminal else subprocess.DEVNULL
+        with self.start(words, stream, stream) as process:
+            try:
+                return process.communicate(timeout=timeout_s)[0]
+            except subprocess.TimeoutExpired:
+                return ""
+            finally:
+                process.kill()
+
+    def _value(self, option: str) -> str:
+        given = dict(each.partition("=")[::2] for each in self._options)
+        return given.get(f"--{option}", "")
