@@ -22,6 +22,7 @@ from weave_cli.diagnosis.verify.command import verify
 from weave_cli.diagnosis.why.command import why
 from weave_cli.migration.parser import add_migration
 from weave_cli.parsers.action_parser import add_actions
+from weave_cli.parsers.groups import GroupedHelp
 from weave_cli.parsers.policy_parser import add_policy
 from weave_cli.policies import flows
 from weave_cli.policies.record.listing import RAW, duration
@@ -71,7 +72,9 @@ def _version(node: Node, _: argparse.Namespace) -> tuple[str, int]:
 def make_parser() -> tuple[argparse.ArgumentParser, Any]:
     """The parser, and its action that holds the commands."""
     parser = StrictParser(
-        prog="weave", description="Show and control the pod network of this node."
+        prog="weave",
+        description="Show and control the pod network of this node.",
+        formatter_class=GroupedHelp,
     )
     parser.add_argument("--version", action="version", version=f"weave {VERSION}")
     default = os.environ.get("WEAVE_RUN_DIR", "").rstrip("\r\n") or RUN_DIR
@@ -82,7 +85,9 @@ def make_parser() -> tuple[argparse.ArgumentParser, Any]:
         metavar="DIR",
         help=f"folder with the sockets of the services (WEAVE_RUN_DIR, default {RUN_DIR})",
     )
-    verbs = parser.add_subparsers(required=True, dest="command", metavar="COMMAND")
+    verbs = parser.add_subparsers(
+        title="commands", required=True, dest="command", metavar="COMMAND"
+    )
     add_help(parser, verbs)
     _add_questions(verbs)
     _add_why(verbs)
