@@ -242,11 +242,11 @@ def test_a_tunnel_between_pods_works(site: Site) -> None:
     n1 = site.lab.node("n1")
     ends = site.near, site.far
     # Both directions must be one flow. The option `srcport` cannot select a single port on all
-    # kernels.
-    chain = "type filter hook output priority 0; udp dport 4789 udp sport set 4789"
+    # kernels. `udp sport set` would spoil the checksum of a packet whose inner one is offloaded.
+    chain = "type filter hook output priority 0; udp dport 4789 @th,0,16 set 4789 @th,48,16 set 0"
     for number, (pod, other) in enumerate((ends, ends[::-1])):
         inside(pod).run("nft", f"table inet one_port {{ chain c {{ {chain}; }}; }}")
-        remote = ["remote", other.address, "dstport", "4789"]
+        remote = ["remote", other.address, "dstport", "4789", "noudpcsum"]
         inside(pod).run("ip", "link", "add", "nested", "type", "vxlan", "id", "7", *remote)
         inside(pod).run("ip", "addr", "add", f"{NESTED.format(number + 1)}/24", "dev", "nested")
         inside(pod).run("ip", "link", "set", "nested", "mtu", "1300", "up")
