@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 import random
 import tempfile
 import threading
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 from services.npc.tests.core.interpreter import carry_out, empty
 from weave_model.prefix import Prefix
+from weave_nftables.monitor import Monitor
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Change, Table
 from weave_npc.core.facts import Pod, PodKey
@@ -31,13 +32,7 @@ class SlowKernel:
     def __init__(self) -> None:
         self.changes = threading.Semaphore(0)
         self.permissions = threading.Semaphore(0)
-        self.port = os.eventfd(0)
-
-    def fileno(self) -> int:
-        return self.port
-
-    def was_changed(self) -> bool:
-        return False
+        self.port = 1
 
     def identity(self) -> int:
         return 1
@@ -58,9 +53,7 @@ class SlowKernel:
 
     def ensure(self) -> None: ...
     def remove(self) -> None: ...
-
-    def close(self) -> None:
-        os.close(self.port)
+    def close(self) -> None: ...
 
 
 class RefusingKernel(SlowKernel):
@@ -97,8 +90,10 @@ async def running(
     told: asyncio.Queue[Collection[Prefix]] = asyncio.Queue()
     folder = tempfile.TemporaryDirectory()
     file = FallbackFile(Path(folder.name))
+    # It is never started, so it reports nothing.
+    monitor = Monitor(Mock())
     writer = Writer(
-        enforcement, lambda: kernel, file, interval_s, random.Random(1), told.put_nowait
+        enforcement, monitor, lambda: kernel, file, interval_s, random.Random(1), told.put_nowait
     )
     task = asyncio.ensure_future(writer.run())
     try:
@@ -141,7 +136,7 @@ async def test_policies_are_not_settled_before_a_comparison_has_written_them() -
     async with running(enforcement, kernel) as (writer, told):
         await told.get()
         isolate(enforcement, "a")
-        comparison = asyncio.create_task(writer.verify())
+        comparison = asyncio.create_task(writer.keeper.check())
         await asyncio.to_thread(kernel.changes.acquire)
 
         settled = asyncio.create_task(writer.settled())

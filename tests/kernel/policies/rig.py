@@ -13,6 +13,7 @@ from tests.kernel.policy_host import PolicyHost
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.prefix import Prefix
+from weave_nftables.monitor import Monitor
 from weave_npc.config import Config
 from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_npc.kernel.blocked import BlockedReader
@@ -69,7 +70,10 @@ class Rig:
         drops = self.host.space.call(DropLog)
         connections = self.host.space.call(Connections)
         blocked = self.host.space.call(BlockedReader)
-        kernel = KernelAccess(lambda: table, lambda: drops, lambda: connections, lambda: blocked)
+        monitor = self.host.space.call(Monitor)
+        kernel = KernelAccess(
+            lambda: table, lambda: drops, lambda: connections, lambda: blocked, lambda: monitor
+        )
         made = PolicyNode(config, self.api.client(), store, random.Random(1), kernel)
         task = asyncio.ensure_future(made.run())
         try:

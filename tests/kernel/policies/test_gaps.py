@@ -1,16 +1,17 @@
 """Policies hold when another program removes or replaces their table."""
 
 import asyncio
-import os
 import random
 import re
-import socket
 
 import pytest
 import uvloop
 
 from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, HOST, NETWORKING, OTHER, WEB, admit
 from tests.kernel.policy_host import first_packet, policy_host
+from weave_netlink.listener import Listener
+from weave_netlink.socket import NETLINK_NETFILTER
+from weave_nftables.monitor import GROUPS, Monitor
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.table.fallback_file import FallbackFile
@@ -75,7 +76,7 @@ async def test_damage_is_repaired_at_its_event_and_leaves_an_event(rig, damage):
         event = await rig.event("WeavePolicyGap")
         assert not await rig.passes(OTHER, DB)
         assert await rig.passes(WEB, DB)
-        assert await made.writer.verify() == []
+        assert await made.writer.keeper.check() == []
         assert made.gaps.count == 1
     assert (event["involvedObject"]["kind"], event["involvedObject"]["name"]) == ("Node", "n1")
     assert re.search(r"for \d+\.\d{3} s", event["message"])
@@ -92,9 +93,9 @@ async def test_saved_ruleset_loads_and_brings_no_former_policy_back(rig, first):
 
         load(rig, first + saved)
 
-        await eventually(lambda: made.writer.repairs)
+        await eventually(lambda: made.writer.keeper.repairs)
         assert not await rig.passes(WEB, DB)
-        assert await made.writer.verify() == []
+        assert await made.writer.keeper.check() == []
 
 
 async def test_node_without_policies_has_no_gap(rig):
@@ -103,7 +104,7 @@ async def test_node_without_policies_has_no_gap(rig):
 
         load(rig, DELETE)
 
-        await eventually(lambda: made.writer.repairs)
+        await eventually(lambda: made.writer.keeper.repairs)
         assert made.gaps.count == 0
 
 
@@ -174,7 +175,7 @@ async def test_counter_of_another_program_is_no_gap(rig):
 
         load(rig, "add counter inet weave-npc other")
 
-        await eventually(lambda: made.writer.repairs)
+        await eventually(lambda: made.writer.keeper.repairs)
         assert made.gaps.count == 0
 
 
@@ -186,7 +187,7 @@ async def test_late_answer_to_a_datagram_of_the_gap_opens_no_connection(rig, mon
         await admit(made, "db", DB)
         load(rig, DELETE)
         assert arrives(rig, OTHER, 40000, DB, 80)
-        await made.writer.verify()
+        await made.writer.keeper.check()
 
         arrives(rig, DB, 80, OTHER, 40000)
 
@@ -199,23 +200,24 @@ def test_table_is_repaired_after_a_flood_of_other_events(host, tmp_path):
 
     async def flood_and_delete():
         table = host.space.call(PolicyTable)
-        with socket.socket(fileno=os.dup(table.fileno())) as events:
-            events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
-        parts = Enforcement(), lambda: table, FallbackFile(tmp_path), 3600, random.Random(1)
-        writer = Writer(*parts, lambda _: None)
+        monitor = Monitor(host.space.call(lambda: Listener(NETLINK_NETFILTER, GROUPS, 1)))
+        monitor.start()
+        parts = lambda: table, FallbackFile(tmp_path), 3600, random.Random(1)
+        writer = Writer(Enforcement(), monitor, *parts, lambda _: None)
         task = asyncio.create_task(writer.run())
         try:
             await writer.settled()
             for _ in range(20):
                 host.space.run("nft", "add table ip other; delete table ip other")
             await writer.settled()
-            await writer.verify()
+            await writer.keeper.check()
 
             host.space.run("nft", DELETE)
 
-            await eventually(lambda: writer.repairs)
+            await eventually(lambda: writer.keeper.repairs)
         finally:
             await cancel_until_done(task)
             await writer.close()
+            monitor.close()
 
     uvloop.run(flood_and_delete())

@@ -36,7 +36,7 @@ async def test_blocked_connection_is_reported_once_with_its_reason(rig: Rig) -> 
             "shop/other has app=other"
         )
         await eventually(lambda: made.drops.blocked.counts.total() == 3)
-        await made.writer.verify()
+        await made.writer.keeper.check()
         families = {metric.name: metric for metric in PolicyCollector(made).collect()}
         [sample] = [s for s in families["weavenpc_blocked_connections"].samples if s.value]
         assert (sample.value, sample.labels) == (3, {"protocol": "tcp", "direction": "ingress"})

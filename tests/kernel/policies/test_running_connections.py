@@ -69,7 +69,7 @@ async def test_dry_run_names_pairs_and_running_connections_that_would_be_denied(
     async with rig.service() as made:
         await admit(made, "db", DB)
         assert await asyncio.to_thread(rig.host.opens, WEB, DB, 80)
-        await made.writer.verify()
+        await made.writer.keeper.check()
         policy: dict[str, Any] = {
             "apiVersion": "networking.k8s.io/v1",
             "kind": "NetworkPolicy",
@@ -119,6 +119,6 @@ async def test_isolated_pods_of_two_nodes_exchange_no_datagrams(rig):
         await admit(made, "db", DB)
 
         rig.host.opens(DB, far, 4000)
-        await made.writer.verify()
+        await made.writer.keeper.check()
 
         assert not rig.host.opens(far, DB, 4000)

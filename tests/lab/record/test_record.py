@@ -288,6 +288,7 @@ def test_kill_loses_nothing_and_a_flush_is_named(site):
         saved = host(node).run("nft", "list", "ruleset")
         loaded = node.exec(["nft", "-f", "-"], stdin=f"flush ruleset\n{saved}")
         assert loaded.returncode == 0, loaded.stderr
+        wait_until(lambda: 'repaired: the whole table table="inet weave-record"' in node.log("npc"))
         wait_until(lambda: len(records(site)[0].gaps) == len(gaps) + 1)
         call(client, server.address, [PORT])
 

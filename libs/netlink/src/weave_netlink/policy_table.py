@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from weave_netlink import wire
-from weave_netlink.listener import Listener, Overrun
 from weave_netlink.nftables import SUBSYSTEM, Kind, Messages
-from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
+from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 
@@ -24,7 +23,6 @@ _MESSAGES = Messages(TABLE)
 # The first attribute of each message about the table or one of its parts.
 _NAMED = wire.text(1, TABLE)
 _NFGENMSG_BYTES = 4
-_NFTABLES_GROUP = 1 << 6
 _DORMANT = 1
 _HEAD = struct.Struct("=QI")
 
@@ -58,21 +56,6 @@ class Fallback(NamedTuple):
             raise OSError(errno.EINVAL, f"{path} has no transaction for the table {TABLE}")
         table, port = _HEAD.unpack_from(content)
         return cls(table, port, requests)
-
-
-class TableEvents(Listener):
-    """Changes of the table, in the network namespace of the creating thread."""
-
-    def __init__(self) -> None:
-        super().__init__(NETLINK_NETFILTER, _NFTABLES_GROUP)
-
-    def writers(self) -> set[int]:
-        """The netlink ports that have changed it since the last call. 0: events were lost."""
-        try:
-            # All messages of a datagram are of one transaction.
-            return {wire.HEADER.unpack_from(each)[4] for each in self.datagrams() if _NAMED in each}
-        except Overrun:
-            return {0}
 
 
 def identity(kernel: NetlinkSocket) -> int:

@@ -103,7 +103,7 @@ class PolicyCollector(Collector):
         yield _counter(
             "weavenpc_drift_repaired",
             "How often the table differed from the policies.",
-            node.writer.repairs,
+            node.writer.keeper.repairs,
         )
         yield _counter(
             "weavenpc_enforcement_gaps",

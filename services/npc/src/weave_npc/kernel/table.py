@@ -10,7 +10,7 @@ from itertools import product
 from weave_model.prefix import Family, Prefix
 from weave_netlink import policy_table, wire
 from weave_netlink.nftables import Code, Kind, Messages, big, notes
-from weave_netlink.policy_table import TABLE, TableEvents
+from weave_netlink.policy_table import TABLE
 from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
@@ -45,22 +45,11 @@ class PolicyTable:
         self._old_ranges = old_ranges
         self._socket = TransactionSocket()
         self.port = self._socket.port
-        self._events = TableEvents()
         self._messages = Messages(TABLE)
 
     def close(self) -> None:
-        """Closes the sockets; the table stays."""
+        """Closes the socket; the table stays."""
         self._socket.close()
-        self._events.close()
-
-    def fileno(self) -> int:
-        """Readable when `was_changed` has something to read."""
-        return self._events.fileno()
-
-    def was_changed(self) -> bool:
-        """Whether another program may have changed the table since the last call. It never blocks,
-        and a second thread may call it."""
-        return bool(self._events.writers() - {self.port})
 
     def identity(self) -> int:
         """Tells this table from a copy. 0: none is in force."""

@@ -13,6 +13,8 @@ from typing import NamedTuple
 
 from weave_kubernetes.api import ApiClient
 from weave_model.prefix import Prefix
+from weave_nftables.keeper import Keeper
+from weave_nftables.monitor import Monitor
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Pod
@@ -24,8 +26,9 @@ from weave_npc.kernel.connections import Alike
 from weave_npc.record.answer_copies import AnswerCopies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
-from weave_npc.record.table import Counters, RecordTable
+from weave_npc.record.table import TABLE, Counters, RecordTable
 from weave_npc.table.cutter import Cutter
+from weave_npc.table.writer import Writer
 from weave_runtime.cancelling import in_thread, uninterrupted
 from weave_runtime.retried import Retried
 from weave_runtime.waits import is_set_within
@@ -62,13 +65,20 @@ class Recorder:
         folder: Path,
         enforcement: Enforcement,
         cutter: Cutter,
+        writer: Writer,
+        monitor: Monitor,
         api: ApiClient,
     ) -> None:
         self._config = config
         self._enforcement = enforcement
         self._world = enforcement.world
         self._cutter = cutter
+        self._writer = writer
         self._table = RecordTable()
+        # It needs no interval, because each reading compares the table first.
+        self._keeper = Keeper(
+            monitor, [f"inet {TABLE}"], self._restore, own_ports=lambda: (self._table.port,)
+        )
         self._files = RecordFiles(folder)
         self._folder = folder
         self._turn = asyncio.Lock()
@@ -97,6 +107,11 @@ class Recorder:
 
     async def run(self) -> None:
         """Records until it is cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._keeper.run())
+            await self._record()
+
+    async def _record(self) -> None:
         with self._reading, self._saving:
             while True:
                 self._has_news.clear()
@@ -178,11 +193,32 @@ class Recorder:
             await self._add_open_ones()
             self._has_open_ones = True
 
-    async def _read_counters(self) -> None:
-        table, point, wanted = self._table, self._point, self._wanted
-        if not point.fingerprint or point.fingerprint != await in_thread(table.fingerprint):
-            self._point = point = await in_thread(lambda: self._begin(wanted))
+    async def _restore(self, changed_at: float | None) -> list[str]:
+        if changed_at is None:
+            return []
+        before = self._point
+        # The policies come first: the kernel takes one transaction at a time.
+        await self._writer.settled()
+        async with self._turn:
+            if self._wanted:
+                await uninterrupted(self._ensure_table())
+                # A reading may have written it meanwhile.
+                return [] if self._point is before else ["the whole table"]
+            if not await in_thread(self._table.fingerprint):
+                return []
+            await in_thread(self._table.remove)
+            return ["a table although recording is off"]
+
+    async def _ensure_table(self) -> None:
+        known = self._point.fingerprint
+        if not known or known != await in_thread(self._table.fingerprint):
+            self._point = await in_thread(partial(self._begin, self._wanted))
             self._has_open_ones = False
+
+    async def _read_counters(self) -> None:
+        wanted = self._wanted
+        await self._ensure_table()
+        table, point = self._table, self._point
         growths = {name: Growth(each.known) for name, each in point.growths.items()}
         found = await in_thread(lambda: table.read(growths))
         now_s = time.time()

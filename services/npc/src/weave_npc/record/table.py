@@ -6,7 +6,6 @@ their links, so it stays the same while pods come and go.
 
 from __future__ import annotations
 
-import errno
 import hashlib
 import struct
 from collections.abc import Iterable, Iterator
@@ -15,9 +14,9 @@ from typing import NamedTuple
 
 from weave_model.footprint import FOOTPRINT
 from weave_netlink.nftables import Code, Kind, Messages, decide
-from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
+from weave_nftables.snapshot import snapshot
 from weave_npc.core.enforcement.rules import End
 from weave_npc.core.facts import Protocol
 from weave_npc.core.growth import Growth
@@ -53,6 +52,7 @@ class RecordTable:
 
     def __init__(self) -> None:
         self._socket = TransactionSocket()
+        self.port = self._socket.port
         self._messages = Messages(TABLE)
         self._wanted = list(_requests(self._messages))
         self._version = hashlib.sha256(b"".join(each.payload for each in self._wanted))
@@ -63,18 +63,9 @@ class RecordTable:
 
     def fingerprint(self) -> str:
         """It changes with the table's handle, flags or rules, and with this code. Empty: none."""
-        digest = self._version.copy()
-        try:
-            table = self._socket.get(self._messages.dump(Kind.GET_TABLE))
-            rules = self._socket.dump(self._messages.dump(Kind.GET_RULE))
-        except NetlinkError as error:
-            if error.errno == errno.ENOENT:
-                return ""
-            raise
-        for message in (table, *rules):
-            # The header has the generation of the whole ruleset.
-            digest.update(message.payload[4:])
-        return digest.hexdigest()
+        digest, found = self._version.copy(), snapshot(self._socket, self._messages, Kind.GET_RULE)
+        digest.update(b"".join(found))
+        return digest.hexdigest() if found else ""
 
     def replace(self) -> None:
         """Writes an empty table in place of whatever has its name."""

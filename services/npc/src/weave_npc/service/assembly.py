@@ -14,6 +14,7 @@ from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import NotReady
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Prefix
+from weave_nftables.monitor import Monitor
 from weave_npc.cluster.events import EventWriter
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -52,6 +53,8 @@ class KernelAccess:
     drop_log: Callable[[], DropLog] = DropLog
     connections: Callable[[], Connections] = Connections
     blocked: Callable[[], BlockedReader] = BlockedReader
+    # It runs in the event loop.
+    monitor: Callable[[], Monitor] = Monitor
 
 
 class PolicyNode:
@@ -73,8 +76,10 @@ class PolicyNode:
         self.enforcement = Enforcement(strict_node_egress=config.strict_node_egress)
         interval_s = config.verify_interval.total_seconds()
         self.cutter = Cutter(self.enforcement, kernel.connections)
+        self._monitor = kernel.monitor()
         self.writer = Writer(
             self.enforcement,
+            self._monitor,
             kernel.table,
             FallbackFile(config.run_dir),
             interval_s,
@@ -94,7 +99,8 @@ class PolicyNode:
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
         self.values = ChartValues(config, api)
         self.drops = Drops(self.enforcement, kernel.drop_log, kernel.blocked)
-        self.recording = Recording(config, api, self.enforcement, self.cutter, self._pod_ranges)
+        parts = self.enforcement, self.cutter, self.writer, self._monitor
+        self.recording = Recording(config, api, *parts, self._pod_ranges)
         self._config = config
         self._events = EventWriter(api, self.name)
         self.gaps = Gaps(self._events, self.name)
@@ -108,6 +114,7 @@ class PolicyNode:
 
     async def run(self) -> None:
         """Enforces until it is cancelled. Until all objects are known the table stays as found."""
+        self._monitor.start()
         async with self._tasks as tasks:
             self.cluster.nodes.load()
             tasks.create_task(self.cluster.nodes.follow())
@@ -135,6 +142,7 @@ class PolicyNode:
         # Old pods live on after `weave reset`, and must not keep policies that nothing updates.
         is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
         is_last = is_reset or removal.is_marked(self._run_dir)
+        self._monitor.close()
         await self.writer.close(remove_table=is_last)
         await self.recording.close(remove_table=is_last)
         if is_last and self.names:

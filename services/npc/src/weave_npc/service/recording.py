@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING
 from weave.npc.v1 import npc_pb2 as pb
 from weave_kubernetes.api import ApiClient
 from weave_model.prefix import Prefix
+from weave_nftables.monitor import Monitor
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.policy import Policy
 from weave_npc.service.chart_values import ChartValues
 from weave_npc.table.cutter import Cutter
+from weave_npc.table.writer import Writer
 from weave_runtime.cancelling import in_thread_until_cancelled
 from weave_runtime.messages import write_time
 
@@ -36,12 +38,13 @@ class Recording:
         api: ApiClient,
         enforcement: Enforcement,
         cutter: Cutter,
+        writer: Writer,
+        monitor: Monitor,
         pod_ranges: Callable[[], Iterable[Prefix]],
     ) -> None:
         self._config = config
-        self._api = api
         self._enforcement = enforcement
-        self._cutter = cutter
+        self._parts = enforcement, cutter, writer, monitor, api
         self._pod_ranges = pod_ranges
         self._namespaces: tuple[str, ...] = ()
         self._recorder: Recorder | None = None
@@ -54,8 +57,7 @@ class Recording:
         if self._recorder is None and (values.record or folder.exists()):
             from weave_npc.record.recorder import Recorder
 
-            parts = self._enforcement, self._cutter, self._api
-            self._recorder = Recorder(self._config, folder, *parts)
+            self._recorder = Recorder(self._config, folder, *self._parts)
             tasks.create_task(self._recorder.run())
         if self._recorder is not None:
             self._recorder.want(values.record, values.name_servers)

@@ -66,7 +66,7 @@ class NpcService(NpcServicer):
                 pb.GetStatusResponse.Problem(policy=str(ref), texts=problem.texts)
                 for ref, problem in faulty
             ],
-            repairs=node.writer.repairs,
+            repairs=node.writer.keeper.repairs,
             staged_policies=len(node.cluster.policies.staged),
             stale=codec.stale_message(node.cluster.lapse()),
             pod_source=source,
@@ -115,7 +115,7 @@ class NpcService(NpcServicer):
     async def Verify(self, request: pb.VerifyRequest, context: Any) -> pb.VerifyResponse:
         self._node.require_policies()
         # A change that it has begun must be completed, also if the caller leaves.
-        differences = await self._work.complete(self._node.writer.verify())
+        differences = await self._work.complete(self._node.writer.keeper.check())
         return pb.VerifyResponse(differences=differences)
 
     async def DryRun(self, request: pb.DryRunRequest, context: Any) -> pb.DryRunResponse:

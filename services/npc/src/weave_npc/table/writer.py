@@ -10,19 +10,19 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 from weave_model.prefix import Prefix
-from weave_netlink.policy_table import FALLBACK
+from weave_netlink.policy_table import FALLBACK, TABLE
+from weave_nftables.keeper import Keeper
+from weave_nftables.monitor import Monitor
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.local_pods import Protected
 from weave_npc.core.enforcement.table import Change, Table, diff
 from weave_npc.core.names.lookups import Allowed
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.table_thread import TableInKernel, TableThread
-from weave_runtime.readers import keep_reading
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.backoff import Backoff
 
 # After a refusal the table is read back, so the next try differs from the one before.
 RETRY_S = 1.0
@@ -48,23 +48,17 @@ class Transactions:
         self.seconds += seconds
 
 
-class _Doubt(NamedTuple):
-    """Since when the table may be wrong. `is_exact`: the kernel reported a change at that time."""
-
-    since_s: float
-    is_exact: bool
-
-
 class Writer:
     """Belongs to one event loop. The calls to the kernel run in a separate thread.
 
-    During a transaction, further events are collected for the next one. A change by another program
-    is repaired at its event.
+    During a transaction, further events are collected for the next one. `keeper` decides when the
+    whole table is compared.
     """
 
     def __init__(
         self,
         enforcement: Enforcement,
+        monitor: Monitor,
         open_table: Callable[[], TableInKernel],
         file: FallbackFile,
         interval_s: float,
@@ -76,28 +70,37 @@ class Writer:
         judge again. `prepare` is awaited before the changes for a transaction are taken."""
         self._prepare = prepare
         self._enforcement = enforcement
-        self._interval_s = interval_s
-        self._rng = rng
         self._table = TableThread(open_table)
         self._wanted = asyncio.Event()
         self._waiters: list[asyncio.Future[None]] = []
         # A change is settled only after all that were taken before it.
         self._turn = asyncio.Lock()
         self._on_written = on_written
+        # For `on_written`, after the next transaction that the kernel takes.
+        self._affected: set[Prefix] = set()
         self.failure = "the policies are not in the kernel yet"
         # Packets by counter of the table, as of the last comparison.
         self.counters: dict[str, int] = {}
         self.transactions = Transactions()
-        self.repairs = 0
         # Gets the seconds in which pods were without their policies, and whether they are exact.
         self.on_gap: Callable[[float, bool], None] = lambda *_: None
-        self._work = Retried("write the network policies")
-        self._heard: TableInKernel | None = None
+        # That of our own transactions. None: the table is not open yet.
+        self._port: int | None = None
         self._is_first = True
         self._file = file
         # 0: no table is known to be ours.
         self._identity, age_s = file.former()
-        self._doubt = _Doubt(time.monotonic() - age_s, is_exact=False) if self._identity else None
+        # When the former process last knew its table to be right. None after the first comparison.
+        self._unwatched_since = time.monotonic() - age_s if self._identity else None
+        self.keeper = Keeper(
+            monitor,
+            [f"inet {TABLE}"],
+            self._restore,
+            own_ports=lambda: () if self._port is None else (self._port,),
+            interval_s=lambda: interval_s * rng.uniform(0.75, 1.25),
+            backoff=Backoff(RETRY_S, RETRY_S),
+            purpose="write the network policies",
+        )
 
     def request(self) -> None:
         """Requests a transaction with everything that happens until it begins. Never blocks."""
@@ -120,119 +123,94 @@ class Writer:
 
     async def run(self) -> None:
         """Writes until it is cancelled. Call it once all objects are known."""
-        keeping = asyncio.create_task(self._file.keep(lambda: not (self.failure or self._doubt)))
-        try:
-            with self._work:
-                await self._follow()
-        finally:
-            keeping.cancel()
-            self._stop_listening()
-
-    async def verify(self) -> list[str]:
-        """Compares the kernel with the policies and repairs it. Returns the
-        names of the differences."""
-        async with self._turn:
-            return await self._repair_until_it_works()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.keeper.run())
+            tasks.create_task(self._file.keep(self._is_in_sync))
+            while True:
+                await self._wanted.wait()
+                if not await self._write():
+                    await self.keeper.check()
 
     async def close(self, *, remove_table: bool = False) -> None:
         """Ends the thread. The table stays and remains in force, unless `remove_table` is set."""
-        self._stop_listening()
         if remove_table:
             self._file.remove()
             await self._table.run(lambda table: table.remove())
         await self._table.close()
 
-    async def _follow(self) -> None:
-        while True:
-            await self.verify()
-            next_look = self._next_look()
-            while self._doubt is None:
-                left_s = next_look - asyncio.get_running_loop().time()
-                if left_s <= 0 or not await is_set_within(self._wanted, left_s) or self._doubt:
-                    break
-                async with self._turn:
-                    await self._write()
+    def _is_in_sync(self) -> bool:
+        """False: the keeper is about to compare the table."""
+        return not self.failure and self.keeper.changed_at is None
 
-    def _hear(self) -> None:
-        if self._heard is not None and self._heard.was_changed():
-            self._doubt = self._doubt or _Doubt(time.monotonic(), is_exact=True)
-            self.request()
-
-    def _stop_listening(self) -> None:
-        if self._heard is not None:
-            asyncio.get_running_loop().remove_reader(self._heard.fileno())
-            self._heard = None
-
-    async def _take(self) -> tuple[Change, set[Prefix], int]:
-        """The next change, its doubtful addresses, and the number of those who wait for it."""
+    async def _take(self) -> tuple[Change, int]:
+        """The next change, and the number of those who wait for it."""
         if self._prepare is not None:
             await self._prepare()
         self._wanted.clear()
         change = self._enforcement.take_change()
-        return change, self._enforcement.take_doubtful(), len(self._waiters)
+        self._affected |= self._enforcement.take_doubtful()
+        return change, len(self._waiters)
 
-    def _settle(self, doubtful: Collection[Prefix], waiting: int) -> None:
-        self._on_written(doubtful)
+    def _settle(self, waiting: int) -> None:
+        affected, self._affected = self._affected, set()
+        self._on_written(affected)
         for waiter in self._waiters[:waiting]:
             if not waiter.done():
                 waiter.set_result(None)
         del self._waiters[:waiting]
 
-    async def _write(self) -> None:
-        change, doubtful, waiting = await self._take()
-        if change:
-            started = time.monotonic()
-            try:
-                await self._table.run(lambda table: table.carry_out(change))
-            except OSError as error:
-                log.warning("the kernel refused a change: %s", error)
-                await self._repair_until_it_works()
-                # The repair has settled all of them.
-                waiting = 0
-            self._describe()
-            self.transactions.add(time.monotonic() - started)
-        self._settle(doubtful, waiting)
+    async def _write(self) -> bool:
+        """Writes the next change. False: the kernel has refused it."""
+        async with self._turn:
+            if not self._is_in_sync():
+                # The comparison takes this change, too.
+                self._wanted.clear()
+                return True
+            change, waiting = await self._take()
+            if change:
+                started = time.monotonic()
+                try:
+                    await self._table.run(lambda table: table.carry_out(change))
+                except OSError as error:
+                    log.warning("the kernel refused a change: %s", error)
+                    return False
+                finally:
+                    self.transactions.add(time.monotonic() - started)
+                self._describe()
+            self._settle(waiting)
+            return True
 
-    async def _repair_until_it_works(self) -> list[str]:
-        while True:
-            change, doubtful, waiting = await self._take()
-            self._hear()
-            # What another program changes from now on needs a further repair.
-            doubt, self._doubt = self._doubt, None
-            desired, protected = self._enforcement.table(), self._enforcement.protected
+    async def _restore(self, changed_at: float | None) -> list[str]:
+        """Writes the next change, compares the whole table, and repairs it."""
+        async with self._turn:
             try:
-                await self._listen()
+                change, waiting = await self._take()
+                desired, protected = self._enforcement.table(), self._enforcement.protected
                 # A packet can pass between two tables, so one error does not replace a good one.
-                is_suspect = bool(self._work.failure or (doubt and doubt.is_exact))
-                work = partial(self._repair, change, desired, protected, is_suspect=is_suspect)
+                may_replace = bool(self.keeper.failure or changed_at)
+                work = partial(self._repair, change, desired, protected, may_replace=may_replace)
                 differences = await self._table.run(work)
-            except Exception as error:  # noqa: BLE001 - npc is not ready, and says why
-                self._doubt = doubt or self._doubt
-                await self._fail(error, protected)
-                continue
+            except Exception as error:
+                await self._fail(error, is_changed=bool(changed_at or self.keeper.changed_at))
+                raise
             self._describe()
-            if differences or doubt or self.failure:
+            if differences or changed_at or self.failure:
                 # Forbidden connections could begin before, also while the service was down.
-                doubtful |= self._enforcement.local
-            self._report(differences, doubt or self._doubt, is_protecting=bool(protected))
-            self.failure, self._is_first = "", False
-            self._work.succeeded()
-            self._settle(doubtful, waiting)
-            return differences
+                self._affected |= self._enforcement.local
+            # At the start, other differences come from policies that changed while npc was down.
+            repaired = [] if self._is_first and differences != [_WHOLE] else differences
+            if protected and not all(each.startswith(_SURPLUS) for each in repaired):
+                self._report_gap(changed_at or self.keeper.changed_at)
+            self.failure, self._is_first, self._unwatched_since = "", False, None
+            self._settle(waiting)
+            return repaired
 
-    async def _listen(self) -> None:
-        if self._heard is None:
-            self._heard = await self._table.run(lambda table: table)
-            keep_reading(self._heard.fileno(), self._hear)
-
-    async def _fail(self, error: Exception, protected: Protected) -> None:
+    async def _fail(self, error: Exception, *, is_changed: bool) -> None:
         self.failure = str(error) if isinstance(error, OSError) else repr(error)
-        self._work.failed(self.failure)
-        if protected and self._doubt and self._doubt.is_exact:
+        if is_changed and (protected := self._enforcement.protected):
             # The status has the first refusal, and the router tries this, too.
             with suppress(OSError):
                 await self._table.run(lambda table: table.fall_back(protected))
-        await asyncio.sleep(RETRY_S)
 
     def _repair(
         self,
@@ -241,16 +219,17 @@ class Writer:
         protected: Protected,
         table: TableInKernel,
         *,
-        is_suspect: bool,
+        may_replace: bool,
     ) -> list[str]:
         """Work for the thread. Returns the names of the differences."""
+        self._port = table.port
         differences = [_WHOLE]
         if not self._is_lost(table):
             try:
                 # Before the first success, the kernel lacks what the change builds on.
                 differences = _correct(table, Change() if self.failure else change, desired)
             except (OSError, LookupError, ValueError) as error:
-                if not is_suspect:
+                if not may_replace:
                     raise
                 log.info("the table cannot be corrected, so it is replaced: %r", error)
         if differences == [_WHOLE]:
@@ -265,21 +244,12 @@ class Writer:
         return bool(self._identity) and table.identity() != self._identity
 
     def _describe(self) -> None:
-        if self._heard is not None:
-            self._file.put(self._identity, self._heard.port, self._enforcement.protected)
+        if self._port is not None:
+            self._file.put(self._identity, self._port, self._enforcement.protected)
 
-    def _report(self, differences: list[str], doubt: _Doubt | None, *, is_protecting: bool) -> None:
-        # At the start, other differences come from policies that changed while npc was down.
-        if not differences or (self._is_first and differences != [_WHOLE]):
-            return
-        self.repairs += 1
-        log.warning("repaired: %s", "; ".join(differences[:5]))
-        if doubt and is_protecting and not all(each.startswith(_SURPLUS) for each in differences):
-            self.on_gap(time.monotonic() - doubt.since_s, doubt.is_exact)
-
-    def _next_look(self) -> float:
-        spread = 0.75 + self._rng.random() / 2
-        return asyncio.get_running_loop().time() + self._interval_s * spread
+    def _report_gap(self, changed_at: float | None) -> None:
+        if since := self._unwatched_since or changed_at:
+            self.on_gap(time.monotonic() - since, self._unwatched_since is None)
 
 
 def _correct(table: TableInKernel, change: Change, desired: Table) -> list[str]:

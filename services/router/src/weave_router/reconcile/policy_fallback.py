@@ -7,20 +7,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-from contextlib import closing
 from pathlib import Path
 
 from weave_netlink import policy_table
-from weave_netlink.policy_table import FALLBACK, FALLBACK_FILE, Fallback, TableEvents
+from weave_netlink.policy_table import FALLBACK, FALLBACK_FILE, TABLE, Fallback
 from weave_netlink.transactions import TransactionSocket
+from weave_nftables.keeper import Keeper
+from weave_nftables.monitor import Monitor
 from weave_router.node.problems import Problem, Problems
+from weave_runtime.backoff import Backoff
 from weave_runtime.cancelling import in_thread
-from weave_runtime.readers import keep_reading
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
 
 # An npc that runs has restored its table in this time.
 _AGAIN_S = 1.0
+_POLL_S = _AGAIN_S / 4
 _CLOSED = Problem(
     "policies-missing",
     "another program removed or replaced the nftables table inet weave-npc, and npc has not "
@@ -35,44 +35,43 @@ class PolicyFallback:
     def __init__(self, run_dir: Path, problems: Problems) -> None:
         self._run_dir = run_dir
         self._problems = problems
-        self._events = TableEvents()
+        self._monitor = Monitor()
         self._kernel = TransactionSocket()
-        self._changed = asyncio.Event()
-        # Its own changes need no look. There is one for each new pod.
         self._npc_port: int | None = None
+        self._is_first = True
+        self._closed_at: float | None = None
+        self._keeper = Keeper(
+            self._monitor,
+            [f"inet {TABLE}"],
+            self._check,
+            # npc's changes need no comparison. There is one for each new pod.
+            own_ports=lambda: (self._kernel.port, self._npc_port or self._kernel.port),
+            # So only an interval finds that npc has opened the pods again.
+            interval_s=lambda: _POLL_S if self._closed_at else None,
+            backoff=Backoff(longest_s=_POLL_S),
+            purpose="close the pods whose network policies are not in the kernel",
+        )
 
     async def run(self) -> None:
         """Follows the table until it is cancelled."""
-        loop = asyncio.get_running_loop()
-        work = Retried("close the pods whose network policies are not in the kernel")
-        with closing(self._events), self._kernel, work:
-            keep_reading(self._events.fileno(), self._hear)
-            try:
-                await self._follow(work)
-            finally:
-                loop.remove_reader(self._events.fileno())
+        with self._monitor, self._kernel:
+            await self._keeper.run()
 
-    async def _follow(self, work: Retried) -> None:
+    async def _check(self, changed_at: float | None) -> list[str]:
+        """Returns no repair, because npc makes and reports that."""
         loop = asyncio.get_running_loop()
-        closed_at: float | None = None
-        is_changed = True
-        with work.attempt():
+        is_changed = bool(changed_at) and os.access(self._run_dir / FALLBACK_FILE, os.F_OK)
+        if self._is_first:
             # Only 0.2.0 and earlier have this chain. The file is from before a rollback then.
-            is_changed = not policy_table.rules(self._kernel, "labels")
-        while True:
-            self._changed.clear()
-            with work.attempt():
-                look = self._close_if_lost if is_changed or work.failure else self._is_closed
-                closed_at = (closed_at or loop.time()) if await in_thread(look) else None
-            lasts = closed_at is not None and loop.time() - closed_at >= _AGAIN_S
-            self._problems.tell("policies", [_CLOSED] if lasts else [])
-            limit_s = _AGAIN_S / 4 if closed_at or work.failure else None
-            is_changed = await is_set_within(self._changed, limit_s)
-
-    def _hear(self) -> None:
-        others = self._events.writers() - {self._kernel.port, self._npc_port}
-        if others and os.access(self._run_dir / FALLBACK_FILE, os.F_OK):
-            self._changed.set()
+            is_changed = is_changed or not policy_table.rules(self._kernel, "labels")
+        elif not (is_changed or self._closed_at):
+            return []
+        is_closed = await in_thread(self._close_if_lost if is_changed else self._is_closed)
+        self._is_first = False
+        self._closed_at = (self._closed_at or loop.time()) if is_closed else None
+        lasts = self._closed_at is not None and loop.time() - self._closed_at >= _AGAIN_S
+        self._problems.tell("policies", [_CLOSED] if lasts else [])
+        return []
 
     def _close_if_lost(self) -> bool:
         """Returns whether the pods are closed."""
