@@ -134,7 +134,7 @@ test-upgrade: system build ## Upgrade a running lab from the last release, or fr
 
 test-disturbances: system build ## Seeded pairs of disturbances of a host, against all promises; needs root; SEED=1 PAIRS=200 VARIANT=plain|encryption|fast-path; CASES='ufw no-npc+nftables' runs these instead
 	TABLE_SEED=$(or $(SEED),1) TABLE_PAIRS=$(if $(CASES),0,$(or $(PAIRS),200)) TABLE_VARIANT=$(VARIANT) TABLE_CASES='$(CASES)' \
-		$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/disturbances $(ARGS)
+		$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/disturbances/test_table.py $(ARGS)
 
 test-first-contacts: system build ## Install on nodes that have another network, its leftovers, routes or closed ports; needs root; ARGS='-k k3s'
 	$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/first_contacts $(ARGS)

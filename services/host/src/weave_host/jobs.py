@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from weave_nftables.keeper import Keeper
 from weave_runtime.process import Supervisor
 from weave_runtime.retried import Retried
 
@@ -13,12 +14,21 @@ _SOLVED_S = 30.0
 
 
 class Jobs:
-    """`problems` always has the current failures."""
+    """Belongs to one event loop."""
 
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._failures: dict[str, str] = {}
-        self.problems = self._failures.values()
+        self._keepers: list[Keeper] = []
+
+    def problems(self) -> list[str]:
+        """The current failures."""
+        return [*self._failures.values(), *(each.failure for each in self._keepers if each.failure)]
+
+    def keep(self, name: str, keeper: Keeper) -> None:
+        """Runs the keeper of a table, which repeats its work by itself."""
+        self._keepers.append(keeper)
+        self._supervisor.start(name, keeper.run())
 
     def repeat(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float = 2.0) -> None:
         """Runs `work` now, and again after each end."""

@@ -6,21 +6,23 @@ import asyncio
 import contextlib
 import shutil
 import socket
-import time
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from weave.host.v1.state_pb2 import Port
 from weave_host import programs
 from weave_host.core.addresses import bare, family
-from weave_host.core.ports import commands
+from weave_host.core.ports import NAME, TABLE, commands
 from weave_host.network import Item, engine_of
 from weave_model.attachment import DOCKER
 from weave_model.errors import Conflict, Invalid
 from weave_model.host_ports import ANY, Forward
+from weave_netlink.nftables import Kind, Messages
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_nftables.keeper import Keeper
+from weave_nftables.monitor import LOST, Monitor
+from weave_nftables.snapshot import snapshot
 
-# A reload of the host's firewall may remove the table.
-_REPEAT_S = 10.0
 _FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 _KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 
@@ -28,11 +30,16 @@ _KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 class Ports:
     """The rules outlast this process. For one caller at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, monitor: Monitor) -> None:
+        self._monitor = monitor
         self._held: dict[Forward, socket.socket] = {}
         # None: unknown.
         self._applied: set[Forward] | None = None if shutil.which("nft") else set()
-        self._repeat_at = 0.0
+        # The table as it was written. None: another program may have changed it before it was read.
+        self._written: list[bytes] | None = []
+        self._writing = asyncio.Lock()
+        # The port of `nft` is unknown. So an own write causes a comparison, which finds nothing.
+        self.keeper = Keeper(monitor, [TABLE], self._restore, purpose="restore the published ports")
 
     def reserve(self, item: Item, ports: Iterable[Port]) -> None:
         """Checks new ports, and holds them until the next `arrange`. Raises DomainError."""
@@ -50,19 +57,33 @@ class Ports:
         wanted = {each: item for item, ports in published for each in _forwards(item, ports)}
         for forward in self._held.keys() - wanted.keys():
             self._held.pop(forward).close()
-        if set(wanted) == self._applied and (not wanted or time.monotonic() < self._repeat_at):
-            return
         for forward, item in wanted.items():
             # Another program may have bound the port while this service was down.
             with contextlib.suppress(Conflict):
                 self._hold(item, forward)
         for link in {each.link for each in wanted}:
             _allow_loopback(link)
-        await programs.run("nft", "-f", "-", stdin=commands(wanted))
-        new = wanted.keys() - (self._applied or ())
-        self._applied, self._repeat_at = set(wanted), time.monotonic() + _REPEAT_S
-        if udp := [each for each in new if each.protocol == "udp"]:
+        async with self._writing:
+            if set(wanted) != self._applied:
+                await self._write(set(wanted), wanted.keys() - (self._applied or ()))
+
+    async def _restore(self, _changed_at: float | None) -> list[str]:
+        async with self._writing:
+            if self._applied is None or await asyncio.to_thread(_read_table) == self._written:
+                return []
+            await self._write(self._applied, self._applied)
+        return ["the rules of the published ports"]
+
+    async def _write(self, wanted: set[Forward], were_closed: Collection[Forward]) -> None:
+        writers: set[int] = set()
+        with self._monitor.watch([TABLE], writers.add):
+            await programs.run("nft", "-f", "-", stdin=commands(wanted))
+            self._applied, self._written = wanted, None
+            found = await asyncio.to_thread(_read_table)
+        if udp := [each for each in were_closed if each.protocol == "udp"]:
             await asyncio.to_thread(_forget_flows, udp)
+        if len(writers) == 1 and LOST not in writers:
+            self._written = found
 
     def _hold(self, item: Item, forward: Forward) -> None:
         # podman binds the ports itself.
@@ -93,6 +114,11 @@ def _forwards(item: Item, ports: Iterable[Port]) -> Iterator[Forward]:
             host, link = bare(port.host_address or ANY[family(address)]), item.host_interface
             if family(host) == family(address):
                 yield Forward(port.protocol, host, port.host_port, address, port.port, link)
+
+
+def _read_table() -> list[bytes]:
+    with NetlinkSocket(NETLINK_NETFILTER) as kernel:
+        return snapshot(kernel, Messages(NAME), Kind.GET_CHAIN, Kind.GET_RULE)
 
 
 def _allow_loopback(link: str) -> None:

@@ -30,7 +30,7 @@ class HostService(host_pb2_grpc.HostServicer):
     own: OwnNames
     table: Table
     mesh: Mesh
-    problems: Collection[str]
+    problems: Callable[[], Collection[str]]
     resets: Sequence[Callable[[], Awaitable[None]]]
     work: BackgroundWork
 
@@ -48,7 +48,7 @@ class HostService(host_pb2_grpc.HostServicer):
             for e, peer in sorted(self.table.find(request.name and self._read(request.name)[0]))
         ]
         return pb.GetStatusResponse(
-            entries=entries, domain=self.table.domain, server=NAME_SERVER, problems=self.problems
+            entries=entries, domain=self.table.domain, server=NAME_SERVER, problems=self.problems()
         )
 
     async def AddName(self, request: pb.AddNameRequest, context: Any) -> pb.AddNameResponse:

@@ -33,6 +33,7 @@ from weave_host.podman.restarts import UnitRestarts
 from weave_host.ports import Ports
 from weave_host.service import HostService
 from weave_model.errors import Conflict
+from weave_nftables.monitor import Monitor
 from weave_runtime.background import BackgroundWork
 from weave_runtime.client import connect
 from weave_runtime.host_files import FORWARDING_NOTE
@@ -51,7 +52,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         ]
         domain = config.dns_domain if config.dns else ""
         network, table, jobs = Network(ipam, router), Table(domain), Jobs(supervisor)
-        containers, collector = Containers(network, Ports(), config.state_dir), Collector(network)
+        ports = Ports(stack.enter_context(Monitor()))
+        containers, collector = Containers(network, ports, config.state_dir), Collector(network)
         docker = Daemon(network, containers, config.dns_domain)
         podman_socket = config.socket_path.with_name("podman.sock")
         bridges = Bridges(containers)
@@ -68,7 +70,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         server.add(add_HostServicer_to_server, service)
         await stack.enter_async_context(server)
         if config.http_addr:
-            http = HttpServer(config.http_addr, ready=str, warnings=lambda: jobs.problems)
+            http = HttpServer(config.http_addr, ready=str, warnings=jobs.problems)
             try:
                 await stack.enter_async_context(http)
             except Conflict as error:
@@ -77,6 +79,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
 
         # The jobs end before the channels that they use.
         stack.push_async_callback(supervisor.close)
+        jobs.keep("published ports", ports.keeper)
         jobs.repeat("containers", containers.refresh)
         jobs.repeat("unused addresses", collector.collect, 10)
         jobs.repeat("own names", mesh.publish, 0.1)

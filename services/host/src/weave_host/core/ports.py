@@ -6,7 +6,8 @@ from collections.abc import Collection
 
 from weave_model.host_ports import Forward, chains
 
-TABLE = "inet weave-ports"
+NAME = "weave-ports"
+TABLE = f"inet {NAME}"
 # Before podman's rules for a second network, whose answers may take our default route.
 _PRIORITY = -101
 
