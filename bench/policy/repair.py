@@ -39,7 +39,10 @@ async def _repairs(folder: Path, policies: int) -> list[float]:
         async with service.running(folder, _PODS, policies) as made:
             await made.admit_all(_PODS)
             for _ in range(_FLUSHES):
-                await made.stub.Verify(npc_pb2.VerifyRequest(), timeout=_PATIENCE_S)
+                # Another comparison may wait behind the first. If a flush meets it, the table
+                # comes back in two steps, and the time would end at the one without the policies.
+                for _ in range(2):
+                    await made.stub.Verify(npc_pb2.VerifyRequest(), timeout=_PATIENCE_S)
                 begun = time.perf_counter()
                 kernel.commit([Messages(policy_table.TABLE).delete_table()])
                 async with asyncio.timeout(_PATIENCE_S):
