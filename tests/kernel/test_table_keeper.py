@@ -205,7 +205,7 @@ async def test_observer_gets_the_events_of_foreign_tables(space, monitor):
     ]
     assert b"mine" in events[2].payload
     assert events[2].port != events[3].port == kernel.port
-    assert others == [[]]
+    assert list(map(list, others)) == [[]]
 
 
 async def test_name_without_a_family_is_refused(monitor):

@@ -13,6 +13,7 @@ from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, HOST, OTHER, WEB, ad
 from tests.kernel.policies.test_gaps import DB6, DELETE, OTHER6, SERVICES, arrives, host, load
 from tests.kernel.policy_host import first_packet
 from weave_netlink.policy_table import FALLBACK_FILE, Fallback
+from weave_nftables.monitor import Monitor
 from weave_npc.kernel.table import PolicyTable
 from weave_router.node.problems import Problems
 from weave_router.reconcile.policy_fallback import PolicyFallback
@@ -29,9 +30,10 @@ NO_EGRESS = CLOSED | {"policyTypes": ["Egress"]}
 @asynccontextmanager
 async def router(rig):
     """Gives the kinds of its problems."""
-    problems = Problems()
+    problems, monitor = Problems(), rig.host.space.call(Monitor)
+    monitor.start()
     task = asyncio.create_task(
-        rig.host.space.call(lambda: PolicyFallback(rig.run_dir, problems)).run()
+        rig.host.space.call(lambda: PolicyFallback(rig.run_dir, problems, monitor)).run()
     )
     await asyncio.sleep(0)
     try:
@@ -39,6 +41,7 @@ async def router(rig):
     finally:
         task.cancel()
         await asyncio.wait({task})
+        monitor.close()
 
 
 def delete_during(host, packets):

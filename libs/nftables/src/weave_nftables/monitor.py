@@ -103,11 +103,12 @@ class Monitor:
         return self._subscribe(search)
 
     def observe(
-        self, kinds: Collection[Kind], on_events: Callable[[list[Event] | None], None]
+        self, kinds: Collection[Kind], on_events: Callable[[Iterator[Event] | None], None]
     ) -> AbstractContextManager[None]:
         """During the block, `on_events` is called after each change of any table, also an own one.
 
         It gets the events of these kinds, which may be none, or None if events were lost.
+        They are decoded when they are taken, so the observer can leave that for later.
         """
         wanted = {SUBSYSTEM << 8 | kind: kind for kind in kinds}
 
@@ -116,7 +117,7 @@ class Monitor:
                 on_events(None)
                 return
             messages = (m for each in datagrams if wanted for m in wire.split_messages(each))
-            on_events([_decode(wanted[m.kind], m) for m in messages if m.kind in wanted])
+            on_events(_decode(wanted[m.kind], m) for m in messages if m.kind in wanted)
 
         return self._subscribe(decode)
 

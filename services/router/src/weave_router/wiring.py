@@ -117,7 +117,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         router.node.features = features(router, live, HeldPrograms(config.programs, kernel.nft))
         stack.push_async_callback(router.close)
         supervisor.start("kernel options", options.report(router.node.problems))
-        fallback = PolicyFallback(config.run_dir, router.node.problems)
+        fallback = PolicyFallback(config.run_dir, router.node.problems, monitor)
         supervisor.start("policy fallback", fallback.run())
         await router.start()
         server = Server(
@@ -157,8 +157,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("sweeper", router.attacher.sweeper.run())
         supervisor.start("sandboxes", router.sandboxes.run())
         supervisor.start("sandbox paths", router.sandboxes.follow_paths())
-        supervisor.start("reconcile", router.reconciler.run())
+        # It must listen before the first round reads the kernel.
         supervisor.start("tables", router.events.keeper.run())
+        supervisor.start("reconcile", router.reconciler.run())
         supervisor.start("host", router.host.follow())
         secrets = SecretsStub(gossip_channel)
         supervisor.start("secrets", inputs.follow_secrets(router.node, secrets))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 
 from weave_nftables.keeper import Keeper
@@ -49,6 +49,8 @@ class KernelEvents:
         self._observing = ExitStack()
         self._later: asyncio.TimerHandle | None = None
         self._settling: asyncio.TimerHandle | None = None
+        # Events of chains and rules that wait for that timer. None: some were lost.
+        self._unread: list[Iterator[Event] | None] = []
         # These tables are a part of the plan, so a round compares them, and reports their drift.
         tables = ruleset.TABLE, " ".join(gateway.TABLE)
         self.keeper = Keeper(monitor, tables, self._restore, own_ports=lambda: self._own_ports)
@@ -78,26 +80,30 @@ class KernelEvents:
 
     async def _restore(self, changed_at: float | None) -> Sequence[str]:
         if changed_at is not None and not self._node.idle:
+            await asyncio.sleep(EVENTS_SETTLE_S)
             self._on_event(Concern.STATE)
             await self._reconciler.settled()
         return ()
 
-    def _on_chains(self, events: list[Event] | None) -> None:
-        """Chains of other programs are a part of the state."""
-        if self._settling is None and (events is None or any(map(self._concerns_us, events))):
+    def _on_chains(self, events: Iterator[Event] | None) -> None:
+        """They wait, because after a flush the policies must come back first."""
+        if not self._unread:
             self._settling = asyncio.get_running_loop().call_later(
-                EVENTS_SETTLE_S, self._on_settled
+                EVENTS_SETTLE_S, self._read_chains
             )
+        self._unread.append(events)
+
+    def _read_chains(self) -> None:
+        """Chains of other programs are a part of the state."""
+        unread, self._unread = self._unread, []
+        if any(events is None or any(map(self._concerns_us, events)) for events in unread):
+            self._on_event(Concern.STATE)
 
     def _concerns_us(self, event: Event) -> bool:
         if event.port in self._own_ports:
             return False
         watchers = (each.watches for each in self._node.features)
         return foreign_events.concerns_us(event, self._kernel.watched_chains(), watchers)
-
-    def _on_settled(self) -> None:
-        self._settling = None
-        self._on_event(Concern.STATE)
 
     def _expected_link(self, name: str) -> Link | None:
         record = self._node.attachments.of_link(name)

@@ -32,16 +32,15 @@ _CLOSED = Problem(
 class PolicyFallback:
     """Acts in the network namespace of the creating thread."""
 
-    def __init__(self, run_dir: Path, problems: Problems) -> None:
+    def __init__(self, run_dir: Path, problems: Problems, monitor: Monitor) -> None:
         self._run_dir = run_dir
         self._problems = problems
-        self._monitor = Monitor()
         self._kernel = TransactionSocket()
         self._npc_port: int | None = None
         self._is_first = True
         self._closed_at: float | None = None
         self._keeper = Keeper(
-            self._monitor,
+            monitor,
             [f"inet {TABLE}"],
             self._check,
             # npc's changes need no comparison. There is one for each new pod.
@@ -54,7 +53,7 @@ class PolicyFallback:
 
     async def run(self) -> None:
         """Follows the table until it is cancelled."""
-        with self._monitor, self._kernel:
+        with self._kernel:
             await self._keeper.run()
 
     async def _check(self, changed_at: float | None) -> list[str]:
