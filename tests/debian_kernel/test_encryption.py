@@ -21,6 +21,7 @@ from tests.debian_kernel.pings import pinging, reaches
 from tests.debian_kernel.tcp_paths import leave_tcp, take_tcp, tcp_path
 from tests.debian_kernel.underlay import ALL_UDP, count, counted, firewall
 from tests.kernel.cluster import Cluster, cluster
+from tests.kernel.test_clear_routes import LOSSES, add_default_routes, leaked_frames
 from tests.kernel.test_quoted_plaintext import host_firewall, readable_frames
 from tests.waiting import wait_until
 from weave_model.prefix import format_address
@@ -37,6 +38,7 @@ IPV4_AND_ICMP_BYTES = 28
 def made(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Two nodes with an underlay of either family."""
     with cluster(2, pods=1, underlay6=request.param) as nodes:
+        add_default_routes(nodes)
         yield nodes
 
 
@@ -179,6 +181,17 @@ def test_entries_hold_unencrypted_packets_back_when_the_rules_are_gone(nodes: Cl
     exchange_keys(nodes)
     assert reaches(pod, target.ip)
     assert count(nodes.switch, "clear") == before
+
+
+def test_no_packet_takes_the_default_route_when_routes_and_rules_are_gone(nodes: Cluster) -> None:
+    a, b = nodes.nodes
+    for node, other in ((a, b), (b, a)):
+        set_mode(node, Mode.ON)
+        encrypt(node, other)
+
+    for loss in LOSSES.values():
+        assert leaked_frames(nodes, loss) == [], loss
+        nodes.reconcile()
 
 
 def test_packets_take_the_spare_port_when_a_firewall_blocks_the_others(nodes: Cluster) -> None:

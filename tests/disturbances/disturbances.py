@@ -31,8 +31,6 @@ class Disturbance:
     # That line excuses only the promises whose names begin like this.
     excuses: str = ""
     breaks: Breaks = Breaks.NONE
-    removes_routes: bool = False
-    removes_rules: bool = False
     # The services that it ends.
     ends: tuple[str, ...] = ()
     # Its harm may come late, so the clients are watched for the whole five seconds.
@@ -141,7 +139,7 @@ ip route replace default via fd99::254
 
 
 def _loss_of_rules(script):
-    return Disturbance(script, breaks=Breaks.TRANSLATED, removes_rules=True)
+    return Disturbance(script, breaks=Breaks.TRANSLATED)
 
 
 def _to_tables(verb, pattern):
@@ -183,7 +181,7 @@ DISTURBANCES = {
         breaks=Breaks.TRANSLATED,
     ),
     "routes-flushed": Disturbance(
-        "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64", removes_routes=True
+        "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64"
     ),
     "neighbours-flushed": Disturbance("ip neighbour flush nud permanent nud reachable nud stale"),
     **{f"no-{name}": _loss_of(name) for name in ("gossip", "ipam", "router", "cni-shim", "npc")},

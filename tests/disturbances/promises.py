@@ -80,11 +80,10 @@ def _taken_from_a_pod(site):
 
 
 def _plaintext(site):
-    """Counts all since the start, unless the node has lost both its routes and its rules."""
+    """Counts all since the start."""
     if site.variant != "encryption":
         return ""
-    verb = "reset" if site.was_bare else "list"
-    counted = site.wire.run("nft", f"{verb} counter bridge plaintext seen")
+    counted = site.wire.run("nft", "list counter bridge plaintext seen")
     return "" if "packets 0 " in counted else " ".join(counted.split())
 
 

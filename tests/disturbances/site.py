@@ -68,8 +68,6 @@ class Site:
 
     def __init__(self, stack, variant):
         self.variant = variant
-        # The present disturbances remove both routes and rules of the router.
-        self.was_bare = False
         self._stack = stack
         self._sleeve = stack.enter_context(contextlib.ExitStack())
         self._looked_up_at = 0.0

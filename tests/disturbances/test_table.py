@@ -20,6 +20,7 @@ OVERLAPS = [
     "no-api-server+nftables",
     "no-api-server+npc-restart+nftables",
     "no-router+routes-flushed",
+    "no-router+routes-flushed+nftables",
 ]
 LOGS = Path(__file__).parents[2] / "build" / "disturbances"
 

@@ -43,7 +43,20 @@ def deleted_tunnel(node):
     node.reconcile()
 
 
-@pytest.mark.parametrize("fault", [host_firewall, deleted_tunnel])
+@contextmanager
+def deleted_tunnel_and_rules(node):
+    node.netns.run("nft", "flush ruleset")
+    with deleted_tunnel(node):
+        yield
+
+
+_UNGUARDED = pytest.mark.xfail(strict=True, reason="only nftables rules drop such an ICMP error")
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [host_firewall, deleted_tunnel, pytest.param(deleted_tunnel_and_rules, marks=_UNGUARDED)],
+)
 def test_refused_tunnel_packet_is_not_quoted(nodes, fault):
     assert readable_frames(nodes, fault) == []
 

@@ -104,6 +104,15 @@ def test_add_encodes_the_rule_for_our_own_table() -> None:
     assert message.get_attr("FRA_PROTOCOL") == 84
 
 
+def test_add_encodes_a_guard_as_a_rule_of_the_kernel() -> None:
+    """systemd-networkd would remove any other. 0.3.0 would misread one with our protocol."""
+    message = read_added(Rule(32765, 0, Prefix.parse("10.32.0.0/12"), goto=6_784_000), fibmsg)
+
+    assert message["action"] == 2
+    assert message.get_attr("FRA_GOTO") == 6_784_000
+    assert message.get_attr("FRA_PROTOCOL") == 2
+
+
 @pytest.mark.parametrize("address", ["10.99.0.2", "fe80::2:2"])
 def test_set_neighbour_encodes_a_permanent_entry(address: str) -> None:
     message = read_added(Neighbour("vxlan-6784", Prefix.parse(address), b"\x02\0\0\0\0\x02"), ndmsg)

@@ -11,10 +11,11 @@ from services.router.tests.worlds import V4
 from weave_model.prefix import Family, Prefix
 from weave_router.core.attach import ports
 from weave_router.core.changes.diff import Add, Remove, diff
+from weave_router.core.encryption import Mode
 from weave_router.core.planner import plan
 from weave_router.core.planner.overlap import MAIN_PREFERENCE, HostRoute
 from weave_router.core.planner.precedence import OWN_TABLE, outranked
-from weave_router.core.state import MAIN_TABLE, KernelState, Route, RouteKind, Rule
+from weave_router.core.state import LAST_PREFERENCE, MAIN_TABLE, KernelState, Route, RouteKind, Rule
 from weave_router.kernel.host.host_routes import host_routes
 from weave_router.kernel.netlink.routes import FoundRoute
 from weave_router.kernel.netlink.rules import FoundRule
@@ -23,6 +24,7 @@ from weave_router.testing.kernel import FakeKernel
 EVERYTHING = Prefix.parse("0.0.0.0/0")
 INNER = Prefix.parse("10.41.0.0/16")
 SEPARATED = replace(BASE, separated=frozenset({Family.IPV4}))
+ENCRYPTED = replace(BASE, options=replace(BASE.options, encryption=Mode.ON))
 
 
 @pytest.mark.parametrize(
@@ -78,6 +80,43 @@ def test_arranged_keeps_more_specific_routes_of_the_host_in_force() -> None:
 
 def test_separated_keeps_the_found_tables_while_the_ring_is_unknown() -> None:
     found = plan.plan(SEPARATED, KernelState())
+
+    kept = plan.plan(replace(BASE, rings=None, paths=None), found)
+
+    assert (kept.routes, kept.rules) == (found.routes, found.rules)
+
+
+def test_guards_hide_routes_that_are_wider_than_the_range() -> None:
+    assert plan.plan(ENCRYPTED, KernelState()).rules == {
+        Rule(32765, 0, V4, goto=LAST_PREFERENCE),
+        Rule(LAST_PREFERENCE, MAIN_TABLE, V4, shortest=12),
+    }
+
+
+@pytest.mark.parametrize(
+    ("free", "jumps"),
+    [(range(1, 100), [99]), (range(101, 32766), [32765]), (range(32766, 32766), [])],
+)
+def test_guards_jump_only_between_the_local_and_the_main_table(
+    free: range, jumps: list[int]
+) -> None:
+    found = KernelState(before_main={Family.IPV4: free})
+
+    assert [rule.preference for rule in plan.plan(ENCRYPTED, found).rules if rule.goto] == jumps
+
+
+@pytest.mark.parametrize("mode", [Mode.OFF, Mode.PERMISSIVE])
+def test_guards_end_with_the_mode_on(mode: Mode) -> None:
+    inputs = replace(BASE, options=replace(BASE.options, encryption=mode))
+
+    assert plan.plan(inputs, plan.plan(ENCRYPTED, KernelState())).rules == set()
+
+
+@pytest.mark.parametrize("separated", [frozenset(), SEPARATED.separated])
+def test_guards_stay_and_move_no_route_while_the_ring_is_unknown(
+    separated: frozenset[Family],
+) -> None:
+    found = plan.plan(replace(ENCRYPTED, separated=separated), KernelState())
 
     kept = plan.plan(replace(BASE, rings=None, paths=None), found)
 

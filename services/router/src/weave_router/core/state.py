@@ -24,6 +24,8 @@ EGRESS_MASK = 0xFF000000
 EGRESS_SETS = "egress"
 # Its default routes have another protocol: f2279f30 would move them into the main table.
 EGRESS_PROTOCOL = 85
+# The routing rules of the mode `on` have this preference, or jump to it. It is after the host's.
+LAST_PREFERENCE = 6_784_000
 # The metric of our routes. The kernel chooses these if none is given (IP6_RT_PRIO_USER).
 ROUTE_METRIC = {Family.IPV4: 0, Family.IPV6: 1024}
 
@@ -173,7 +175,7 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A policy rule of protocol 84: packets to `destination` use `table`."""
+    """A policy rule of the router: packets to `destination` use `table`."""
 
     preference: int
     table: int
@@ -182,11 +184,18 @@ class Rule:
     mark: int = 0
     # The rule ignores routes of the table with a shorter prefix.
     shortest: int = 0
+    # Packets skip all rules before this preference, and `table` is 0. 0: they skip none.
+    goto: int = 0
 
     @property
     def key(self) -> Rule:
         """A rule cannot be changed, only replaced."""
         return self
+
+    @property
+    def is_guard(self) -> bool:
+        """Whether it is one of `precedence.guards`."""
+        return LAST_PREFERENCE in (self.preference, self.goto)
 
     def __str__(self) -> str:
         mark = f" for mark {self.mark:#x}" if self.mark else ""
@@ -310,6 +319,9 @@ class KernelState:
     # another read.
     in_flux: frozenset[RouteKey] = frozenset()
     rules: frozenset[Rule] = frozenset()
+    # Only in a found state: the preferences between the host's first rules that lead all packets to
+    # the local and to the main table.
+    before_main: Mapping[Family, range] = field(default_factory=dict, compare=False)
     neighbours: frozenset[Neighbour] = frozenset()
     fdb: frozenset[FdbEntry] = frozenset()
     sysctls: frozenset[Sysctl] = frozenset()

@@ -6,18 +6,30 @@ move to a separate table, and one rule sends packets for pods there first. The r
 packet a lookup (docs/adr/0012), so other hosts do not have it.
 
 More specific routes of the host stay in force: `throw` sends their packets on to the host's tables.
+
+If our routes are lost, the host's wider ones take the packets of pods. The nftables rules drop
+these, but can be lost, too. So in mode `on`, `guards` hides those routes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
-from weave_model.prefix import Family, Prefix
+from weave_model.prefix import Family, Prefix, subtract
+from weave_router.core.encryption import Mode
 from weave_router.core.planner.inputs import Inputs
 from weave_router.core.planner.overlap import MAIN_PREFERENCE, HostRoute
 from weave_router.core.planner.routes import universes
-from weave_router.core.state import MAIN_TABLE, ROUTE_METRIC, KernelState, Route, RouteKind, Rule
+from weave_router.core.state import (
+    LAST_PREFERENCE,
+    MAIN_TABLE,
+    ROUTE_METRIC,
+    KernelState,
+    Route,
+    RouteKind,
+    Rule,
+)
 
 OWN_TABLE = 6784
 # Directly after the table with the addresses of the host itself.
@@ -56,7 +68,7 @@ def separated(inputs: Inputs, found: KernelState) -> frozenset[Family]:
     Without a ring the destinations are unknown, so the found state stays.
     """
     stand = () if inputs.rings is not None else found.rules
-    return inputs.separated | {rule.destination.family for rule in stand}
+    return inputs.separated | {rule.destination.family for rule in stand if not rule.is_guard}
 
 
 def arranged(
@@ -81,6 +93,33 @@ def arranged(
     wanted = by_key.values()
     rules = (Rule(OWN_PREFERENCE, OWN_TABLE, each) for each in ranges)
     return frozenset(r for r in wanted if not _is_early(r, wanted, found)), frozenset(rules)
+
+
+def guards(inputs: Inputs, found: KernelState) -> Iterator[Rule]:
+    """The rules that keep packets for pods off wider routes, such as the default route.
+
+    One jumps over the host's lookup of the main table. The other one is last, and looks only at
+    the routes inside the range. The kernel ignores a jump without a target, so the loss of either
+    rule stops no packet. Without a ring the found rules stay.
+    """
+    if inputs.rings is None:
+        yield from (rule for rule in found.rules if rule.is_guard)
+        return
+    for universe in universes(inputs) if inputs.options.encryption is Mode.ON else ():
+        free = found.before_main.get(universe.family, range(1, MAIN_PREFERENCE))
+        # As late as possible: `ip rule add` without a preference puts a rule before all others.
+        first = OWN_PREFERENCE + 1 if universe.family in inputs.separated else free.stop - 1
+        if first < free.start:
+            # The jump would hide the node's own addresses.
+            continue
+        inside = [each for each in inputs.host_routes if universe.contains(each.destination)]
+        # The jump would skip the rules that lead to these networks of the host.
+        skipped = {r.destination for r in inside if first <= r.preference < MAIN_PREFERENCE}
+        # The kernel routes a packet of the node to a Service before kube-proxy translates it.
+        for part in subtract([universe], [*inputs.services, *skipped - {universe}]):
+            yield Rule(first, 0, part, goto=LAST_PREFERENCE)
+        has_equal = any(each.destination == universe for each in inside)
+        yield Rule(LAST_PREFERENCE, MAIN_TABLE, universe, shortest=universe.length + has_equal)
 
 
 def _takes_place(route: HostRoute, places: Collection[Prefix]) -> bool:

@@ -16,6 +16,7 @@ from weave_router.core.planner import switches
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.state import (
     EGRESS_PROTOCOL,
+    MAIN_TABLE,
     ROUTE_PROTOCOL,
     Address,
     FdbEntry,
@@ -68,7 +69,8 @@ class StateReader:
         found_neighbours = self._dump_families(neighbours.dump_neighbours)
         found_addresses = self._socket.dump(addresses.dump())
         forwarding = self._socket.dump(netconf.dump())
-        found_rules = _present(map(rules.decode, self._rules()))
+        all_rules = self._rules()
+        found_rules = _present(map(rules.decode, all_rules))
         body, sets = self._table.found()
         if KernelState(rules=found_rules, sets=sets).has_egress:
             found_routes += self._dump_families(partial(routes.dump, protocol=EGRESS_PROTOCOL))
@@ -91,6 +93,7 @@ class StateReader:
             routes=frozenset(each for each in ours if isinstance(each, Route)),
             in_flux=frozenset(each for each in ours if not isinstance(each, Route)),
             rules=found_rules,
+            before_main=_before_main(_present(map(rules.decode_foreign, all_rules))),
             neighbours=frozenset(self._neighbours.read(found_neighbours, names)),
             fdb=self._fdb({f.index: f.name for f in own if f.kind == LinkKind.VXLAN}),
             sysctls=_switches(sysctls, forwarding, names),
@@ -246,6 +249,16 @@ def _route(message: Message, names: Mapping[int, str]) -> Route | RouteKey | Non
         return None
     is_in_flux = found.index and route.kind is RouteKind.UNICAST and not route.link
     return route.key if is_in_flux else route
+
+
+def _before_main(found: Iterable[rules.FoundRule]) -> dict[Family, range]:
+    whole = (rule for rule in found if not rule.is_selective and rule.destination is None)
+    first = {(r.family, r.table): r.preference for r in sorted(whole, key=lambda r: -r.preference)}
+    return {
+        family: range(first.get((family, routes.LOCAL_TABLE), 0) + 1, main)
+        for (family, table), main in first.items()
+        if table == MAIN_TABLE
+    }
 
 
 def _switches(

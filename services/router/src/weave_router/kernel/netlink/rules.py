@@ -13,6 +13,7 @@ from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import EGRESS_MASK, ROUTE_PROTOCOL, Rule
 from weave_router.core.underlay import SourceRule
+from weave_router.kernel.netlink.routes import RTPROT_KERNEL
 
 RTM_NEWRULE = 32
 RTM_DELRULE = 33
@@ -23,6 +24,7 @@ _HEADER = struct.Struct("=BBBBBxxBI")
 _FRA_DST = 1
 _FRA_SRC = 2
 _FRA_IIFNAME = 3
+_FRA_GOTO = 4
 _FRA_PRIORITY = 6
 _FRA_FWMARK = 10
 _FRA_SUPPRESS_PREFIXLEN = 14
@@ -32,6 +34,7 @@ _FRA_PROTOCOL = 21
 # Other selectors of a rule (linux/fib_rules.h): source, device, mark, tunnel, user, ports.
 _SELECTORS = frozenset({2, 3, 10, 12, 16, 17, 19, 20, 22, 23, 24, *range(25, 40)})
 _TO_TABLE = 1
+_GOTO = 2
 # Blackhole, unreachable, prohibit.
 _REFUSING = frozenset({6, 7, 8})
 _INVERT = 2
@@ -74,15 +77,17 @@ def decode(message: Message) -> Rule | None:
     family_number, length, _, _, table, _, _ = _HEADER.unpack_from(message.payload)
     attributes = wire.parse_attributes(message.payload, _HEADER.size)
     destination, mark = attributes.get(_FRA_DST), _number(attributes, _FRA_FWMARK, 0)
-    if family_number not in FAMILY or not (destination or mark) or not _is_ours(attributes):
+    if family_number not in FAMILY or not (destination or mark):
         return None
-    return Rule(
+    rule = Rule(
         preference=_number(attributes, _FRA_PRIORITY, 0),
         table=_number(attributes, _FRA_TABLE, table),
         destination=Prefix.from_bytes(destination or bytes(FAMILY[family_number].octets), length),
         mark=mark,
         shortest=_shortest(attributes),
+        goto=_number(attributes, _FRA_GOTO, 0),
     )
+    return rule if attributes.get(_FRA_PROTOCOL, b"\0")[0] == _protocol(rule) else None
 
 
 def decode_foreign(message: Message) -> FoundRule | None:
@@ -90,7 +95,7 @@ def decode_foreign(message: Message) -> FoundRule | None:
     family_number, length, _, _, table, action, flags = _HEADER.unpack_from(message.payload)
     attributes = wire.parse_attributes(message.payload, _HEADER.size)
     family = FAMILY.get(family_number)
-    if family is None or _is_ours(attributes) or action not in (_TO_TABLE, *_REFUSING):
+    if family is None or decode(message) or action not in (_TO_TABLE, *_REFUSING):
         return None
     destination = attributes.get(_FRA_DST)
     is_inverted = bool(flags & _INVERT)
@@ -129,8 +134,9 @@ def _shortest(attributes: dict[int, bytes]) -> int:
     return 0 if suppressed == _NO_LIMIT else suppressed + 1
 
 
-def _is_ours(attributes: dict[int, bytes]) -> bool:
-    return attributes.get(_FRA_PROTOCOL, b"\0")[0] == ROUTE_PROTOCOL
+def _protocol(rule: Rule) -> int:
+    """A restart of systemd-networkd removes routes of pods, and all rules but the kernel's."""
+    return RTPROT_KERNEL if rule.is_guard else ROUTE_PROTOCOL
 
 
 def _number(attributes: dict[int, bytes], kind: int, default: int) -> int:
@@ -140,10 +146,10 @@ def _number(attributes: dict[int, bytes], kind: int, default: int) -> int:
 def _payload(rule: Rule) -> bytes:
     to = rule.destination
     parts = (
-        _HEADER.pack(AF[to.family], to.length, 0, 0, 0, _TO_TABLE, 0),
+        _HEADER.pack(AF[to.family], to.length, 0, 0, 0, _GOTO if rule.goto else _TO_TABLE, 0),
         wire.u32(_FRA_PRIORITY, rule.preference),
-        wire.u32(_FRA_TABLE, rule.table),
-        wire.u8(_FRA_PROTOCOL, ROUTE_PROTOCOL),
+        wire.u32(_FRA_GOTO, rule.goto) if rule.goto else wire.u32(_FRA_TABLE, rule.table),
+        wire.u8(_FRA_PROTOCOL, _protocol(rule)),
         wire.attribute(_FRA_DST, to.to_bytes()) if to.length else b"",
         wire.u32(_FRA_FWMARK, rule.mark) + wire.u32(_FRA_FWMASK, EGRESS_MASK) if rule.mark else b"",
         wire.u32(_FRA_SUPPRESS_PREFIXLEN, rule.shortest - 1) if rule.shortest else b"",
