@@ -10,7 +10,7 @@ from contextlib import ExitStack
 import pytest
 from hypothesis import settings
 
-from weave_runtime import retried
+from weave_runtime.tasks import retried
 
 # Shared parts of the tests show the compared values too when they fail.
 pytest.register_assert_rewrite("tests")

@@ -23,7 +23,7 @@ from typing import Any
 from bench.figures import Row, command_line, exit_status, markdown
 from bench.processes import pss_mb
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 PORT = 6783
 # Enough targets that the loss of one does not matter, like the nodes that a

@@ -13,7 +13,7 @@ from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
 from weave_client import Node as Services
-from weave_runtime.messages import read_interface
+from weave_runtime.rpc.messages import read_interface
 
 _CALL_S = 30.0
 

@@ -20,11 +20,11 @@ from typing import Any
 
 import yaml
 
-from weave_runtime.addresses import hide_password
-from weave_runtime.config import _Option, _options
+from weave_runtime.configuration.addresses import hide_password
+from weave_runtime.configuration.config import _Option, _options
 
 ROOT = Path(__file__).resolve().parents[1]
-NAMES = Path("libs/runtime/src/weave_runtime/variable_names.py")
+NAMES = Path("libs/runtime/src/weave_runtime/configuration/variable_names.py")
 CHART = Path("charts/weave-net")
 TEMPLATE = CHART / "templates/_options.tpl"
 SCHEMA = CHART / "values.schema.json"

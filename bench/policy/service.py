@@ -22,7 +22,7 @@ from weave.npc.v1 import npc_pb2, npc_pb2_grpc
 from weave.types.v1 import types_pb2
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_lab import service_view
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 _START_S = 180
 # Shows the second argument of the shell's script at the path that is the first.

@@ -21,8 +21,8 @@ from weave_model.version import VERSION
 from weave_router.core import naming
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.node import codec
-from weave_runtime.messages import read_prefix
-from weave_runtime.replication import NPC_AWAY
+from weave_runtime.rpc.messages import read_prefix
+from weave_runtime.rpc.replication import NPC_AWAY
 
 UNDERLAY = IPv4Network("172.20.0.0/16")
 UNIVERSE = read_prefix(DEFAULT_RANGE, "range")

@@ -9,8 +9,8 @@ import grpc
 import pytest
 
 from weave_cli.http import Config, StatusServer
-from weave_runtime.config import ConfigError, load
-from weave_runtime.http import HttpServer
+from weave_runtime.configuration.config import ConfigError, load
+from weave_runtime.network.http import HttpServer
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from weave_client import Node
 from weave_client.testing.node import FakeNode
 from weave_kubernetes.migration import ANNOTATION, K3S_ANNOTATION, LABEL
 from weave_kubernetes.testing.fixtures import server
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 
 from weave_cli.sidecar import observer
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import in_virtual_time
 
 

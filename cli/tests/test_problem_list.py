@@ -21,9 +21,9 @@ from weave_client.testing.answers import router_status
 from weave_kubernetes.node_events import EVENTS
 from weave_kubernetes.testing.fixtures import server
 from weave_model.problem import Problem, Severity
-from weave_runtime import problem_file
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.problem_list import write_problems
+from weave_runtime.problems import problem_file
+from weave_runtime.problems.problem_list import write_problems
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

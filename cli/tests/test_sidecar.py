@@ -12,7 +12,7 @@ from weave_client.testing.answers import UNIVERSE, gossip_status, ipam_status, r
 from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.taints import NOT_READY, parse_key
 from weave_kubernetes.testing.fixtures import server
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

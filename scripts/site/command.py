@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from unittest import mock
 
 from weave_cli.__main__ import main
-from weave_runtime.config import usage
+from weave_runtime.configuration.config import usage
 
 SERVICES = ("gossip", "ipam", "router", "npc", "cni_shim", "remote", "host")
 _COMMAND = re.compile(r"^    ([a-z][\w-]*)(?:  |$)", re.MULTILINE)

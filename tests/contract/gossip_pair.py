@@ -18,8 +18,8 @@ from weave_ipam.gossip_client import GossipClient
 from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh
 from weave_model.peer import PeerName
-from weave_runtime.client import connect
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.rpc.client import connect
 
 # The real service needs about one second to link two peers.
 TIMEOUT_S = 15.0

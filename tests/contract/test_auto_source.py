@@ -39,8 +39,8 @@ from weave_npc.pods import (
 )
 from weave_npc.service import turned_off
 from weave_npc.service.cluster import NAMESPACES, NODES
-from weave_runtime.replication import NPC_AWAY
-from weave_runtime.server import Server
+from weave_runtime.rpc.replication import NPC_AWAY
+from weave_runtime.rpc.server import Server
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

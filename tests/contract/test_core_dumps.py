@@ -17,7 +17,7 @@ print(ctypes.CDLL(None).prctl(PR_GET_DUMPABLE))
 """
 
 
-@pytest.mark.parametrize("module", ["weave_runtime.core_dumps", "weave_sleeve.process"])
+@pytest.mark.parametrize("module", ["weave_runtime.lifecycle.core_dumps", "weave_sleeve.process"])
 def test_process_is_not_dumpable_with_a_hard_limit_of_zero(module: str) -> None:
     """Linux ignores this limit if `core_pattern` names a program (core(5))."""
     command = [sys.executable, "-c", PROGRAM.format(module=module)]

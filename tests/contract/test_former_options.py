@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from weave_model.options import option
-from weave_runtime.config import ConfigError, describe, load
+from weave_runtime.configuration.config import ConfigError, describe, load
 
 PREFIXES = {"gossip": "GOSSIP", "ipam": "IPAM", "router": "ROUTER", "cni_shim": "CNI"}
 each_service = pytest.mark.parametrize("service", PREFIXES)

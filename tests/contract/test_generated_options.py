@@ -7,8 +7,8 @@ import pytest
 
 from scripts.options import CHART, NAMES, ROOT, Contradiction, declared, files
 from weave_model.options import option
-from weave_runtime.addresses import hide_password
-from weave_runtime.config import _options
+from weave_runtime.configuration.addresses import hide_password
+from weave_runtime.configuration.config import _options
 
 
 def test_generated_files_are_fresh():

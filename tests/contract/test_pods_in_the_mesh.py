@@ -21,7 +21,7 @@ from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.pods.mesh import Mesh
 from weave_npc.pods.publisher import Publisher
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing import serving
 from weave_runtime.testing.waiting import eventually
 

@@ -17,7 +17,7 @@ from weave_client.testing.node import FakeNode
 from weave_cni_shim.testing.host import build
 from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.testing.fixtures import server
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from weave_gossip.config import Config
-from weave_runtime import variables
-from weave_runtime.config import load_or_exit
+from weave_runtime.configuration import variables
+from weave_runtime.configuration.config import load_or_exit
 
 ROOT = Path(__file__).parents[2]
 

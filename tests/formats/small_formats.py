@@ -37,8 +37,8 @@ from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
 from weave_router.features.migration import ranges
-from weave_runtime import cluster_ranges, live_settings
-from weave_runtime.journal import Journal
+from weave_runtime.filesystem import cluster_ranges, live_settings
+from weave_runtime.filesystem.journal import Journal
 from weave_runtime.testing.store import FakeStore
 
 MAPS = "/api/v1/namespaces/ns/configmaps"
@@ -104,11 +104,12 @@ async def small_formats(folder):
 
 
 def of_preflight(folder):
-    if not importlib.util.find_spec("weave_runtime.preflight"):
+    if not importlib.util.find_spec("weave_runtime.lifecycle.preflight"):
         return {}
     from weave_gossip.kubernetes.ranges import objections
     from weave_model.problem import Problem, Severity
-    from weave_runtime import conflists, problem_file
+    from weave_runtime.filesystem import conflists
+    from weave_runtime.problems import problem_file
 
     folder.mkdir()
     other = conflists.Conflist("10-a.conflist", "a", "ptp", conflists.Rank.BEFORE_OURS)

@@ -17,7 +17,7 @@ from weave_netlink import policy_table
 from weave_netlink.transactions import TransactionSocket
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods import pod_documents
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 
 def unpacked(fields):

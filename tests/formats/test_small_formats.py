@@ -30,8 +30,9 @@ from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
 from weave_router.features.migration import ranges
-from weave_runtime import cluster_ranges, conflists, live_settings, problem_file
-from weave_runtime.journal import Journal
+from weave_runtime.filesystem import cluster_ranges, conflists, live_settings
+from weave_runtime.filesystem.journal import Journal
+from weave_runtime.problems import problem_file
 from weave_runtime.testing.store import FakeStore
 
 of_each_release = each_sample("small")

@@ -19,7 +19,7 @@ from tests.kernel.namespaces import Netns
 from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterStub
 from weave_lab import interpreter
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 if TYPE_CHECKING:
     from weave.router.v1.router_pb2_grpc import RouterAsyncStub

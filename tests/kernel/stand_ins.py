@@ -19,8 +19,8 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import RingView
 from weave_router.core.planner.inputs import Peer
-from weave_runtime.messages import write_address
-from weave_runtime.server import Server
+from weave_runtime.rpc.messages import write_address
+from weave_runtime.rpc.server import Server
 
 
 @dataclass

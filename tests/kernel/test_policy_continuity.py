@@ -23,7 +23,7 @@ from weave.npc.v1.npc_pb2_grpc import NpcStub
 from weave.types.v1 import types_pb2 as types
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.prefix import Prefix
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 if TYPE_CHECKING:
     from weave.npc.v1.npc_pb2_grpc import NpcAsyncStub

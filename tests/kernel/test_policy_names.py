@@ -31,7 +31,7 @@ from weave_npc.domain_names.answer_listener import AnswerListener
 from weave_npc.kernel import answer_queue, answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.table import PolicyTable
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

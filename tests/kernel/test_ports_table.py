@@ -17,7 +17,7 @@ from weave_host.network import Item
 from weave_host.ports import Ports
 from weave_model.errors import NotReady
 from weave_nftables.monitor import Monitor
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

@@ -16,8 +16,8 @@ from weave_netlink.transactions import TransactionSocket
 from weave_nftables.keeper import Keeper
 from weave_nftables.monitor import GROUPS, LOST, Monitor
 from weave_nftables.snapshot import snapshot
-from weave_runtime import retried
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks import retried
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

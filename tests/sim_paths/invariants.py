@@ -7,7 +7,7 @@ from weave_router.core.encryption import Mode
 from weave_router.core.planner.peer_path import PathState, Transport
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
 from weave_router.service.servicer import write_path
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 
 
 def are_trusted(*pair):

@@ -15,7 +15,7 @@ from weave_npc.core.pods.interfaces import Admitted
 from weave_npc.core.pods.marks import Marks
 from weave_npc.core.pods.watches import LARGE, OUTDATED_S, SPREAD_S
 from weave_npc.pods import pod_documents
-from weave_runtime.replication import NPC_AWAY
+from weave_runtime.rpc.replication import NPC_AWAY
 
 # How long it takes until a fault is noticed.
 HANG_S, STALE_S, TAINT_S, AWAY_S, REACH_S = 42, 5, 3, 30, 10

@@ -22,7 +22,7 @@ from weave_router.core.shared_keys import MeshSecret
 from weave_router.kernel.host import sleeve
 from weave_router.kernel.host.sleeve import Sleeves
 from weave_router.kernel.host.wireguard import WireguardDevices
-from weave_runtime import memory_files
+from weave_runtime.filesystem import memory_files
 
 PACKETS = Path(__file__).parents[2] / "services" / "sleeve" / "packets"
 NAME = "weave-wg"

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from tests.k8s.rendering import CHART, Refused, containers, render
-from weave_runtime.config import usage
+from weave_runtime.configuration.config import usage
 
 SERVICES = {"gossip", "ipam", "router", "npc", "cni-shim", "remote"}
 # `weave_kubernetes` reads this, and only these services use it.

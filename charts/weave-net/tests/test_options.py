@@ -13,7 +13,7 @@ import yaml
 from scripts import options
 from tests.k8s.rendering import CHART, Refused, environment, one, render
 from weave_model.options import option
-from weave_runtime.config import _options, load
+from weave_runtime.configuration.config import _options, load
 
 
 class Side(enum.Enum):

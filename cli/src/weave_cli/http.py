@@ -31,9 +31,9 @@ from weave_client import RUN_DIR, Node, ServiceError
 from weave_model.errors import DomainError
 from weave_model.footprint import FOOTPRINT
 from weave_model.options import option
-from weave_runtime.addresses import split_port
-from weave_runtime.config import load_or_exit
-from weave_runtime.http import NOT_FOUND, Page, PageServer
+from weave_runtime.configuration.addresses import split_port
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.network.http import NOT_FOUND, Page, PageServer
 
 _JSON = "application/json"
 _READ_ONLY = (

@@ -20,7 +20,7 @@ from weave_cli.web.recorder import Recorder
 from weave_client import AsyncNode
 from weave_client.testing.answers import N1, N2
 from weave_client.testing.node import FakeNode
-from weave_runtime.problem_list import read_log
+from weave_runtime.problems.problem_list import read_log
 from weave_runtime.testing.waiting import eventually
 
 

@@ -18,7 +18,7 @@ from weave_client.testing.answers import (
     ipam_status,
     router_status,
 )
-from weave_runtime.problem_list import read_log
+from weave_runtime.problems.problem_list import read_log
 
 ANSWERS = Answers(
     gossip=gossip_status(), ipam=ipam_status(), router=router_status(), cni=cni_status()

@@ -23,7 +23,7 @@ from weave_cli.web.questions import MAX_RUNNING, Questions
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server, read_files
 from weave_cli.web.testing.simulated import SimulatedCluster
-from weave_runtime.http_client import fetch
+from weave_runtime.network.http_client import fetch
 from weave_runtime.testing.lost_errors import lost_errors
 from weave_runtime.testing.waiting import in_virtual_time
 

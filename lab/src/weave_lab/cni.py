@@ -15,7 +15,7 @@ from typing import Any
 
 from weave_lab.command import run
 from weave_lab.errors import LabError
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 # The versions of this runtime, preferred first. libcni uses the highest common version.
 RUNTIME_VERSIONS = ("1.1.0", "1.0.0", "0.4.0", "0.3.1", "0.3.0")

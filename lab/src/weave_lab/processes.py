@@ -18,7 +18,7 @@ from pathlib import Path
 from weave_lab import syscalls
 from weave_lab.command import SLOWNESS
 from weave_lab.errors import LabError
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 _PROC = Path("/proc")
 # SIGKILL takes effect at once unless the process is inside a long system call.

@@ -15,7 +15,7 @@ import pytest
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Page
 from weave_kubernetes.follower import LONGEST_RETRY_S, Follower
 from weave_kubernetes.mirror import Mirror
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import in_virtual_time
 
 HOUR_S = 3600.0

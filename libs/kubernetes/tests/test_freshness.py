@@ -13,7 +13,7 @@ from weave_kubernetes.freshness import Cause, CheckedFollower
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing import api_server
 from weave_kubernetes.testing.api_server import TOKEN, node
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 NODES = "/api/v1/nodes"

@@ -14,7 +14,7 @@ import pytest
 from weave_kubernetes import follower
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing.api_server import FakeApiServer, node
-from weave_runtime.retried import failures
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import eventually
 
 NODES = "/api/v1/nodes"

@@ -7,7 +7,8 @@ import pytest
 
 from weave_kubernetes.settings import SettingsFollower
 from weave_kubernetes.testing.fixtures import server
-from weave_runtime import live_settings, retried
+from weave_runtime.filesystem import live_settings
+from weave_runtime.tasks import retried
 
 __all__ = ["server"]
 

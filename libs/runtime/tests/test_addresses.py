@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from weave_runtime.addresses import hide_password, split_port
-from weave_runtime.config import ConfigError, load
-from weave_runtime.options import StoreOptions
+from weave_runtime.configuration.addresses import hide_password, split_port
+from weave_runtime.configuration.config import ConfigError, load
+from weave_runtime.lifecycle.options import StoreOptions
 
 ENVIRONMENT = {"WEAVE_SOCKET_PATH": "/run/x/api.sock", "WEAVE_STATE_DIR": "/var/lib/x"}
 

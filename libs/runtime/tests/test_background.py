@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from weave_model.errors import Conflict
-from weave_runtime.background import BackgroundWork
+from weave_runtime.tasks.background import BackgroundWork
 
 
 async def abandon(background: BackgroundWork, failure: Exception | None = None) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_runtime.backoff import Backoff
+from weave_runtime.tasks.backoff import Backoff
 
 
 def test_waits_double_up_to_the_limit_until_a_success() -> None:

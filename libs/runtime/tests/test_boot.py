@@ -1,4 +1,4 @@
-from weave_runtime.boot import current_boot_id
+from weave_runtime.lifecycle.boot import current_boot_id
 
 
 def test_the_kernel_names_the_boot() -> None:

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.cancelling import in_thread
 from weave_runtime.testing.waiting import PATIENCE_S
 
 

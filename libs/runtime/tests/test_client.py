@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from weave_runtime.client import connect, time_left
-from weave_runtime.server import Server
+from weave_runtime.rpc.client import connect, time_left
+from weave_runtime.rpc.server import Server
 
 
 async def test_channel_finds_a_service_that_starts_later(toy: Any, socket_path: Path) -> None:

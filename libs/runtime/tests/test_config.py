@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from weave_model.options import option, parse_count
-from weave_runtime.config import ConfigError, describe, load, load_or_exit, usage
-from weave_runtime.options import CommonOptions, StoreOptions
+from weave_runtime.configuration.config import ConfigError, describe, load, load_or_exit, usage
+from weave_runtime.lifecycle.options import CommonOptions, StoreOptions
 
 
 class Colour(enum.Enum):

@@ -18,11 +18,11 @@ from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2, metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from weave_runtime import exports, log_export
-from weave_runtime.exports import Signal
-from weave_runtime.http import HttpServer
-from weave_runtime.latency import Latency
-from weave_runtime.retried import failures
+from weave_runtime.metrics.latency import Latency
+from weave_runtime.network.http import HttpServer
+from weave_runtime.observability import exports, log_export
+from weave_runtime.observability.exports import Signal
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import PATIENCE_S, eventually
 
 

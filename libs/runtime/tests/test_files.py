@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 
 def test_replace_file_creates_the_folder_and_replaces_content_and_mode(tmp_path: Path) -> None:

@@ -13,9 +13,9 @@ import grpc
 import pytest
 
 from weave.gossip.v1.gossip_pb2 import WatchRequest
-from weave_runtime.client import State, connect, follow
-from weave_runtime.server import Server
-from weave_runtime.watch import Event, Removed, SnapshotStart, Synced, Table, Upsert
+from weave_runtime.rpc.client import State, connect, follow
+from weave_runtime.rpc.server import Server
+from weave_runtime.rpc.watch import Event, Removed, SnapshotStart, Synced, Table, Upsert
 
 START = SnapshotStart()
 TOKEN = Synced(b"t")
@@ -148,7 +148,7 @@ async def test_waits_grow_to_a_second_and_are_reset_after_a_success() -> None:
 
 
 async def test_outage_and_its_end_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "weave_runtime.client")
+    caplog.set_level(logging.INFO, "weave_runtime.rpc.client")
     script = Script([START, TOKEN], [], [], [START, Upsert("a", 1), TOKEN])
 
     await states_of(script, 2)

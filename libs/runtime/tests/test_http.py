@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from weave_model.errors import Conflict, Invalid
-from weave_runtime.http import HttpServer
+from weave_runtime.network.http import HttpServer
 
 
 async def exchange(server: HttpServer, request: bytes) -> bytes:
@@ -87,7 +87,7 @@ async def test_endless_head_is_cut_off() -> None:
 
 
 async def test_silent_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_runtime.http._HEAD_TIMEOUT_S", 0.01)
+    monkeypatch.setattr("weave_runtime.network.http._HEAD_TIMEOUT_S", 0.01)
 
     async with serving() as server:
         assert await exchange(server, b"GET /healthz") == b""
@@ -107,8 +107,8 @@ async def test_probe_is_answered_while_idle_connections_are_held_open() -> None:
 
 
 async def test_oldest_connection_makes_room_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_runtime.http._MAX_CONNECTIONS", 1)
-    monkeypatch.setattr("weave_runtime.http._HEAD_TIMEOUT_S", 60.0)
+    monkeypatch.setattr("weave_runtime.network.http._MAX_CONNECTIONS", 1)
+    monkeypatch.setattr("weave_runtime.network.http._HEAD_TIMEOUT_S", 60.0)
 
     async with serving() as server:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)

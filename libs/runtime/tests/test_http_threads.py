@@ -5,7 +5,7 @@ import sys
 
 PROGRAM = """
 import os, uvloop
-from weave_runtime.http import HttpServer
+from weave_runtime.network.http import HttpServer
 
 async def main():
     async with HttpServer("127.0.0.1:0", ready=str):

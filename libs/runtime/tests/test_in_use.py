@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_runtime.in_use import ValuesInUse
+from weave_runtime.tasks.in_use import ValuesInUse
 
 
 def test_users_of_one_key_share_a_value_until_the_last_one_ends() -> None:

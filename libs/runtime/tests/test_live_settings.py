@@ -4,8 +4,8 @@ from contextlib import aclosing
 
 import pytest
 
-from weave_runtime import live_settings
-from weave_runtime.live_settings import Settings
+from weave_runtime.filesystem import live_settings
+from weave_runtime.filesystem.live_settings import Settings
 
 OLD, NEW = Settings({"egress": "a=192.0.2.1"}, 1), Settings({"egress": ""}, 2)
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from weave_runtime import logs
+from weave_runtime.observability import logs
 
 
 @pytest.fixture(autouse=True)

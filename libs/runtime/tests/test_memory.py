@@ -7,7 +7,7 @@ import resource
 import subprocess
 import sys
 
-from weave_runtime import memory
+from weave_runtime.lifecycle import memory
 
 
 def test_settle_takes_all_objects_from_the_collector() -> None:
@@ -21,7 +21,7 @@ def test_settle_takes_all_objects_from_the_collector() -> None:
 def test_free_pages_between_used_ones_are_given_back() -> None:
     code = """if True:
         import asyncio
-        from weave_runtime import memory
+        from weave_runtime.lifecycle import memory
 
         def pages():
             return int(open("/proc/self/statm").read().split()[1])

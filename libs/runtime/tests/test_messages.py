@@ -14,7 +14,7 @@ from weave.types.v1 import types_pb2
 from weave_model.attachment import AttachmentKey, ContainerId, Route, Workload
 from weave_model.errors import DomainError, Invalid
 from weave_model.prefix import Family, Prefix
-from weave_runtime import messages
+from weave_runtime.rpc import messages
 
 
 @st.composite

@@ -15,13 +15,13 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector
 
-from weave_runtime.config import ConfigError, load
-from weave_runtime.gathering import gather, gather_failures
-from weave_runtime.http import HttpServer
-from weave_runtime.metrics_port import MetricsPort
-from weave_runtime.options import MetricsOptions
-from weave_runtime.retried import Retried
-from weave_runtime.server import Server
+from weave_runtime.configuration.config import ConfigError, load
+from weave_runtime.lifecycle.options import MetricsOptions
+from weave_runtime.metrics.gathering import gather, gather_failures
+from weave_runtime.metrics.metrics_port import MetricsPort
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.server import Server
+from weave_runtime.tasks.retried import Retried
 from weave_runtime.testing.waiting import eventually
 
 
@@ -101,7 +101,7 @@ async def test_port_is_served_while_its_service_restarts(
 async def test_port_of_another_program_is_reported_once(
     unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("weave_runtime.metrics_port._TRIES_BEFORE_WARNING", 1)
+    monkeypatch.setattr("weave_runtime.metrics.metrics_port._TRIES_BEFORE_WARNING", 1)
     address = f"127.0.0.1:{unused_tcp_port}"
     other = await asyncio.start_server(lambda _reader, _writer: None, *address.split(":"))
 

@@ -15,9 +15,9 @@ from libs.runtime.tests.test_server import error_of
 from weave.calls.v1.calls_pb2 import Request, Response
 from weave.calls.v1.calls_pb2_grpc import CallsStub
 from weave_model.errors import Absent
-from weave_runtime.client import connect as connect_channel
-from weave_runtime.server import Server
-from weave_runtime.status import is_away
+from weave_runtime.rpc.client import connect as connect_channel
+from weave_runtime.rpc.server import Server
+from weave_runtime.rpc.status import is_away
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 

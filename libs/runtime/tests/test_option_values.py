@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from weave_model.options import parse_duration, parse_interval
-from weave_runtime.option_values import parse_folder
+from weave_runtime.configuration.option_values import parse_folder
 
 
 @pytest.mark.parametrize(

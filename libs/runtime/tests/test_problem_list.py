@@ -10,10 +10,10 @@ import pytest
 
 from libs.runtime.tests.toy_service import end_of, start
 from weave_model.problem import Problem, Severity
-from weave_runtime import problem_file
-from weave_runtime.config import load_or_exit
-from weave_runtime.options import CommonOptions
-from weave_runtime.problem_list import MAX_LETTERS, MAX_OF_KIND, failing, write_problems
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.lifecycle.options import CommonOptions
+from weave_runtime.problems import problem_file
+from weave_runtime.problems.problem_list import MAX_LETTERS, MAX_OF_KIND, failing, write_problems
 
 STOP = Problem("npc", "stop", Severity.ERROR, "cannot write", "Repair it")
 
@@ -63,7 +63,7 @@ def test_bad_options_are_left_as_the_reason(
 
 async def run_in(folder: Path, body: str) -> None:
     main = f"""
-        from weave_runtime import problem_file
+        from weave_runtime.problems import problem_file
         problem_file.TERMINATION_LOG = Path("{folder}/termination-log")
         async def main(config, supervisor):
             {body}

@@ -206,7 +206,7 @@ async def test_no_background_task_outlives_the_service() -> None:
 async def test_absent_collector_does_not_delay_the_stop() -> None:
     main = """
         import logging
-        from weave_runtime import telemetry
+        from weave_runtime.observability import telemetry
 
         async def main(options, supervisor):
             with telemetry.tracer("toy").span("work"):

@@ -45,8 +45,8 @@ async def test_options_are_logged_without_secrets() -> None:
 async def test_optional_libraries_are_not_imported() -> None:
     """Optional libraries need memory, so they are imported only when they are configured."""
     process = await start("""
-        import weave_runtime.client, weave_runtime.http, weave_runtime.server, weave_runtime.store
-        import weave_runtime.watch
+        import weave_runtime.rpc.client, weave_runtime.network.http, weave_runtime.rpc.server, weave_runtime.store
+        import weave_runtime.rpc.watch
         optional = {"opentelemetry", "prometheus_client", "redis", "sqlite3", "argparse"}
 
         async def main(options, supervisor):
@@ -62,7 +62,7 @@ async def test_server_does_not_import_reflection_before_a_call(tmp_path: Path) -
     process = await start(f"""
         from pathlib import Path
 
-        from weave_runtime.server import Server
+        from weave_runtime.rpc.server import Server
 
         async def main(options, supervisor):
             async with Server(Path("{tmp_path}/api.sock"), ready=str):

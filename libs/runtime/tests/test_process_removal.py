@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from libs.runtime.tests.toy_service import WAITING, start, told
-from weave_runtime import removal
+from weave_runtime.lifecycle import removal
 
 
 async def test_uninstalled_service_deletes_its_state_when_it_ends(

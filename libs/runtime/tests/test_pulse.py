@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from weave_runtime.pulse import pulse
+from weave_runtime.tasks.pulse import pulse
 from weave_runtime.testing.waiting import in_virtual_time
 
 PERIOD_S = 2.0

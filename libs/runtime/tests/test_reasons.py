@@ -9,7 +9,7 @@ import ssl
 
 import pytest
 
-from weave_runtime.reasons import words_of
+from weave_runtime.network.reasons import words_of
 
 REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "Connect call failed ('10.0.0.2', 6783)")
 

@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 
 from weave.gossip.v1 import gossip_pb2
-from weave_runtime.replication import REPEAT_S, OwnDocument
+from weave_runtime.rpc.replication import REPEAT_S, OwnDocument
 from weave_runtime.testing.waiting import in_virtual_time
 
 

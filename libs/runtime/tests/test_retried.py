@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from weave_runtime import retried
-from weave_runtime.retried import Retried, failures
+from weave_runtime.tasks import retried
+from weave_runtime.tasks.retried import Retried, failures
 
 
 def test_retried_tells_a_failure_once_and_its_end() -> None:

@@ -17,9 +17,9 @@ from grpc_reflection.v1alpha import reflection_pb2
 
 from libs.runtime.tests.http2 import call_without_window
 from weave_model.errors import Conflict, Invalid
-from weave_runtime.client import connect
-from weave_runtime.server import Server
-from weave_runtime.sockets import claim_socket
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
+from weave_runtime.rpc.sockets import claim_socket
 from weave_runtime.testing import serving
 
 OTHERS_GROUP = os.getgid() + 1 if os.getuid() == 0 else os.getgid()
@@ -163,7 +163,7 @@ async def test_health_of_the_process_and_of_its_service(toy: Any) -> None:
 
 
 async def test_health_can_be_watched(toy: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_runtime.server._HEALTH_PERIOD_S", 0)
+    monkeypatch.setattr("weave_runtime.rpc.server._HEALTH_PERIOD_S", 0)
     reasons = ["no ring yet"]
 
     async with serving(toy.register, toy, ready=lambda: reasons[-1]) as channel:

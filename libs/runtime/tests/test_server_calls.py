@@ -13,8 +13,8 @@ import pytest
 
 from libs.runtime.tests.test_server import error_of, until_error
 from weave_model.errors import Absent, Conflict
-from weave_runtime.client import MAX_MESSAGE_BYTES, connect
-from weave_runtime.server import Server
+from weave_runtime.rpc.client import MAX_MESSAGE_BYTES, connect
+from weave_runtime.rpc.server import Server
 from weave_runtime.testing import serving
 
 

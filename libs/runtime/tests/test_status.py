@@ -11,8 +11,8 @@ import grpc
 import pytest
 
 from weave_model import errors
-from weave_runtime.client import connect
-from weave_runtime.status import error_of, reason_of, status_of
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.status import error_of, reason_of, status_of
 
 Code = grpc.StatusCode
 CODES = [

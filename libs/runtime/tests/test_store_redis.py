@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from weave_runtime.addresses import parse_redis_url
+from weave_runtime.configuration.addresses import parse_redis_url
 from weave_runtime.store import Store, StoreError, open_store
 from weave_runtime.testing import RedisServer
 

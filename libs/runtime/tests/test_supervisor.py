@@ -8,7 +8,7 @@ import contextlib
 import pytest
 
 from weave_model.errors import Conflict
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle.process import Supervisor
 
 
 async def test_supervisor_ends_its_tasks_when_it_is_closed() -> None:

@@ -11,8 +11,8 @@ import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from weave_runtime import exports, logs, telemetry
-from weave_runtime.exports import Signal
+from weave_runtime.observability import exports, logs, telemetry
+from weave_runtime.observability.exports import Signal
 from weave_runtime.testing import serving
 from weave_runtime.testing.spans import recorded_spans
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+from weave_runtime.tasks.waits import is_set_within
 from weave_runtime.testing.waiting import in_virtual_time
-from weave_runtime.waits import is_set_within
 
 
 @in_virtual_time

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from weave_runtime.watch import Removed, SnapshotStart, Synced, Table, Upsert
+from weave_runtime.rpc.watch import Removed, SnapshotStart, Synced, Table, Upsert
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from typing import Any
 from weave.gossip.v1.gossip_pb2 import Peer, WatchPeersResponse, WatchResponse
 from weave.types.v1.types_pb2 import SnapshotStart as SnapshotStartMessage
 from weave.types.v1.types_pb2 import Synced as SyncedMessage
-from weave_runtime.watch import Event, Removed, SnapshotStart, Synced, Upsert
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.rpc.watch import Event, Removed, SnapshotStart, Synced, Upsert
+from weave_runtime.rpc.watch_messages import event_decoder
 
 
 def test_messages_are_decoded_by_their_common_parts() -> None:

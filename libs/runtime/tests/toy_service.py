@@ -13,10 +13,10 @@ import asyncio, os, sys, time
 from dataclasses import dataclass
 from pathlib import Path
 from weave_model.errors import Conflict
-from weave_runtime import process
+from weave_runtime.lifecycle import process
 from weave_model.options import option
-from weave_runtime.config import load_or_exit
-from weave_runtime.options import CommonOptions
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.lifecycle.options import CommonOptions
 
 @dataclass(frozen=True, kw_only=True)
 class Options(CommonOptions):

@@ -20,7 +20,7 @@ from weave_cni_shim.testing.scripted_services import KEY, KEY_ON_WIRE, Services,
 from weave_model.attachment import Workload
 from weave_model.errors import Conflict, DomainError, Exhausted, NotReady
 from weave_model.prefix import Prefix
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 __all__ = ["channel", "services"]
 

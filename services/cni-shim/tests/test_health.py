@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from weave_cni_shim.health import follow
-from weave_runtime.client import connect
-from weave_runtime.server import Server
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
 
 # A gRPC server's own health service counts as one of its services.
 NAME = "grpc.health.v1.Health"

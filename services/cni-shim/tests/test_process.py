@@ -23,7 +23,7 @@ from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
 from weave_cni_shim.core.frame import Request, encode_request
 from weave_cni_shim.testing.exec_socket import read_answer
 from weave_cni_shim.testing.host import build
-from weave_runtime.server import Server
+from weave_runtime.rpc.server import Server
 from weave_runtime.testing.waiting import eventually
 
 START_S = 20.0

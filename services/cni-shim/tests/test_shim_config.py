@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cni_shim.config import Config
-from weave_runtime.config import ConfigError, load
+from weave_runtime.configuration.config import ConfigError, load
 
 
 @pytest.mark.parametrize(

@@ -14,9 +14,9 @@ from weave_cni_shim.install import Conflist, install_executable
 from weave_cni_shim.needs import Needs
 from weave_cni_shim.readiness import Readiness
 from weave_cni_shim.uninstall import Uninstall, remove_folders
-from weave_runtime import removal
-from weave_runtime.client import connect
-from weave_runtime.server import Server
+from weave_runtime.lifecycle import removal
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
 from weave_runtime.testing.waiting import eventually
 
 

@@ -27,8 +27,8 @@ from weave_ipam.testing.cluster import pod_key
 from weave_model.attachment import Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_runtime.messages import write_key
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.rpc.messages import write_key
 from weave_runtime.store import Store
 
 DEAD = PeerName(b"\x02\0\0\0\0\x02")

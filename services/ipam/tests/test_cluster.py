@@ -28,7 +28,7 @@ from weave_ipam.testing.cluster import (
     text_of,
 )
 from weave_model.prefix import Prefix
-from weave_runtime.messages import write_key
+from weave_runtime.rpc.messages import write_key
 
 # Long enough to be observed, short enough for a test.
 QUARANTINE = timedelta(seconds=0.5)

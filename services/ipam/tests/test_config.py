@@ -9,7 +9,7 @@ from weave_ipam.config import Config, GuessedConsensus
 from weave_ipam.core.options import Agreed, Consensus, Observer, Seeded
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_runtime.config import ConfigError, describe, load, load_or_exit
+from weave_runtime.configuration.config import ConfigError, describe, load, load_or_exit
 
 
 def given(*argv: str, **environ: str) -> Config:

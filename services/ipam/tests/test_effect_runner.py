@@ -17,8 +17,8 @@ from weave_ipam.testing.mesh import Coordinated
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis, RingView
+from weave_runtime.rpc.watch import Table
 from weave_runtime.testing.waiting import eventually
-from weave_runtime.watch import Table
 
 ME = PeerName(b"\x02\0\0\0\0\x01")
 OTHER = PeerName(b"\x02\0\0\0\0\x02")

@@ -19,7 +19,7 @@ from weave_model.errors import Aborted
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, Epoch, RingView
-from weave_runtime.watch import Table
+from weave_runtime.rpc.watch import Table
 
 # Coordination's limit for one value, and the size that a ConfigMap can hold in base64 (1 MiB in
 # etcd).

@@ -16,8 +16,8 @@ from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh, MeshPeer
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
-from weave_runtime import replication
-from weave_runtime.client import connect
+from weave_runtime.rpc import replication
+from weave_runtime.rpc.client import connect
 from weave_runtime.testing.waiting import eventually
 
 ONE, OTHER = PeerName(b"\x02\0\0\0\0\x01"), PeerName(b"\x02\0\0\0\0\x02")

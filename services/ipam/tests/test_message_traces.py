@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from weave_ipam.testing.cluster import cluster, seeded
-from weave_runtime import telemetry
+from weave_runtime.observability import telemetry
 from weave_runtime.testing.spans import recorded_spans
 
 ASKS, ANSWERS = "ask a peer for addresses", "answer a peer that asks for addresses"

@@ -16,7 +16,7 @@ import pytest
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave_ipam.testing.cluster import TIMEOUT_S, cluster, pod_key
 from weave_ipam.testing.process import IpamProcess, ipam_process
-from weave_runtime.messages import write_key
+from weave_runtime.rpc.messages import write_key
 
 
 @pytest.fixture

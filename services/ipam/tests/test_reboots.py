@@ -13,7 +13,7 @@ from weave_ipam.codec.coordination import decode_returns
 from weave_ipam.core.documents import Fence
 from weave_ipam.testing.cluster import TIMEOUT_S, IpamNode, cluster, pod_key, seeded
 from weave_model.ring import Epoch
-from weave_runtime.messages import write_key
+from weave_runtime.rpc.messages import write_key
 from weave_runtime.testing import RedisServer
 
 Boot = Callable[[str], None]

@@ -8,8 +8,8 @@ from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.pods.driver import PodDriver
 from weave_npc.service.cluster import Cluster
-from weave_runtime.cancelling import cancel_until_done
 from weave_runtime.store import open_store
+from weave_runtime.tasks.cancelling import cancel_until_done
 
 
 class Known:

@@ -16,7 +16,7 @@ from weave_kubernetes.testing.fixtures import server
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import PodKey
 from weave_npc.service.cluster import NAMESPACES, NODES
-from weave_runtime.retried import failures
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

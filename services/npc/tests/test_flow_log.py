@@ -20,8 +20,8 @@ from services.npc.tests.fake_connections import (
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.policy import Direction
 from weave_npc.flows import flow_log
-from weave_runtime.exports import FLOW_LOGGER
-from weave_runtime.logs import fields_of
+from weave_runtime.observability.exports import FLOW_LOGGER
+from weave_runtime.observability.logs import fields_of
 from weave_runtime.testing.waiting import in_virtual_time
 
 __all__ = ["enforcement", "kernel"]

@@ -6,7 +6,7 @@ from weave_kubernetes.testing.fixtures import server
 from weave_model.prefix import Prefix
 from weave_npc.cluster.name_servers import NameServers
 from weave_npc.config import Config
-from weave_runtime.config import ConfigError, load
+from weave_runtime.configuration.config import ConfigError, load
 
 __all__ = ["server"]
 

@@ -10,7 +10,7 @@ from weave_model.ring import RingView
 from weave_npc.cluster import node_addresses
 from weave_npc.cluster.node_addresses import NodeAddresses, _Peer
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_runtime.client import State
+from weave_runtime.rpc.client import State
 
 NAMES = [f"02:00:00:00:00:{number:02x}" for number in range(1, 6)]
 FORMS = {

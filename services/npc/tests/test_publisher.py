@@ -19,8 +19,8 @@ from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
 from weave_npc.pods.publisher import GATHER_S, PAUSE_S, Publisher
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.retried import failures
+from weave_runtime.tasks.cancelling import cancel_until_done
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import eventually, in_virtual_time
 
 WEB, DB = (

@@ -20,7 +20,7 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_client.testing.answers import CONTAINER, N2, key
 from weave_remote.core import access
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 from weave_runtime.testing.waiting import PATIENCE_S, eventually
 
 RELEASE = ipam_pb2.ReleaseRequest(key=key(CONTAINER))

@@ -7,7 +7,7 @@ import pytest
 from weave_model.attachment import Workload
 from weave_router.config import Config
 from weave_router.core.gateways import networks_behind
-from weave_runtime.config import ConfigError, load
+from weave_runtime.configuration.config import ConfigError, load
 
 
 def test_only_the_named_namespace_gets_the_networks():

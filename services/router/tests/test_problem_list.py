@@ -10,7 +10,7 @@ from weave_router.core.planner.peer_path import Cause, Health, PathState, PeerPa
 from weave_router.node.mesh import Mesh
 from weave_router.node.problems import Kind, Problem
 from weave_router.service.problem_list import REMEDIES, of_node, of_paths
-from weave_runtime.problem_list import MAX_OF_KIND, write_problems
+from weave_runtime.problems.problem_list import MAX_OF_KIND, write_problems
 
 LOST = Problem("forward-blocked", "packets of pods get lost on this node", stops_pods=True)
 LEFT = Problem("leftover", "flannel has left a chain", remedy="Flush it")

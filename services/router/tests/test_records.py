@@ -9,7 +9,7 @@ import pytest
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_router.node.records import NodeFacts, Records
-from weave_runtime.retried import failures
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.store import FakeStore
 from weave_runtime.testing.waiting import in_virtual_time
 

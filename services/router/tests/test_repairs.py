@@ -25,7 +25,7 @@ from weave_router.core.settings import Drift
 from weave_router.core.state import Link, Route
 from weave_router.kernel.event_source import Concern
 from weave_router.testing.sandboxes import FakeEvents
-from weave_runtime.retried import failures
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.clock import IdleClock
 from weave_runtime.testing.waiting import eventually
 

@@ -16,8 +16,8 @@ from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.settings import Settings
 from weave_router.node.inputs import follow_ring
 from weave_router.node.node import Node
-from weave_runtime.client import connect
-from weave_runtime.server import Server
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
 
 
 class OnlyIpv4(IpamServicer):

@@ -16,7 +16,7 @@ from services.sleeve.tests.library import CIPHERS
 from services.sleeve.tests.packets import NO_OFFLOAD
 from weave_model.prefix import Prefix, format_address
 from weave_model.wireguard import WireGuardPeer, WireGuardSetup, encode_setup
-from weave_runtime import memory_files
+from weave_runtime.filesystem import memory_files
 
 PATIENCE_S = 30.0
 

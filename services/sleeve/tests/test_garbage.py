@@ -5,7 +5,7 @@ import os
 import sys
 from types import SimpleNamespace
 
-from weave_runtime import memory_files
+from weave_runtime.filesystem import memory_files
 from weave_sleeve.ciphers import LibraryCiphers
 from weave_sleeve.packet_loops import PacketLoops
 from weave_sleeve.process import start

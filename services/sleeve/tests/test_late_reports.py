@@ -17,7 +17,7 @@ from services.sleeve.tests.library import CIPHERS, LIBRARY
 from services.sleeve.tests.packets import NO_OFFLOAD, udp
 from weave_model.prefix import Family, Prefix
 from weave_model.wireguard import WireGuardPeer, WireGuardSetup
-from weave_runtime import memory_files
+from weave_runtime.filesystem import memory_files
 from weave_sleeve.core.indices import PLACES
 from weave_sleeve.core.messages import CookieReply, Initiation, Response, decode, encode
 from weave_sleeve.packet_loops import Event, Kind, PacketLoops

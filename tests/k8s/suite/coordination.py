@@ -24,9 +24,9 @@ from weave_kubernetes import api
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.peer import PeerName
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.rpc.watch import Table
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually, first_result
-from weave_runtime.watch import Table
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 ROLES = {"today": "get,list,watch,create,update,patch", "former": "get,list,watch,create,update"}

@@ -16,7 +16,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.writer import Writer
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

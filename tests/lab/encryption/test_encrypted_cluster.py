@@ -31,7 +31,7 @@ from weave_lab.pods import Pod
 from weave_lab.traffic import flowing
 from weave_router.core import naming
 from weave_router.core.rules.closed_ports import SPARE_PORT, wireguard_port
-from weave_runtime import retried
+from weave_runtime.tasks import retried
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(2 * PATIENCE_S)]
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from weave_cli.actions import sandboxes
 from weave_cli.console.failure import Failure
 from weave_model.footprint import FOOTPRINT
-from weave_runtime import host_files
+from weave_runtime.filesystem import host_files
 
 _BRIDGE = FOOTPRINT.bridge
 

@@ -9,7 +9,7 @@ from typing import Any
 from weave_cli.migration.objects import pod_spec
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import ANNOTATION
-from weave_runtime.variable_names import HARMLESS
+from weave_runtime.configuration.variable_names import HARMLESS
 
 HIDDEN = "REDACTED"
 _METADATA = ("name", "namespace", "labels", "creationTimestamp", "deletionTimestamp")

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from weave_cli.sources.answers import Answers
 from weave_model.problem import Problem, Severity
-from weave_runtime.problem_list import read_log, read_problem
+from weave_runtime.problems.problem_list import read_log, read_problem
 
 # The names in `Answers` and of the processes. Each service needs those before it.
 _SERVICES = {

@@ -20,7 +20,7 @@ from weave_model.footprint import VARIABLE, Footprint
 from weave_model.prefix import Prefix, overlap
 from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
-from weave_runtime.variables import PREFIX
+from weave_runtime.configuration.variables import PREFIX
 
 _NFTABLES = "libnftables.so.1"
 # The library does not tell its version. This function came with 1.0.2; 0.9.8 crashes the router.

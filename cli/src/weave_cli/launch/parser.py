@@ -14,8 +14,8 @@ from weave_cli.console.failure import Unusable
 from weave_cli.console.verbs import add_verb
 from weave_cli.launch import settings
 from weave_client import RUN_DIR, Node
-from weave_runtime.variable_names import SECRETS
-from weave_runtime.variables import warnings
+from weave_runtime.configuration.variable_names import SECRETS
+from weave_runtime.configuration.variables import warnings
 
 # Each option sets one variable of the services, which check its value.
 _SECRET = "WEAVE_PASSWORD"  # noqa: S105 - its name

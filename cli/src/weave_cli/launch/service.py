@@ -13,8 +13,9 @@ import time
 from pathlib import Path
 
 from weave_cli.launch import settings
-from weave_runtime import compiled, systemd
-from weave_runtime.host_files import FORWARDING_NOTE
+from weave_runtime import compiled
+from weave_runtime.filesystem.host_files import FORWARDING_NOTE
+from weave_runtime.lifecycle import systemd
 
 # The services that have a socket, with its folder.
 FOLDERS = {

@@ -11,9 +11,9 @@ from typing import Any
 from weave_cli.console.failure import Failure
 from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
-from weave_runtime.files import replace_file, sync_folder
-from weave_runtime.option_values import parse_bool
-from weave_runtime.variable_names import ALL, SECRETS
+from weave_runtime.configuration.option_values import parse_bool
+from weave_runtime.configuration.variable_names import ALL, SECRETS
+from weave_runtime.filesystem.files import replace_file, sync_folder
 
 FOLDER = Path("/var/lib/weave/launch")
 FILE = FOLDER / "variables-1.json"

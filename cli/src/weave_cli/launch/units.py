@@ -10,7 +10,7 @@ from pathlib import Path
 from weave_cli.launch import service, settings
 from weave_cli.launch.programs import run
 from weave_model.version import VERSION
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 FOLDER = Path("/etc/systemd/system")
 _UNIT = FOLDER / "weave@.service"

@@ -23,12 +23,13 @@ from weave_model.options import option
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_model.version import VERSION
-from weave_runtime import logs, memory, preflight
-from weave_runtime.addresses import parse_listener
-from weave_runtime.config import load_or_exit
-from weave_runtime.http import HttpServer
-from weave_runtime.options import LogFormat
-from weave_runtime.process import Supervisor
+from weave_runtime.configuration.addresses import parse_listener
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.lifecycle import memory, preflight
+from weave_runtime.lifecycle.options import LogFormat
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.network.http import HttpServer
+from weave_runtime.observability import logs
 
 log = logging.getLogger(__name__)
 

@@ -27,9 +27,9 @@ from weave_kubernetes.migration import (
 )
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.cancelling import cancel_until_done
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 PERIOD_S = 3.0
 # The pause after a list of all pods grows with the cluster, because each node reads it.

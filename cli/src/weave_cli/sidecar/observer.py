@@ -13,11 +13,11 @@ from weave_cli.sidecar.story import Story
 from weave_cli.sources.answers import ask
 from weave_client import Node
 from weave_model.problem import Problem
-from weave_runtime import removal
-from weave_runtime.http_client import HttpError, fetch
-from weave_runtime.pulse import pulse, until_pulse_s
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.lifecycle import removal
+from weave_runtime.network.http_client import HttpError, fetch
+from weave_runtime.tasks.pulse import pulse, until_pulse_s
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # The pages that the kubelet's probes read. cni-shim includes ipam, the router and npc.
 _CNI_SHIM, _GOSSIP = ("cni-shim", 6788), ("gossip", 6786)

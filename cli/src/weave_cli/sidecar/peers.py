@@ -15,8 +15,8 @@ from weave_cli.web import problems
 from weave_client import AsyncNode, Node, NotAnswering
 from weave_model.errors import DomainError
 from weave_model.version import VERSION
-from weave_runtime import replication
-from weave_runtime.pulse import pulse
+from weave_runtime.rpc import replication
+from weave_runtime.tasks.pulse import pulse
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

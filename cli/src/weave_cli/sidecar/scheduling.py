@@ -12,8 +12,8 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import UNINSTALL_CONDITION, condition
 from weave_kubernetes.taints import NOT_READY, set_not_ready
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 RETRY_S = 2.0
 # Other programs change taints, too, and a Node that is registered again has none.

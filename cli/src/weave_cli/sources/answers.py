@@ -14,7 +14,7 @@ from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_client import ANSWER_TIMEOUT_S, Node, Path, ServiceError, errors_of, read_path
 from weave_model.problem import Problem
-from weave_runtime import problem_file
+from weave_runtime.problems import problem_file
 
 _REQUESTS: Mapping[str, Any] = {
     "gossip": gossip_pb2.GetStatusRequest,

@@ -32,7 +32,7 @@ def web(access: Access, port: int, *, idle_s: float | None = IDLE_S) -> tuple[st
             " can be reached, or run `make front-end` in a checkout"
         )
     # The page itself shows that gossip is down.
-    logging.getLogger("weave_runtime.client").setLevel(logging.ERROR)
+    logging.getLogger("weave_runtime.rpc.client").setLevel(logging.ERROR)
     try:
         asyncio.run(_serve_node(access, port, idle_s))
     except TimeoutError:

@@ -19,8 +19,8 @@ from weave_cli.web.model import Pod
 from weave_cli.web.reading import Documents
 from weave_client import AsyncNode, NotAnswering
 from weave_model.prefix import address_text
-from weave_runtime.client import follow
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.watch_messages import event_decoder
 
 _PATHS, _PODS = "paths", "pods"
 # gossip may start later than the command.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.waits import is_set_within
 
 # Then the browser asks again. The server has a time limit, which a slow connection needs, too.
 WAIT_S = 2.0

@@ -20,7 +20,7 @@ from weave_cli.web.source import Source
 from weave_cli.web.workload_map import workload_map
 from weave_cli.web.workloads import matrix
 from weave_model.errors import Invalid
-from weave_runtime.http import NOT_FOUND, Page, PageServer
+from weave_runtime.network.http import NOT_FOUND, Page, PageServer
 
 _JSON = "application/json"
 # Through a port-forward, a request can come long after its connection.

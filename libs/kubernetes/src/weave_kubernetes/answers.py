@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from weave_model.errors import Conflict, NotReady
-from weave_runtime.http_client import HttpError, Response
+from weave_runtime.network.http_client import HttpError, Response
 
 Object = dict[str, Any]
 T = TypeVar("T")

@@ -27,8 +27,8 @@ from weave_kubernetes.answers import (
 )
 from weave_kubernetes.connections import Spare, connect
 from weave_model.target import format_endpoint, parse_target
-from weave_runtime.http_client import HttpError, Response, TooLong, send
-from weave_runtime.reasons import words_of
+from weave_runtime.network.http_client import HttpError, Response, TooLong, send
+from weave_runtime.network.reasons import words_of
 
 # The client, and the types and errors that its callers need.
 __all__ = ["ApiAway", "ApiClient", "ApiRefused", "Object", "Page", "WatchEvent", "with_query"]

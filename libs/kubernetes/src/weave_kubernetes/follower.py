@@ -16,9 +16,9 @@ from typing import Generic, Protocol, TypeVar
 from weave_kubernetes.answers import ApiAway, ApiRefused, Page, WatchEvent
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.pauses import Pauses
-from weave_runtime.http_client import HttpError
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.network.http_client import HttpError
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # After an outage of the API server all agents reconnect. Random waits spread them over this time.
 FIRST_RETRY_S = 1.0

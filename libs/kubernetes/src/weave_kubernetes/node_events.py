@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

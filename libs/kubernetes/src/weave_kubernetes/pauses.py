@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from weave_runtime.backoff import Backoff
+from weave_runtime.tasks.backoff import Backoff
 
 
 class Pauses(Backoff):

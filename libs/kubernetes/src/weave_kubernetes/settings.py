@@ -1,4 +1,4 @@
-"""Follows the ConfigMap of `weave_runtime.live_settings`.
+"""Follows the ConfigMap of `weave_runtime.filesystem.live_settings`.
 
 A wrong or missing value changes nothing: the last good one stays, also over a restart, and the
 status of the service names the fault.
@@ -16,10 +16,10 @@ from pathlib import Path
 from weave_kubernetes.answers import Object
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
 from weave_kubernetes.mirror import Mirror
-from weave_runtime import live_settings
-from weave_runtime.live_settings import Settings
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
+from weave_runtime.filesystem import live_settings
+from weave_runtime.filesystem.live_settings import Settings
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 # Raises ValueError with what it expects.
 Parse = Callable[[str], object]

@@ -13,7 +13,7 @@ from typing import Any
 
 from weave_kubernetes.api import FROM_CACHE, ApiClient, ApiRefused, Object, with_query
 from weave_model.prefix import Prefix
-from weave_runtime.logs import once_per
+from weave_runtime.observability.logs import once_per
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(3600))

@@ -1,4 +1,4 @@
-"""Declares an option, also in a core. `weave_runtime.config` reads its value.
+"""Declares an option, also in a core. `weave_runtime.configuration.config` reads its value.
 
 Each function for `parse` raises ValueError, and the text of the error says what is expected.
 """

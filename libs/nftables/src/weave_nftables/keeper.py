@@ -8,9 +8,9 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Container, Sequence
 
 from weave_nftables.monitor import Monitor
-from weave_runtime.backoff import Backoff
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # Compares the kernel with the desired tables, corrects it, and names what it has repaired. It gets
 # the keeper's `changed_at`. If it raises, it is called again with the same time.

@@ -15,7 +15,7 @@ from weave_netlink import wire
 from weave_netlink.listener import Listener, Overrun
 from weave_netlink.nftables import SUBSYSTEM, Kind
 from weave_netlink.socket import NETLINK_NETFILTER
-from weave_runtime.readers import keep_reading
+from weave_runtime.tasks.readers import keep_reading
 
 # Stands for the writer's port if events were lost.
 LOST = -1

@@ -10,8 +10,8 @@ from weave_cni_shim import preflight
 from weave_cni_shim.config import Config
 from weave_cni_shim.uninstall import remove_folders
 from weave_cni_shim.wiring import run
-from weave_runtime import process, removal
-from weave_runtime.config import load_or_exit
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.lifecycle import process, removal
 
 PROGRAM = "python -m weave_cni_shim"
 

@@ -17,7 +17,7 @@ from weave_cni_shim.turns import Turn, Turns
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import DomainError
 from weave_model.prefix import Prefix
-from weave_runtime.cancelling import uninterrupted
+from weave_runtime.tasks.cancelling import uninterrupted
 
 # For the address alone. A whole attach has the time of --add-timeout.
 ALLOCATE_S = 30.0

@@ -30,8 +30,8 @@ from weave_model.attachment import AttachmentKey, Route, Workload
 from weave_model.errors import Aborted, Absent, DomainError, TimedOut
 from weave_model.host_ports import HostPort
 from weave_model.subnets import is_of_attach
-from weave_runtime import telemetry
-from weave_runtime.cancelling import uninterrupted
+from weave_runtime.observability import telemetry
+from weave_runtime.tasks.cancelling import uninterrupted
 
 # Time of an ADD reserved for the steps after the allocation, which may have to wait for space.
 STEPS_S = 10.0

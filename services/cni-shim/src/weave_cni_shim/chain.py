@@ -22,7 +22,7 @@ from weave_cni_shim.core.conflist import OFFERED
 from weave_cni_shim.executable import call
 from weave_cni_shim.install import install_plugin
 from weave_model.errors import NotReady
-from weave_runtime.host_files import PLUGIN_COPIES, our_conflists
+from weave_runtime.filesystem.host_files import PLUGIN_COPIES, our_conflists
 
 # An executable that only prints its versions takes milliseconds.
 _VERSION_S = 5.0

@@ -16,7 +16,7 @@ from weave_cni_shim.core.port import Allocated, LiveAttachment, Port, PreparedPo
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
-from weave_runtime.messages import (
+from weave_runtime.rpc.messages import (
     answer_of,
     read_address,
     read_all,
@@ -27,7 +27,7 @@ from weave_runtime.messages import (
     write_key,
     write_workload,
 )
-from weave_runtime.status import error_of, is_away
+from weave_runtime.rpc.status import error_of, is_away
 
 T = TypeVar("T")
 

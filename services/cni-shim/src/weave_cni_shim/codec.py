@@ -7,7 +7,7 @@ from dataclasses import asdict
 from weave.router.v1 import router_pb2
 from weave_cni_shim.core.address import InterfaceAddress
 from weave_cni_shim.core.port import Port
-from weave_runtime.messages import read_interface, write_key, write_route, write_workload
+from weave_runtime.rpc.messages import read_interface, write_key, write_route, write_workload
 
 
 def read_interface_address(text: str, field: str) -> InterfaceAddress:

@@ -19,7 +19,7 @@ from weave_cni_shim.core.failure import CniError
 from weave_cni_shim.sources import AddressSources
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
 from weave_model.errors import DomainError, NotReady
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # A sandbox that looked dead is checked again after this time.
 CONFIRM_S = 5.0

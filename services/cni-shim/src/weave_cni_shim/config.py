@@ -13,9 +13,9 @@ from weave_model.options import option, parse_int, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_runtime import compiled
-from weave_runtime.addresses import hide_password, parse_listener, parse_socket
-from weave_runtime.option_values import parse_folder
-from weave_runtime.options import CommonOptions
+from weave_runtime.configuration.addresses import hide_password, parse_listener, parse_socket
+from weave_runtime.configuration.option_values import parse_folder
+from weave_runtime.lifecycle.options import CommonOptions
 
 
 def parse_chained(text: str) -> str:

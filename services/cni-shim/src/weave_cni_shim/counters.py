@@ -8,7 +8,7 @@ from itertools import product
 
 from weave_cni_shim.core.call import Command
 from weave_cni_shim.core.frame import Answer, Request
-from weave_runtime.latency import Latency
+from weave_runtime.metrics.latency import Latency
 
 
 class Counters:

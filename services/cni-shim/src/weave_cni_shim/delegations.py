@@ -21,7 +21,7 @@ from weave_cni_shim.core.frame import (
     encode_request,
 )
 from weave_model.attachment import AttachmentKey
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 from weave_runtime.store import unreadable
 
 log = logging.getLogger(__name__)

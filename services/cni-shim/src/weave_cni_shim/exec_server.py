@@ -22,14 +22,14 @@ from weave_cni_shim.core.frame import (
     encode_answer,
 )
 from weave_cni_shim.core.versions import NEWEST
-from weave_runtime.sockets import claim_socket
+from weave_runtime.rpc.sockets import claim_socket
 
 # A runtime may start many sandboxes at once, and none may be refused.
 BACKLOG = 1024
 READ_S = 10.0
 WRITE_S = 10.0
 # At the end, running requests have this long to finish. Then ADDs are undone. Both must fit into
-# the time that a process has to stop (weave_runtime.process.GRACE_S).
+# the time that a process has to stop (weave_runtime.lifecycle.process.GRACE_S).
 DRAIN_S = 4.0
 
 log = logging.getLogger(__name__)

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from weave_runtime import memory_files
+from weave_runtime.filesystem import memory_files
 
 
 class Result(NamedTuple):

@@ -12,8 +12,8 @@ from pathlib import Path
 from weave_cni_shim import shared_file
 from weave_cni_shim.core import other_entries
 from weave_model.errors import Invalid, NotReady
-from weave_runtime import host_files
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem import host_files
+from weave_runtime.filesystem.files import replace_file
 
 
 def install_executable(source: Path, bin_dir: Path, *, replaces_others: bool = True) -> None:

@@ -12,8 +12,8 @@ from pathlib import Path
 from weave_cni_shim import old_network
 from weave_cni_shim.install import install_plugin, remove_executable
 from weave_model.errors import NotReady
-from weave_runtime import host_files
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem import host_files
+from weave_runtime.filesystem.files import replace_file
 
 # The chart mounts the three folders below it, at the paths that they have on the host.
 DATA_DIR = Path("/var/lib/rancher/k3s")

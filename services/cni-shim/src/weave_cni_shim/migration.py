@@ -26,8 +26,8 @@ from weave_cni_shim.install import Conflist
 from weave_cni_shim.k3s import K3sFolders
 from weave_model.attachment import NETWORK
 from weave_model.errors import Conflict, NotReady
-from weave_runtime import host_files
-from weave_runtime.files import replace_file, sync_folder
+from weave_runtime.filesystem import host_files
+from weave_runtime.filesystem.files import replace_file, sync_folder
 
 # A line with the name of the old plugin, then its configuration. Empty if the host has none.
 OLD_PLUGIN = "old-plugin-1"

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from weave_cni_shim.precedence import SUFFIXES
-from weave_runtime import host_files
+from weave_runtime.filesystem import host_files
 
 _PLUGINS = ("weave-net", "flannel")
 # Packages of container runtimes bring such configurations.

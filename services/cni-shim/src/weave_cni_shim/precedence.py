@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from weave_model.attachment import NETWORK
-from weave_runtime import host_files
+from weave_runtime.filesystem import host_files
 
 # The file names that libcni reads.
 SUFFIXES = (".conf", ".conflist", ".json")

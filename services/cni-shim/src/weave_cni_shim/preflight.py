@@ -7,8 +7,9 @@ from pathlib import Path
 from weave_cni_shim import old_network
 from weave_cni_shim.config import Config
 from weave_cni_shim.precedence import SUFFIXES, leads_to_us
-from weave_runtime import conflists, host_files, preflight
-from weave_runtime.conflists import Conflist, Conflists, Rank
+from weave_runtime.filesystem import conflists, host_files
+from weave_runtime.filesystem.conflists import Conflist, Conflists, Rank
+from weave_runtime.lifecycle import preflight
 
 # The networks that come with podman, CRI-O, containerd and nerdctl. They end at the node.
 _OF_RUNTIMES = ("podman", "crio", "containerd-net")

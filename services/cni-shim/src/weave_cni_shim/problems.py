@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from weave.cni.v1 import cni_pb2
 from weave_cni_shim.publication import NOT_WRITTEN
 from weave_model.problem import Problem, Severity
-from weave_runtime.problem_list import WAIT, failing, read_log, set_aside
+from weave_runtime.problems.problem_list import WAIT, failing, read_log, set_aside
 
 SERVICE = "cni-shim"
 # How clients.py begins the reason of another service.

@@ -11,8 +11,8 @@ from weave_cni_shim.needs import Needs
 from weave_cni_shim.precedence import Precedence
 from weave_cni_shim.publication import Publication
 from weave_cni_shim.readiness_log import ReadinessLog
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # The interval of checks on this host while all is well.
 PERIOD_READY_S = 5.0

@@ -23,10 +23,10 @@ from weave_cni_shim.spool import Spool
 from weave_model.attachment import why_never_an_interface
 from weave_model.errors import DomainError, Invalid
 from weave_model.subnets import subnets_of
-from weave_runtime import retried
-from weave_runtime.messages import read_all, read_host, read_key, read_workload
-from weave_runtime.problem_list import write_problems
+from weave_runtime.problems.problem_list import write_problems
+from weave_runtime.rpc.messages import read_all, read_host, read_key, read_workload
 from weave_runtime.store import unreadable
+from weave_runtime.tasks import retried
 
 
 class CniService(cni_pb2_grpc.CniServicer):

@@ -12,7 +12,7 @@ from typing import Any
 
 from weave_cni_shim.core import other_entries
 from weave_cni_shim.core.other_entries import Body
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 USUAL_MODE = 0o644
 # Some installers write the file in place. It is not whole in the meantime.

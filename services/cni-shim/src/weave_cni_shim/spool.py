@@ -27,10 +27,10 @@ from weave_cni_shim.core.frame import (
 )
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import DomainError, NotReady
-from weave_runtime.backoff import Backoff
-from weave_runtime.files import replace_file, sync_folder
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.filesystem.files import replace_file, sync_folder
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 SUFFIX = ".del"
 # The time until waiting DELs are tried again. It doubles each time, because a DEL may run another

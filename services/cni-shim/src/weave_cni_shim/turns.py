@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, contextmanager
 from weave_cni_shim.errors import Superseded
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Aborted
-from weave_runtime.in_use import ValuesInUse
+from weave_runtime.tasks.in_use import ValuesInUse
 
 
 class Turn:

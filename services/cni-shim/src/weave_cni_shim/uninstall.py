@@ -1,7 +1,7 @@
 """Uninstall: requested through Coordination, carried out here and in the router, then confirmed.
 
 A SIGTERM is not a sign of an uninstall, because an upgrade also ends this process. The other
-services delete their state when they end (weave_runtime.removal). This process deletes the
+services delete their state when they end (weave_runtime.lifecycle.removal). This process deletes the
 directories, because their parent belongs to root.
 """
 
@@ -20,10 +20,11 @@ from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave.router.v1 import router_pb2, router_pb2_grpc
 from weave_cni_shim.install import remove_executable
 from weave_model.errors import Aborted, DomainError
-from weave_runtime import host_files, removal
-from weave_runtime.client import follow
-from weave_runtime.status import domain_errors
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.filesystem import host_files
+from weave_runtime.lifecycle import removal
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.rpc.watch_messages import event_decoder
 
 log = logging.getLogger(__name__)
 

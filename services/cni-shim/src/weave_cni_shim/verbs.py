@@ -24,7 +24,7 @@ from weave_cni_shim.readiness import Readiness
 from weave_cni_shim.sources import AddressSources
 from weave_model.errors import Absent, DomainError
 from weave_model.prefix import Prefix
-from weave_runtime import telemetry
+from weave_runtime.observability import telemetry
 
 _STATUS_CODES = (Code.NOT_AVAILABLE, Code.LIMITED_CONNECTIVITY)
 # The host executable adds this variable to a CHECK (weave-net.c).

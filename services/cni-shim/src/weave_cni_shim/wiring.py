@@ -33,11 +33,11 @@ from weave_cni_shim.spool import PATIENCE_S, Spool
 from weave_cni_shim.uninstall import Uninstall
 from weave_cni_shim.verbs import Verbs
 from weave_model.errors import NotReady
-from weave_runtime import host_files
-from weave_runtime.client import connect
-from weave_runtime.http import HttpServer
-from weave_runtime.process import Supervisor
-from weave_runtime.server import Server
+from weave_runtime.filesystem import host_files
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
 
 if TYPE_CHECKING:
     import grpc

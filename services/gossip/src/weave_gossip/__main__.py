@@ -7,8 +7,8 @@ import sys
 
 from weave_gossip.config import Config
 from weave_gossip.wiring import run
-from weave_runtime import process
-from weave_runtime.config import load_or_exit
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.lifecycle import process
 
 
 def main() -> int:

@@ -9,7 +9,7 @@ from typing import Any
 
 from weave_netlink import addresses
 from weave_netlink.listener import Listener, Overrun
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.waits import is_set_within
 
 _NETLINK_ROUTE = 0
 

@@ -16,16 +16,16 @@ from weave_model.peer import PeerName, parse_unicast_name
 from weave_model.prefix import Prefix, address_from_bytes, parse_address
 from weave_model.target import Target, check_target, is_any_address, names_no_host, parse_target
 from weave_model.usable import parse_node_address, parse_range
-from weave_runtime.addresses import (
+from weave_runtime.configuration.addresses import (
     hide_password,
     parse_listener,
     parse_redis_url,
     parse_socket,
 )
-from weave_runtime.cluster_ranges import RangeOptions
-from weave_runtime.live_settings import LiveOptions
-from weave_runtime.option_values import parse_folder
-from weave_runtime.options import MetricsOptions, StoreOptions
+from weave_runtime.configuration.option_values import parse_folder
+from weave_runtime.filesystem.cluster_ranges import RangeOptions
+from weave_runtime.filesystem.live_settings import LiveOptions
+from weave_runtime.lifecycle.options import MetricsOptions, StoreOptions
 
 DEFAULT_PORT = FOOTPRINT.port
 # An attacker can test guesses offline (docs/adr/0001), so the secret itself must be strong. Shorter

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from weave_gossip.core.effects import LogEvent, LogLevel
 from weave_gossip.link.gate import TokenBucket
-from weave_runtime.logs import once_per
+from weave_runtime.observability.logs import once_per
 
 log = logging.getLogger("weave_gossip.mesh")
 _repeats = once_per(60)

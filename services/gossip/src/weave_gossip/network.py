@@ -31,7 +31,7 @@ from weave_gossip.tcp_path.proof import Member
 from weave_gossip.views import Views
 from weave_model.peer import PeerName
 from weave_model.target import Target, parse_target
-from weave_runtime.logs import once_per
+from weave_runtime.observability.logs import once_per
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from weave_gossip.core.status import Connection, ConnectionState, PeerView, QuarantinedDocument
 from weave_model.peer import PeerName
 from weave_model.problem import Problem, Severity
-from weave_runtime.gathering import NO_ANSWER
-from weave_runtime.problem_list import failing, read_log, some
+from weave_runtime.metrics.gathering import NO_ANSWER
+from weave_runtime.problems.problem_list import failing, read_log, some
 
 SERVICE = "gossip"
 # ipam's reason for the quarantine of such a document, in the words of Weave Net.

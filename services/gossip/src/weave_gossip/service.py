@@ -21,10 +21,11 @@ from weave_gossip.settings import Settings
 from weave_gossip.tcp_path.paths import Udp
 from weave_gossip.views import Views
 from weave_model.errors import Absent, Conflict, Invalid
-from weave_runtime import problem_list, retried
-from weave_runtime.gathering import gather_failures
+from weave_runtime.metrics.gathering import gather_failures
+from weave_runtime.problems import problem_list
+from weave_runtime.rpc.watch import Removed, Upsert
 from weave_runtime.store import unreadable
-from weave_runtime.watch import Removed, Upsert
+from weave_runtime.tasks import retried
 
 # Messages are for small questions and answers. Larger data belongs in documents.
 MAX_MESSAGE_BYTES = 64 << 10

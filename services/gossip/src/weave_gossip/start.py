@@ -19,7 +19,7 @@ from weave_gossip.settings import Settings
 from weave_gossip.signing import Ed25519Signer
 from weave_gossip.state import Loaded
 from weave_model.target import Target, parse_target
-from weave_runtime.replication import NPC_AWAY
+from weave_runtime.rpc.replication import NPC_AWAY
 
 log = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from weave_gossip.link.gate import Paces
 from weave_gossip.nat import NatAddresses
 from weave_gossip.node_facts import NodeFacts
 from weave_model.peer import PeerName
-from weave_runtime.logs import once_per
-from weave_runtime.watch import Event, Table
+from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.watch import Event, Table
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

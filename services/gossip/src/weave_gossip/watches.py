@@ -9,7 +9,7 @@ from weave_gossip.core.documents import Document
 from weave_gossip.core.status import PeerView
 from weave_gossip.views import DocumentKey
 from weave_model.peer import PeerName
-from weave_runtime.watch_messages import event_encoder
+from weave_runtime.rpc.watch_messages import event_encoder
 
 
 def _document(_: DocumentKey, document: Document) -> gossip_pb2.Document:

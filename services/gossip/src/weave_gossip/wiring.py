@@ -43,11 +43,11 @@ from weave_gossip.underlay import Underlay
 from weave_gossip.views import Views
 from weave_model.prefix import Prefix
 from weave_model.version import VERSION
-from weave_runtime import preflight, removal
-from weave_runtime.http import HttpServer
-from weave_runtime.metrics_port import MetricsPort
-from weave_runtime.process import Supervisor
-from weave_runtime.server import Server
+from weave_runtime.lifecycle import preflight, removal
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.metrics.metrics_port import MetricsPort
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.server import Server
 from weave_runtime.store import Store, open_store, unreadable
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from weave_gossip.kubernetes.nodes import NodeSeen
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing.api_server import node
-from weave_runtime.http_client import Response, send
+from weave_runtime.network.http_client import Response, send
 
 EXAMPLES = int(os.environ.get("FUZZ_EXAMPLES", "200"))
 many = settings(max_examples=EXAMPLES, suppress_health_check=[HealthCheck.too_slow])

@@ -18,9 +18,9 @@ from weave_gossip.kubernetes.kept import KeptEntries
 from weave_gossip.kubernetes.uninstall_sign import UninstallSign
 from weave_kubernetes import follower
 from weave_kubernetes.testing.api_server import FakeApiServer
+from weave_runtime.rpc.watch import Synced
 from weave_runtime.store import Store, StoreError, open_store
 from weave_runtime.testing.waiting import eventually, first_result
-from weave_runtime.watch import Synced
 
 RING = Entry(1, b"ring")
 

@@ -20,8 +20,8 @@ from weave_kubernetes.answers import Object
 from weave_kubernetes.node_events import EVENTS, EventWriter, Notice
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
-from weave_runtime.http import HttpServer
-from weave_runtime.retried import failures
+from weave_runtime.network.http import HttpServer
+from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import eventually
 
 NODE = "/api/v1/nodes/a"

@@ -12,9 +12,10 @@ from weave_gossip.kubernetes.ranges import clashes, old_pods
 from weave_gossip.kubernetes.ranges.objections import ENOUGH_NODES, Objections
 from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.fixtures import server
-from weave_runtime import conflists, problem_file
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.conflists import Conflist, Conflists, Rank
+from weave_runtime.filesystem import conflists
+from weave_runtime.filesystem.conflists import Conflist, Conflists, Rank
+from weave_runtime.problems import problem_file
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

@@ -15,8 +15,9 @@ from weave_gossip.kubernetes.ranges import keeper
 from weave_gossip.kubernetes.ranges.choice import joined
 from weave_kubernetes.survey import NODES, SERVICE_CIDRS, SYSTEM, WORKS, prefixes
 from weave_kubernetes.testing.api_server import node
-from weave_runtime import cluster_ranges, removal
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.filesystem import cluster_ranges
+from weave_runtime.lifecycle import removal
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 OLD, USUAL = "10.32.0.0/12", "10.244.0.0/16"

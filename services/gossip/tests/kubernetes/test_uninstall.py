@@ -15,7 +15,7 @@ from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.taints import MARK, NOT_READY
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.errors import DomainError
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually, first_result
 
 FOLDER = "/api/v1/namespaces/ns"

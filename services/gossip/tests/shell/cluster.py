@@ -13,8 +13,8 @@ from typing import Any
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_gossip.config import Config
 from weave_gossip.wiring import run
-from weave_runtime.client import connect
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.rpc.client import connect
 
 # Longer than any step here takes on a busy machine. Only a test that fails waits so long.
 PATIENCE_S = 20

@@ -16,7 +16,7 @@ from weave_gossip.coordination.file import FileCoordination
 from weave_gossip.coordination.redis import RedisCoordination
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_kubernetes.testing.api_server import FakeApiServer
-from weave_runtime.watch import Synced, Upsert
+from weave_runtime.rpc.watch import Synced, Upsert
 
 # Longer than the retries of any back-end on a busy machine.
 PATIENCE_S = 30

@@ -18,7 +18,7 @@ import pytest
 
 from services.gossip.tests.shell.cluster import PATIENCE_S, Node, errors, make_node
 from weave.gossip.v1 import gossip_pb2
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 COLLISION = "peer names collision"
 # One dial, and its repetitions while the answer is that a former link still exists.
@@ -28,7 +28,7 @@ MAX_DIALS = 4
 PROGRAM = """
 import pickle, sys
 from weave_gossip.wiring import run
-from weave_runtime import process
+from weave_runtime.lifecycle import process
 sys.exit(process.run(run, pickle.load(sys.stdin.buffer), service="gossip"))
 """
 

@@ -9,7 +9,7 @@ import pytest
 from weave_gossip.config import Config
 from weave_model.peer import PeerName
 from weave_model.target import Target
-from weave_runtime.config import ConfigError, describe, load
+from weave_runtime.configuration.config import ConfigError, describe, load
 
 
 def test_config_has_the_defaults_of_weave_net() -> None:

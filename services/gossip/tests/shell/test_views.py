@@ -8,7 +8,7 @@ from services.gossip.tests.shell.sides import peer_name
 from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.effects import DeliverUnicast
 from weave_gossip.views import PEER_BURST, Views
-from weave_runtime.watch import Upsert
+from weave_runtime.rpc.watch import Upsert
 
 
 def test_views_forget_topics_without_documents() -> None:

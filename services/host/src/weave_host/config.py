@@ -8,9 +8,9 @@ from pathlib import Path
 
 from weave_host.core.names import parse_name
 from weave_model.options import option
-from weave_runtime.addresses import parse_listener, parse_socket
-from weave_runtime.option_values import parse_folder
-from weave_runtime.options import CommonOptions
+from weave_runtime.configuration.addresses import parse_listener, parse_socket
+from weave_runtime.configuration.option_values import parse_folder
+from weave_runtime.lifecycle.options import CommonOptions
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -16,7 +16,7 @@ from weave_host.core.addresses import bare
 from weave_host.network import Item, Network
 from weave_host.ports import Ports
 from weave_model.errors import DomainError
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 log = logging.getLogger(__name__)
 

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from weave_nftables.keeper import Keeper
-from weave_runtime.process import Supervisor
-from weave_runtime.retried import Retried
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.tasks.retried import Retried
 
 # A server never returns. After this time its last failure counts as solved.
 _SOLVED_S = 30.0

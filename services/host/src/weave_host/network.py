@@ -18,7 +18,7 @@ from weave_model.attachment import DOCKER, PODMAN
 from weave_model.errors import DomainError, Invalid, NotReady, TimedOut
 from weave_model.prefix import Prefix
 from weave_model.subnets import origin_of, subnets_of
-from weave_runtime.status import domain_errors
+from weave_runtime.rpc.status import domain_errors
 
 # The names that users see in Docker and podman. They are those of Weave Net.
 NAME, DRIVER = "weave", "weavemesh"

@@ -15,7 +15,7 @@ from typing import Any
 import h11
 
 from weave_model.errors import DomainError
-from weave_runtime.sockets import claim_socket, only_for_group
+from weave_runtime.rpc.sockets import claim_socket, only_for_group
 
 Json = dict[str, Any]
 # By path: a handler, or the answer itself.

@@ -12,7 +12,7 @@ import time
 from collections.abc import Awaitable, Callable
 
 from weave_model.errors import NotReady
-from weave_runtime import systemd
+from weave_runtime.lifecycle import systemd
 
 # Begins each error that may pass by itself. dockerd keeps the text of a failed start.
 PASSING = "weave-net is not ready"

@@ -16,7 +16,7 @@ from weave_host.core.names import Table, qualified
 from weave_host.names.mesh import Mesh
 from weave_host.names.own import OwnNames
 from weave_model.errors import Conflict, DomainError, Invalid
-from weave_runtime.background import BackgroundWork
+from weave_runtime.tasks.background import BackgroundWork
 
 # A status does not wait for a router that is down.
 _REFRESH_S = 2.0

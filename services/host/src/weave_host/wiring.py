@@ -34,13 +34,13 @@ from weave_host.ports import Ports
 from weave_host.service import HostService
 from weave_model.errors import Conflict
 from weave_nftables.monitor import Monitor
-from weave_runtime.background import BackgroundWork
-from weave_runtime.client import connect
-from weave_runtime.host_files import FORWARDING_NOTE
-from weave_runtime.http import HttpServer
-from weave_runtime.process import Supervisor
-from weave_runtime.retried import Retried
-from weave_runtime.server import Server
+from weave_runtime.filesystem.host_files import FORWARDING_NOTE
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
+from weave_runtime.tasks.background import BackgroundWork
+from weave_runtime.tasks.retried import Retried
 
 
 async def run(config: Config, supervisor: Supervisor) -> None:

@@ -37,16 +37,17 @@ from weave_ipam.unmet_peers import UnmetPeers
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import RingView
-from weave_runtime import cluster_ranges, former_state, removal
-from weave_runtime.addresses import hide_password
-from weave_runtime.backoff import LONGEST_RETRY_S
-from weave_runtime.boot import current_boot_id
-from weave_runtime.client import connect
-from weave_runtime.latency import Latency
-from weave_runtime.process import Supervisor
-from weave_runtime.store import Store, open_store
-from weave_runtime.waits import is_set_within
-from weave_runtime.watch import Table
+from weave_runtime.configuration.addresses import hide_password
+from weave_runtime.filesystem import cluster_ranges
+from weave_runtime.lifecycle import removal
+from weave_runtime.lifecycle.boot import current_boot_id
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.metrics.latency import Latency
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.watch import Table
+from weave_runtime.store import Store, former_state, open_store
+from weave_runtime.tasks.backoff import LONGEST_RETRY_S
+from weave_runtime.tasks.waits import is_set_within
 
 COORDINATION_PREFIX = "ipam/"
 

@@ -14,8 +14,8 @@ from weave_ipam.driver import Owner
 from weave_ipam.router_client import RouterClient
 from weave_model.attachment import Workload
 from weave_model.errors import DomainError
-from weave_runtime.backoff import LONGEST_RETRY_S, Backoff
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.backoff import LONGEST_RETRY_S, Backoff
+from weave_runtime.tasks.retried import Retried
 
 # The interval between searches for leaked addresses. A leak of a few minutes does no harm. The
 # first search gives the router time to find its attachments.

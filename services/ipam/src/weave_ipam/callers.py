@@ -16,7 +16,7 @@ from weave_ipam.core.results import Result
 from weave_ipam.errors import Overloaded
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import DomainError
-from weave_runtime import telemetry
+from weave_runtime.observability import telemetry
 
 # A node has some hundreds of pods. More callers mean a fault in another program.
 MAX_WAITING = 4096

@@ -20,10 +20,10 @@ from weave_model.peer import parse_unicast_name
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Genesis
 from weave_model.usable import DEFAULT_RANGE, parse_range
-from weave_runtime.addresses import parse_listener, parse_socket
-from weave_runtime.cluster_ranges import RangeOptions
-from weave_runtime.option_values import parse_folder
-from weave_runtime.options import MetricsOptions, StoreOptions
+from weave_runtime.configuration.addresses import parse_listener, parse_socket
+from weave_runtime.configuration.option_values import parse_folder
+from weave_runtime.filesystem.cluster_ranges import RangeOptions
+from weave_runtime.lifecycle.options import MetricsOptions, StoreOptions
 
 # No mesh has more peers. A larger number is a typing error.
 MAX_VOTERS = 10_000

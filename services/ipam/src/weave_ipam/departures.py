@@ -17,8 +17,8 @@ from weave_ipam.driver import Owner
 from weave_ipam.gossip_client import Peer
 from weave_model.errors import Aborted, Absent, Conflict, DomainError
 from weave_model.peer import PeerName
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

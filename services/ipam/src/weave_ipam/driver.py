@@ -23,9 +23,9 @@ from weave_ipam.errors import StillWaiting
 from weave_ipam.wall_clock import WallClock
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import NotReady
-from weave_runtime.backoff import Backoff
 from weave_runtime.store import Store, StoreError
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.waits import is_set_within
 
 R = TypeVar("R")
 Submit = Callable[[RequestId, float], None]

@@ -42,10 +42,10 @@ from weave_model.errors import Conflict, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, RingView
-from weave_runtime.backoff import Backoff
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
-from weave_runtime.watch import Table
+from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.watch import Table
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.retried import Retried
 
 # The number of actions at the same time. The core asks again for all others.
 MAX_RUNNING = 256

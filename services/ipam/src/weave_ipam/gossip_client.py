@@ -18,11 +18,11 @@ from weave_ipam.fence_book import OVERFLOW
 from weave_ipam.publisher import Publisher
 from weave_model.errors import Aborted, DomainError, NotReady
 from weave_model.peer import PeerName
-from weave_runtime import replication
-from weave_runtime.client import follow
-from weave_runtime.status import domain_errors
-from weave_runtime.watch import Event, SnapshotStart
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.rpc import replication
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.rpc.watch import Event, SnapshotStart
+from weave_runtime.rpc.watch_messages import event_decoder
 
 # Gossip is on the same node. It writes to the disk before it answers a Publish.
 CALL_TIMEOUT_S = 5.0

@@ -17,7 +17,7 @@ from pathlib import Path
 from weave_ipam.gossip_client import GossipClient, Identity
 from weave_model.errors import DomainError
 from weave_model.peer import PeerName
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 # A process that knows its name waits this long until gossip confirms it.
 CONFIRM_TIMEOUT_S = 2.0

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from weave_ipam.gossip_client import Peer
 from weave_model.errors import DomainError
 from weave_model.peer import PeerName
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # Much longer than a document needs to reach the ipam of each peer.
 PERIOD_S = 5.0

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 
 from weave.ipam.v1 import ring_pb2
 from weave_model.peer import PeerName
-from weave_runtime import telemetry
+from weave_runtime.observability import telemetry
 
 _tracer = telemetry.tracer(__name__)
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from weave_ipam.core.results import Status
-from weave_runtime.latency import Latency
+from weave_runtime.metrics.latency import Latency
 
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric

@@ -8,7 +8,7 @@ from weave.ipam.v1 import ipam_pb2
 from weave_ipam.core.status import ALL_UNREACHABLE, NEVER_REACHED
 from weave_model.footprint import FOOTPRINT
 from weave_model.problem import Problem, Severity
-from weave_runtime.problem_list import WAIT, failing, read_log, set_aside
+from weave_runtime.problems.problem_list import WAIT, failing, read_log, set_aside
 
 SERVICE = "ipam"
 _OPEN = f"open TCP {FOOTPRINT.port} between the nodes"

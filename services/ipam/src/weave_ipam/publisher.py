@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from weave_model.errors import DomainError, NotReady
-from weave_runtime import replication
-from weave_runtime.backoff import Backoff
-from weave_runtime.retried import Retried
+from weave_runtime.rpc import replication
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.retried import Retried
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

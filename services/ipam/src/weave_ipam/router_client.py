@@ -9,8 +9,8 @@ import grpc
 from weave.router.v1 import router_pb2, router_pb2_grpc
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.prefix import Prefix
-from weave_runtime.messages import answer_of, read_all, read_host, read_key, read_workload
-from weave_runtime.status import domain_errors
+from weave_runtime.rpc.messages import answer_of, read_all, read_host, read_key, read_workload
+from weave_runtime.rpc.status import domain_errors
 
 # The router reads the kernel first. With 10,000 routes this takes 0.7 s.
 CALL_TIMEOUT_S = 10.0

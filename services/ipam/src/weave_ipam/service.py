@@ -17,13 +17,13 @@ from weave_model.errors import Absent, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import RingView
-from weave_runtime import retried
-from weave_runtime.client import time_left
-from weave_runtime.messages import read_all, read_host, read_key, read_workload, write_address
-from weave_runtime.problem_list import write_problems
+from weave_runtime.problems.problem_list import write_problems
+from weave_runtime.rpc.client import time_left
+from weave_runtime.rpc.messages import read_all, read_host, read_key, read_workload, write_address
+from weave_runtime.rpc.watch import Table
+from weave_runtime.rpc.watch_messages import event_encoder
 from weave_runtime.store import unreadable
-from weave_runtime.watch import Table
-from weave_runtime.watch_messages import event_encoder
+from weave_runtime.tasks import retried
 
 # For callers without a timeout. No container runtime waits longer for an ADD.
 LIMIT_S = 300.0

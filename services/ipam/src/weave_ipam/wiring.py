@@ -9,10 +9,10 @@ from weave_ipam.assembly import Node
 from weave_ipam.config import Config
 from weave_ipam.metrics import collector
 from weave_ipam.service import IpamService
-from weave_runtime.http import HttpServer
-from weave_runtime.metrics_port import MetricsPort
-from weave_runtime.process import Supervisor
-from weave_runtime.server import Server
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.metrics.metrics_port import MetricsPort
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.server import Server
 
 
 async def run(config: Config, supervisor: Supervisor) -> None:

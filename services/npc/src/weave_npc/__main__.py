@@ -8,8 +8,8 @@ import sys
 from weave_npc.config import Config
 from weave_npc.service.turned_off import clean
 from weave_npc.wiring import run
-from weave_runtime import process
-from weave_runtime.config import load_or_exit
+from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.lifecycle import process
 
 
 def main() -> int:

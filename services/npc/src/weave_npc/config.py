@@ -19,10 +19,10 @@ from weave_npc.core.names.lookups import Limits
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.core.policies.policy import normal_name
 from weave_npc.core.verdicts.staging import ANNOTATION, Staging
-from weave_runtime.addresses import parse_listener, parse_socket
-from weave_runtime.live_settings import LiveOptions
-from weave_runtime.option_values import parse_folder
-from weave_runtime.options import StoreOptions
+from weave_runtime.configuration.addresses import parse_listener, parse_socket
+from weave_runtime.configuration.option_values import parse_folder
+from weave_runtime.filesystem.live_settings import LiveOptions
+from weave_runtime.lifecycle.options import StoreOptions
 
 
 class Unknown(enum.Enum):

@@ -15,11 +15,12 @@ from weave_npc.pods.admitted import STATE_FORMAT, prepare
 from weave_npc.service.assembly import PolicyNode
 from weave_npc.service.service import NpcService, open_flows
 from weave_npc.table import old_bridge
-from weave_runtime import otlp_variables, preflight, removal
-from weave_runtime.exports import Signal
-from weave_runtime.http import HttpServer
-from weave_runtime.process import Supervisor
-from weave_runtime.server import Server
+from weave_runtime.lifecycle import preflight, removal
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.network.http import HttpServer
+from weave_runtime.observability import otlp_variables
+from weave_runtime.observability.exports import Signal
+from weave_runtime.rpc.server import Server
 from weave_runtime.store import open_store
 
 if TYPE_CHECKING:

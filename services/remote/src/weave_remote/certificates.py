@@ -12,9 +12,9 @@ from pathlib import Path
 from cryptography import x509
 
 from weave_model.errors import NotReady
-from weave_runtime.logs import once_per
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 # The names in a Secret of the type kubernetes.io/tls.
 CERTIFICATE, KEY, AUTHORITY = "tls.crt", "tls.key", "ca.crt"

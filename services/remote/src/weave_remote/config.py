@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from weave_model.options import option
-from weave_runtime.addresses import parse_listener, parse_socket, split_port
-from weave_runtime.option_values import parse_folder
-from weave_runtime.options import CommonOptions
+from weave_runtime.configuration.addresses import parse_listener, parse_socket, split_port
+from weave_runtime.configuration.option_values import parse_folder
+from weave_runtime.lifecycle.options import CommonOptions
 
 
 def _parse_address(text: str) -> str:

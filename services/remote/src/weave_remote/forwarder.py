@@ -13,7 +13,7 @@ import grpc
 
 from weave_remote.core.access import Access, Client, Method
 from weave_remote.interfaces import interfaces, is_why, request_text
-from weave_runtime.client import connect, time_left
+from weave_runtime.rpc.client import connect, time_left
 
 # For a call without a deadline. No call of a service needs more.
 LONGEST_CALL_S = 300.0

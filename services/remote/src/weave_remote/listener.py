@@ -20,9 +20,9 @@ from weave_model.target import format_endpoint
 from weave_remote.certificates import Certificates
 from weave_remote.core.access import Client, client_name
 from weave_remote.tls import TlsStream
-from weave_runtime.addresses import split_port
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.configuration.addresses import split_port
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 # Beyond this the oldest handshake is cancelled, because any host can begin one. A client needs a
 # few milliseconds for it.

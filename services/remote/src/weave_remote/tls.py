@@ -6,7 +6,7 @@ import asyncio
 import ssl
 from typing import Any
 
-from weave_runtime.tls import TlsSession
+from weave_runtime.network.tls import TlsSession
 
 CHUNK_BYTES = 64 << 10
 # For the last bytes to a client that may not read them.

@@ -12,9 +12,9 @@ from weave_remote.connections import Connections
 from weave_remote.core.access import Access
 from weave_remote.forwarder import Forwarder
 from weave_remote.listener import Listener
-from weave_runtime.http import HttpServer
-from weave_runtime.process import Supervisor
-from weave_runtime.server import Server
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.server import Server
 
 # The limits of each connection. Clients connect again by themselves.
 LIMITS = {

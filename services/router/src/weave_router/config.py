@@ -12,11 +12,11 @@ from weave_model.options import option
 from weave_router.core.encryption import Mode
 from weave_router.core.settings import Settings
 from weave_runtime import compiled
-from weave_runtime.addresses import parse_listener, parse_socket
-from weave_runtime.cluster_ranges import RangeOptions
-from weave_runtime.live_settings import LiveOptions
-from weave_runtime.option_values import parse_bool, parse_folder
-from weave_runtime.options import StoreOptions
+from weave_runtime.configuration.addresses import parse_listener, parse_socket
+from weave_runtime.configuration.option_values import parse_bool, parse_folder
+from weave_runtime.filesystem.cluster_ranges import RangeOptions
+from weave_runtime.filesystem.live_settings import LiveOptions
+from weave_runtime.lifecycle.options import StoreOptions
 
 
 def parse_proc_sys(text: str) -> Path:

@@ -58,11 +58,12 @@ from weave_router.service.answers.firewall_reader import FirewallReader
 from weave_router.service.answers.translator import Translator
 from weave_router.service.questions import answer_questions
 from weave_router.service.servicer import RouterService
-from weave_runtime import cluster_ranges, preflight, removal
-from weave_runtime.client import connect
-from weave_runtime.http import HttpServer
-from weave_runtime.process import Supervisor
-from weave_runtime.server import Server
+from weave_runtime.filesystem import cluster_ranges
+from weave_runtime.lifecycle import preflight, removal
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
 from weave_runtime.store import open_store
 
 if TYPE_CHECKING:

@@ -102,7 +102,7 @@ def leave(running: dict[str, Running], router: str) -> None:
 
 
 def forbid_core_dumps() -> None:
-    """See `weave_runtime.process`, which is too large for this process."""
+    """See `weave_runtime.lifecycle.process`, which is too large for this process."""
     _, hard = resource.getrlimit(resource.RLIMIT_CORE)
     if hard != 0:
         resource.setrlimit(resource.RLIMIT_CORE, (1, hard))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from weave.router.v1 import router_pb2
 from weave_cli.sources.answers import Answers
-from weave_runtime.problem_list import some
+from weave_runtime.problems.problem_list import some
 
 FastPath = router_pb2.GetStatusResponse.FastPath
 # How the router's reason begins if the operator does not want a fast path.

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Protocol, Self, TypeAlias
 
 from weave_model.errors import NotReady
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.cancelling import cancel_until_done
+from weave_runtime.tasks.retried import Retried
 
 Batch: TypeAlias = Mapping[str, bytes | None]
 

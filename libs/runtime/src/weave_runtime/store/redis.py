@@ -16,7 +16,7 @@ from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import ReadOnlyError, RedisError, ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
-from weave_runtime.addresses import hide_password, split_durable
+from weave_runtime.configuration.addresses import hide_password, split_durable
 from weave_runtime.store.protocol import StoreError
 
 if TYPE_CHECKING:

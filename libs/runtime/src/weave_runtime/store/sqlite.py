@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from weave_runtime.files import sync_folder
+from weave_runtime.filesystem.files import sync_folder
 from weave_runtime.store.protocol import StoreError
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
-from weave_runtime.files import replace_file, sync_folder
+from weave_runtime.filesystem.files import replace_file, sync_folder
 from weave_runtime.store.protocol import Store, StoreError
 
 _FOLDER = "unreadable"

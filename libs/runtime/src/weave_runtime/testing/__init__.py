@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from weave_runtime.client import connect
-from weave_runtime.server import Server
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.server import Server
 
 if TYPE_CHECKING:
     import grpc

@@ -19,8 +19,8 @@ from weave_cni_shim.sources import AddressSources
 from weave_cni_shim.spool import Spool
 from weave_cni_shim.testing.services import FakeIpam, FakeNpc, FakeRouter, Stage
 from weave_cni_shim.verbs import Verbs
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.host_files import CONFLIST
+from weave_runtime.filesystem.host_files import CONFLIST
+from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 

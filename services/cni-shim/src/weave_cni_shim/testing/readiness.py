@@ -13,7 +13,7 @@ from weave_cni_shim.install import Conflist
 from weave_cni_shim.needs import Needs
 from weave_cni_shim.readiness import Readiness
 from weave_model.errors import NotReady
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 
 
 class Services:

@@ -17,7 +17,7 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import address_text
 from weave_model.target import Target, check_target, parse_target
-from weave_runtime.messages import write_time
+from weave_runtime.rpc.messages import write_time
 
 NEVER = -1.0
 

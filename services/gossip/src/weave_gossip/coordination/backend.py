@@ -12,7 +12,7 @@ from typing import Protocol
 
 from weave_gossip.errors import CoordinationAwayError
 from weave_model.errors import Invalid
-from weave_runtime.watch import Table
+from weave_runtime.rpc.watch import Table
 
 # Together they limit the mirror to 64 MiB. In practice it has a few kilobytes: one ring, and one
 # fence per removed peer.

@@ -19,11 +19,11 @@ from pathlib import Path
 from weave_gossip.coordination.backend import MAX_ENTRIES, Entry, check_limits
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Exhausted
-from weave_runtime.files import replace_file, sync_folder
-from weave_runtime.logs import once_per
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
-from weave_runtime.watch import Table
+from weave_runtime.filesystem.files import replace_file, sync_folder
+from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.watch import Table
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 # A repeated warning appears once a minute.

@@ -27,11 +27,11 @@ from weave_gossip.coordination.backend import (
 )
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Exhausted
-from weave_runtime.addresses import split_durable
-from weave_runtime.logs import once_per
-from weave_runtime.reasons import words_of
-from weave_runtime.retried import Retried
-from weave_runtime.watch import Table
+from weave_runtime.configuration.addresses import split_durable
+from weave_runtime.network.reasons import words_of
+from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.watch import Table
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 # A repeated warning appears once a minute.

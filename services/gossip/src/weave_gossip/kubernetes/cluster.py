@@ -16,7 +16,7 @@ from weave_gossip.kubernetes.node_status import READY_PORT, NodeStatus
 from weave_gossip.views import Views
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.node_events import EventWriter
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.store import Store, unreadable
 
 # Less than the start waits for the Nodes.

@@ -34,9 +34,9 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
 from weave_model.errors import Exhausted, Invalid
-from weave_runtime.retried import Retried
+from weave_runtime.rpc.watch import Table
 from weave_runtime.store import StoreError
-from weave_runtime.watch import Table
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from weave_kubernetes.api import ApiClient, ApiRefused, Object
 from weave_model.errors import DomainError
 from weave_model.target import format_endpoint
-from weave_runtime.http_client import HttpError, fetch
+from weave_runtime.network.http_client import HttpError, fetch
 
 # Long enough to pull images first.
 PATIENCE_S = 180.0

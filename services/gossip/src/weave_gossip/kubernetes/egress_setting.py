@@ -8,8 +8,9 @@ from weave_gossip.config import Config
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.settings import SettingsFollower
 from weave_model.egress import parse_entries
-from weave_runtime import live_settings, removal
-from weave_runtime.live_settings import EGRESS, Settings
+from weave_runtime.filesystem import live_settings
+from weave_runtime.filesystem.live_settings import EGRESS, Settings
+from weave_runtime.lifecycle import removal
 
 
 class EgressSetting:

@@ -12,7 +12,7 @@ from weave_gossip.kubernetes.notices import Notices, Sight
 from weave_gossip.views import Views
 from weave_kubernetes.node_events import EventWriter
 from weave_model.prefix import Prefix
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 _PERIOD_S = 10.0
 

@@ -21,7 +21,7 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
 from weave_kubernetes.migration import old_network
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import condition
-from weave_runtime import logs
+from weave_runtime.observability import logs
 
 _RETRY_S = 2.0
 

@@ -11,9 +11,9 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import remove_taint
-from weave_runtime.http_client import HttpError, fetch
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.network.http_client import HttpError, fetch
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

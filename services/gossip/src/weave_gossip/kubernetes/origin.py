@@ -27,9 +27,8 @@ from weave_kubernetes.api import ACCOUNT_DIR, ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, prefixes
 from weave_model.errors import DomainError
-from weave_runtime import former_state
-from weave_runtime.logs import once_per
-from weave_runtime.store import Store, unreadable
+from weave_runtime.observability.logs import once_per
+from weave_runtime.store import Store, former_state, unreadable
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

@@ -30,7 +30,7 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, condition
 from weave_model.errors import DomainError
-from weave_runtime import logs
+from weave_runtime.observability import logs
 
 log = logging.getLogger(__name__)
 

@@ -20,7 +20,7 @@ from weave_gossip.errors import StartError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import UNINSTALL_CONDITION
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from weave_runtime.core_dumps import forbid_core_dumps
+from weave_runtime.lifecycle.core_dumps import forbid_core_dumps
 
 # Certificates never expire, because clocks of peers may be wrong: a node that boots in 1970 must be
 # able to join. RFC 5280, section 4.1.2.5: this last moment means "no expiry".

@@ -15,7 +15,7 @@ from weave_gossip.link.framing import PlainStream, network_refusal
 from weave_gossip.link.handshake import STEP_S, Agreed, Side, set_up
 from weave_gossip.link.listener import tune
 from weave_model.target import Target, format_endpoint
-from weave_runtime.reasons import words_of
+from weave_runtime.network.reasons import words_of
 
 # The core waits 30 s for the result of a Dial.
 DIAL_S = 25.0

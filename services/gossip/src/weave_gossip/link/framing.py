@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from weave_gossip.core.messages import Refusal, RefusalCode
 from weave_gossip.errors import LinkError
-from weave_runtime.reasons import words_of
+from weave_runtime.network.reasons import words_of
 
 LENGTH_BYTES = 4
 # ADR 0001: large enough for the largest document. If 30 links send one at once, that is still less

@@ -13,8 +13,8 @@ from weave_gossip.errors import StartError
 from weave_gossip.link.framing import PlainStream
 from weave_gossip.link.gate import Lane, Pass, network_of
 from weave_model.target import format_endpoint
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

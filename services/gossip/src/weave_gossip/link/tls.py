@@ -12,8 +12,8 @@ from weave_gossip.core.messages import Refusal, RefusalCode
 from weave_gossip.errors import LinkError
 from weave_gossip.link.credentials import Credentials
 from weave_gossip.link.framing import PlainStream
-from weave_runtime import memory_files
-from weave_runtime.tls import TlsSession
+from weave_runtime.filesystem import memory_files
+from weave_runtime.network.tls import TlsSession
 
 
 @dataclass(frozen=True, slots=True)

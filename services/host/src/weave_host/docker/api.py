@@ -10,7 +10,7 @@ from http import HTTPStatus
 from typing import Any
 
 from weave_model.errors import Absent, NotReady
-from weave_runtime import http_client
+from weave_runtime.network import http_client
 
 MAX_BYTES = 64 << 20
 _SOCKET = "/run/docker.sock"

@@ -14,9 +14,9 @@ from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_host import codec
 from weave_host.core.names import MAX_NAMES, SELF, Claim, Entry, Table
 from weave_model.errors import DomainError, Exhausted
-from weave_runtime import replication
-from weave_runtime.client import follow
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.rpc import replication
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.watch_messages import event_decoder
 
 log = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ from weave_host.core.addresses import bare, family
 from weave_host.core.lookup import Client, Found, Kind, Lookup
 from weave_host.core.names import Table, is_within
 from weave_host.names.upstream import Forwarder, Server, servers_of
-from weave_runtime.background import BackgroundWork
+from weave_runtime.tasks.background import BackgroundWork
 
 # A datagram of this size needs no fragments.
 MAX_DATAGRAM = 1232

@@ -20,7 +20,7 @@ from dns.message import Message
 from weave_host.names.blocking import block
 from weave_host.names.resolver import MAX_DATAGRAM, Resolver, reply
 from weave_model.errors import Conflict
-from weave_runtime.background import BackgroundWork
+from weave_runtime.tasks.background import BackgroundWork
 
 # Of one client.
 QUERIES_PER_S = 500

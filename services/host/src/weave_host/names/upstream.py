@@ -13,7 +13,7 @@ from dns import message, rcode
 from dns.exception import DNSException
 
 from weave_host.core.addresses import NAME_SERVER
-from weave_runtime.background import BackgroundWork
+from weave_runtime.tasks.background import BackgroundWork
 
 Server = tuple[str, int]
 

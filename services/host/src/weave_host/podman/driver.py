@@ -26,7 +26,7 @@ from weave_model.errors import DomainError, Invalid
 from weave_model.prefix import Prefix
 from weave_model.subnets import Origin
 from weave_model.version import VERSION
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 # In the first of podman's default `netavark_plugin_dirs`.
 _PLUGIN = Path("/usr/local/libexec/netavark") / DRIVER

@@ -1,4 +1,4 @@
-"""Messages of the gRPC interface. `weave_runtime.messages` has those that several services use."""
+"""Messages of the gRPC interface. `weave_runtime.rpc.messages` has those that several services use."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from weave_ipam.core.results import AddressConflict, FamilyStatus, Share
 from weave_model.errors import Invalid
 from weave_model.prefix import Family, Prefix, format_address
 from weave_model.ring import OwnedBlock, RingView
-from weave_runtime.messages import read_prefix, write_key, write_time, write_workload
+from weave_runtime.rpc.messages import read_prefix, write_key, write_time, write_workload
 
 
 def read_subnet(text: str, field: str) -> Prefix:

@@ -19,7 +19,7 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, address_from_bytes
 from weave_model.ring import Epoch, Genesis, RingDocument
-from weave_runtime.messages import read_key, read_workload, write_key, write_workload
+from weave_runtime.rpc.messages import read_key, read_workload, write_key, write_workload
 from weave_runtime.store import Format, Store, unreadable
 from weave_runtime.store.migration import migrate
 

@@ -23,9 +23,9 @@ from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis
-from weave_runtime.client import connect
-from weave_runtime.messages import write_key
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle.process import Supervisor
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.messages import write_key
 
 DEFAULT_RANGE = Prefix.parse("10.32.0.0/12")
 # Longer than anything here takes on a busy machine; a test that needs it all has failed.

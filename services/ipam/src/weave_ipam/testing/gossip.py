@@ -10,10 +10,10 @@ from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_ipam.testing.mesh import Coordinated, Document, MeshPeer, Peer
 from weave_model.errors import Invalid, NotReady
 from weave_model.peer import PeerName
-from weave_runtime.replication import NPC_AWAY
-from weave_runtime.server import Server
-from weave_runtime.watch import Upsert
-from weave_runtime.watch_messages import event_encoder
+from weave_runtime.rpc.replication import NPC_AWAY
+from weave_runtime.rpc.server import Server
+from weave_runtime.rpc.watch import Upsert
+from weave_runtime.rpc.watch_messages import event_encoder
 
 
 class FakeGossip:

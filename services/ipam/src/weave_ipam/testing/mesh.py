@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from weave_model.errors import Aborted, Absent, Conflict, Invalid
 from weave_model.peer import PeerName
-from weave_runtime.watch import Table
+from weave_runtime.rpc.watch import Table
 
 # The limits of gossip.proto.
 MAX_NAME_BYTES = 128

@@ -20,7 +20,7 @@ from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh
 from weave_ipam.testing.router import FakeRouter
 from weave_model.peer import PeerName
-from weave_runtime.client import connect
+from weave_runtime.rpc.client import connect
 
 NAME = PeerName(b"\x02\0\0\0\0\x01")
 START_TIMEOUT_S = 30.0

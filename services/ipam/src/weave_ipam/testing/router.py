@@ -9,8 +9,8 @@ from typing import Any, Self
 from weave.router.v1 import router_pb2, router_pb2_grpc
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.prefix import Prefix
-from weave_runtime.messages import write_key, write_workload
-from weave_runtime.server import Server
+from weave_runtime.rpc.messages import write_key, write_workload
+from weave_runtime.rpc.server import Server
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,8 +12,8 @@ from hashlib import blake2b
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_npc.cluster.objects import PolicyObject
 from weave_npc.core.policies import cluster_policy, network_policy
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

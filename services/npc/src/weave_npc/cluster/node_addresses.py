@@ -31,13 +31,13 @@ from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Node
 from weave_npc.kernel.host_addresses import host_addresses
-from weave_runtime.cancelling import in_thread
-from weave_runtime.client import State, connect, follow
-from weave_runtime.files import replace_file
-from weave_runtime.messages import read_ring, write_address
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.filesystem.files import replace_file
+from weave_runtime.rpc.client import State, connect, follow
+from weave_runtime.rpc.messages import read_ring, write_address
+from weave_runtime.rpc.watch_messages import event_decoder
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 T = TypeVar("T")
 

@@ -26,8 +26,8 @@ from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Parsed, PolicyRef
 from weave_npc.core.sharing import shared, shared_labels
 from weave_npc.core.verdicts.staging import ANNOTATION
-from weave_runtime.http_client import HttpError
-from weave_runtime.messages import read_address
+from weave_runtime.network.http_client import HttpError
+from weave_runtime.rpc.messages import read_address
 
 R = TypeVar("R")
 T = TypeVar("T")

@@ -14,8 +14,8 @@ from weave_npc.core.names.packets import Packet, read_packet
 from weave_npc.core.names.reader import Reader, Taught
 from weave_npc.kernel.answer_queue import AnswerQueue, Held, Lost, Overflow, Ticket, send_again
 from weave_npc.kernel.answer_rules import LEASE_S
-from weave_runtime.logs import once_per
-from weave_runtime.retried import Retried
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.retried import Retried
 
 # Then an answer goes on without its addresses. The writer may first have to end a comparison of
 # large sets, which takes more than a second. Stub resolvers give up after five.

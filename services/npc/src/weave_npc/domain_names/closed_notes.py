@@ -9,7 +9,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.names.in_use import InUse
 from weave_npc.core.names.lookups import Lookup, Lookups
 from weave_npc.core.verdicts.by_name import Note
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 
 _NAMES = 3
 

@@ -30,10 +30,10 @@ from weave_npc.policies.policies import Policies
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.table_thread import TableInKernel
 from weave_npc.table.writer import Writer
-from weave_runtime.cancelling import in_thread
-from weave_runtime.messages import write_address
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.rpc.messages import write_address
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 REASON = "WeaveDomainNames"
 # For the lookups of a release that has noted no times.

@@ -18,7 +18,7 @@ from weave_npc.core.names.in_use import InUse, Use
 from weave_npc.core.names.lookups import Lookups
 from weave_npc.core.names.reader import Reader
 from weave_npc.table.cutter import Cutter
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 if TYPE_CHECKING:
     from weave_npc.core.names.messages import Answer

@@ -14,7 +14,7 @@ import dns.rcode
 
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.names.messages import Answer, read_answer
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 
 # Addresses close only after a round, so its time is limited.
 _ROUND_S, _ANSWER_S = 3.0, 1.5

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from weave.npc.v1 import npc_pb2 as pb
 from weave_npc.domain_names.enforcer import DomainNames
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 
 
 def add_status(status: pb.GetStatusResponse, names: DomainNames) -> None:

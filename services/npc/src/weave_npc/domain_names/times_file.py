@@ -12,7 +12,7 @@ from pathlib import Path
 
 from weave_model.prefix import Prefix
 from weave_npc.core.names.lookups import Lookup, Lookups
-from weave_runtime.journal import Journal
+from weave_runtime.filesystem.journal import Journal
 
 # Another form needs another name.
 NAME = "npc/lookup-times-1.jsonl"

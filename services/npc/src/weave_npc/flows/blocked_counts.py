@@ -15,8 +15,8 @@ from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.drop_log import Drop
 from weave_npc.kernel.tally import Counted
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 _PERIOD_S, _SHORTEST_PAUSE_S = 5.0, 0.2
 # A port scan makes a reading long. This limits its share of the time.

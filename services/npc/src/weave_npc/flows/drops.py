@@ -22,7 +22,7 @@ from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
 from weave_npc.flows.blocked_counts import BlockedCounts
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.drop_log import Drop, DropLog
-from weave_runtime.readers import keep_reading
+from weave_runtime.tasks.readers import keep_reading
 
 # A watcher that does not read loses the oldest.
 _WAITING = 1000

@@ -8,9 +8,9 @@ from contextlib import aclosing
 from weave_model.errors import DomainError
 from weave_npc.core.verdicts.observation import End, Observed
 from weave_npc.flows.flows import Flows, Question
-from weave_runtime.exports import FLOW_LOGGER
-from weave_runtime.messages import write_address
-from weave_runtime.retried import Retried
+from weave_runtime.observability.exports import FLOW_LOGGER
+from weave_runtime.rpc.messages import write_address
+from weave_runtime.tasks.retried import Retried
 
 # Its lines go to the collector only.
 _flows = logging.getLogger(FLOW_LOGGER)

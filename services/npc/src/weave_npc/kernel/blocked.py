@@ -22,7 +22,7 @@ from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
 from weave_npc.kernel.tally import ROOMY, SWEEP_S, Counted, Tally, asked
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.cancelling import in_thread
 
 _TALLIES = {direction: Tally(f"blocked-{direction}") for direction in Direction}
 _ATTEMPTS = "attempts"

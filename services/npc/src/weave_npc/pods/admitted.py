@@ -11,10 +11,10 @@ from weave_model.prefix import Prefix
 from weave_npc.core.facts import PodKey
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.interfaces import Admitted
-from weave_runtime.boot import current_boot_id
-from weave_runtime.retried import Retried
+from weave_runtime.lifecycle.boot import current_boot_id
 from weave_runtime.store import Format, Store, unreadable
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 STATE_FORMAT = Format(version=1, oldest_reader=1)
 

@@ -11,7 +11,7 @@ from weave_kubernetes.freshness import CheckedFollower
 from weave_npc.cluster import objects
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.directory import PodDirectory
-from weave_runtime.cancelling import cancel_until_done
+from weave_runtime.tasks.cancelling import cancel_until_done
 
 PODS = "/api/v1/pods"
 # The API server itself says that a pod is gone as soon as it has completed.

@@ -29,10 +29,10 @@ from weave_npc.pods.pod_space import PodSpace
 from weave_npc.pods.publisher import Publisher
 from weave_npc.pods.publisher_annotation import keep_annotation
 from weave_npc.pods.unknown_pods import UnknownPods
-from weave_runtime.client import connect
-from weave_runtime.pulse import pulse
+from weave_runtime.rpc.client import connect
 from weave_runtime.store import Store
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.waits import is_set_within
 
 TICK_S = 1.0
 # The mesh knows new pods sooner. But policies must also start while gossip or ipam is down.

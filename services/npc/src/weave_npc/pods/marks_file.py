@@ -12,7 +12,7 @@ from pathlib import Path
 
 from weave_model.prefix import Prefix
 from weave_npc.core.pods.marks import Mark, Marks, Stamp
-from weave_runtime.journal import Journal
+from weave_runtime.filesystem.journal import Journal
 
 # Another form needs another name.
 NAME = "pod-marks-1.jsonl"

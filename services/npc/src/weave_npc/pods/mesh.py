@@ -16,12 +16,12 @@ from weave_model.prefix import Family, format_address
 from weave_model.ring import RingView
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.marks import Addresses
-from weave_runtime import replication
-from weave_runtime.client import follow
-from weave_runtime.messages import read_ring
-from weave_runtime.pulse import pulse
-from weave_runtime.replication import NPC_AWAY, PODS_TOPIC
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.rpc import replication
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.messages import read_ring
+from weave_runtime.rpc.replication import NPC_AWAY, PODS_TOPIC
+from weave_runtime.rpc.watch_messages import event_decoder
+from weave_runtime.tasks.pulse import pulse
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

@@ -9,9 +9,9 @@ from weave.ipam.v1 import ipam_pb2
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
 from weave_model.errors import DomainError, NotReady
 from weave_model.prefix import Prefix
-from weave_runtime.messages import read_key
-from weave_runtime.retried import Retried
-from weave_runtime.status import domain_errors
+from weave_runtime.rpc.messages import read_key
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.tasks.retried import Retried
 
 if TYPE_CHECKING:
     from weave.ipam.v1.ipam_pb2_grpc import IpamAsyncStub

@@ -19,10 +19,10 @@ from weave_model.prefix import Family, Prefix, subtract
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.pods.documents import Documents
 from weave_npc.core.policies.policy import Networks
-from weave_runtime.cancelling import in_thread
-from weave_runtime.files import replace_file
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.filesystem.files import replace_file
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # Another form needs another name.
 CACHE = "pod-space-1.json"

@@ -12,9 +12,9 @@ from weave_npc.core.facts import Pod
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
-from weave_runtime.replication import PODS_TOPIC, REPEAT_S, OwnDocument
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.rpc.replication import PODS_TOPIC, REPEAT_S, OwnDocument
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

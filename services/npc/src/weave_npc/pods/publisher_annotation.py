@@ -17,9 +17,9 @@ from weave_kubernetes.pauses import Pauses
 from weave_model.peer import PeerName
 from weave_npc.core.cluster.world import World
 from weave_npc.core.pods.watches import LARGE
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
-from weave_runtime.status import domain_errors
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

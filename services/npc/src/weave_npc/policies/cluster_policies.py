@@ -20,10 +20,10 @@ from weave_kubernetes.mirror import Mirror
 from weave_npc.cluster import objects
 from weave_npc.cluster.objects import FoundPolicy
 from weave_npc.core.policies.cluster_policy import API_VERSIONS, GROUP, KIND
-from weave_runtime.backoff import Backoff
-from weave_runtime.cancelling import cancel_until_done
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.cancelling import cancel_until_done
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 RESOURCE = "clusternetworkpolicies"
 _NAME = f"{RESOURCE}.{GROUP}"

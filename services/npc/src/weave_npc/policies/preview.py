@@ -20,7 +20,7 @@ from weave_npc.core.verdicts.regions import spare_addresses
 from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide, domains_of
 from weave_npc.kernel.connections import Alike
 from weave_npc.policies.manifests import Manifests
-from weave_runtime.cancelling import in_thread_until_cancelled
+from weave_runtime.tasks.cancelling import in_thread_until_cancelled
 
 # About 10 s on one CPU. A change for 5,000 pods and 1,000 policies takes a tenth.
 _STEPS = 500_000

@@ -14,7 +14,7 @@ from weave_npc.cluster.objects import PolicyObject, any_objects
 from weave_npc.core.policies.cluster_policy import API_VERSION, API_VERSIONS, KIND
 from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.policies.policies import Policies, Problem
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 GROUP = "/apis/policy.networking.k8s.io"
 # A cluster without the group costs one request in this time.

@@ -20,8 +20,8 @@ from weave_npc.core.names.packets import read_packet
 from weave_npc.core.record.names import Learned, RecordedNames
 from weave_npc.kernel.packet_log import PacketLog
 from weave_npc.record.answer_rules import COPIED_BYTES, LOG_GROUP
-from weave_runtime.journal import Journal
-from weave_runtime.retried import Retried
+from weave_runtime.filesystem.journal import Journal
+from weave_runtime.tasks.retried import Retried
 
 # Each line is a `Learned`. Another form needs another name.
 NAME = "npc/record-names-1.jsonl"

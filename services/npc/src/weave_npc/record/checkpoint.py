@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from weave_npc.core.growth import Growth
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 # Another form needs another name.
 NAME = "npc/record-counts-1.json"

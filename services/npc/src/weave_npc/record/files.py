@@ -12,7 +12,7 @@ import msgspec
 
 from weave_npc.core.record.edges import Counts, Edge, Party
 from weave_npc.core.record.periods import Covered, Period, Span
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 # Beyond this size the oldest periods go.
 MOST_BYTES = 64 << 20

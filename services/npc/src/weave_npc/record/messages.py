@@ -9,7 +9,7 @@ from weave_npc.core.record.edges import Counts, Edge, Party
 from weave_npc.core.record.verdicts import Judge, reasons
 from weave_npc.core.verdicts.verdict import Decision
 from weave_npc.record.recorder import Excerpt
-from weave_runtime.messages import write_time
+from weave_runtime.rpc.messages import write_time
 
 _Row = tuple[Edge, Counts, Decision | None]
 

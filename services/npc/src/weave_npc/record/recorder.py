@@ -29,9 +29,9 @@ from weave_npc.record.files import RecordFiles
 from weave_npc.record.table import TABLE, Counters, RecordTable
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.writer import Writer
-from weave_runtime.cancelling import in_thread, uninterrupted
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.cancelling import in_thread, uninterrupted
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # Shorter than the quarantine of an address, so that its next pod gets none of its connections.
 PERIOD_S = 5.0

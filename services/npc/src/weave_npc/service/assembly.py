@@ -35,7 +35,7 @@ from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.gaps import Gaps
 from weave_npc.table.table_thread import TableInKernel
 from weave_npc.table.writer import Writer
-from weave_runtime import memory, removal
+from weave_runtime.lifecycle import memory, removal
 from weave_runtime.store import Store
 
 if TYPE_CHECKING:
@@ -184,7 +184,7 @@ class PolicyNode:
         """What policies from a file would change. Raises Invalid, Absent and NotReady."""
         from weave_npc.policies.manifests import read_manifests
         from weave_npc.policies.preview import preview
-        from weave_runtime.cancelling import in_thread
+        from weave_runtime.tasks.cancelling import in_thread
 
         self.require_policies()
         async with self._previewing:

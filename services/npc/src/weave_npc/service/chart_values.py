@@ -9,8 +9,8 @@ from weave_kubernetes.api import ApiClient
 from weave_kubernetes.settings import Parse, SettingsFollower
 from weave_npc.config import NAME_SERVERS, Config, parse_name_server, parse_recorded
 from weave_npc.core.verdicts.staging import Staging
-from weave_runtime import live_settings
-from weave_runtime.live_settings import Settings
+from weave_runtime.filesystem import live_settings
+from weave_runtime.filesystem.live_settings import Settings
 
 
 class ChartValues:

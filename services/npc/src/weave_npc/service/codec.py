@@ -12,7 +12,7 @@ from weave_npc.core.verdicts.observation import End, Observed, State
 from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.flows.drops import Blocked
 from weave_npc.service.connection_ends import Answer
-from weave_runtime.messages import (
+from weave_runtime.rpc.messages import (
     read_all,
     read_host,
     read_key,

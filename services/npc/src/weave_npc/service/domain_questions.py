@@ -29,7 +29,7 @@ from weave_npc.domain_names import pod_resolvers
 from weave_npc.domain_names.closed_notes import closed_notes
 from weave_npc.service import codec, connection_ends
 from weave_npc.service.assembly import PolicyNode
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 
 # The caller waits five seconds.
 _LIST_S = 2.0

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from weave.npc.v1 import npc_pb2 as pb
 from weave_model.problem import Problem, Severity
-from weave_runtime.problem_list import WAIT, failing, set_aside
+from weave_runtime.problems.problem_list import WAIT, failing, set_aside
 
 SERVICE = "npc"
 _REACH = "See that this node reaches the API server, and that the agent's role is that of the chart"

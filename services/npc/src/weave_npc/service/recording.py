@@ -19,8 +19,8 @@ from weave_npc.core.policies.policy import Policy
 from weave_npc.service.chart_values import ChartValues
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.writer import Writer
-from weave_runtime.cancelling import in_thread_until_cancelled
-from weave_runtime.messages import write_time
+from weave_runtime.rpc.messages import write_time
+from weave_runtime.tasks.cancelling import in_thread_until_cancelled
 
 if TYPE_CHECKING:
     from weave_npc.record.recorder import Recorder

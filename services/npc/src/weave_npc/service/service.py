@@ -17,11 +17,11 @@ from weave_npc.flows.flows import Flows, Question
 from weave_npc.service import codec, connection_ends
 from weave_npc.service.assembly import PolicyNode
 from weave_npc.service.problems import problems
-from weave_runtime import retried
-from weave_runtime.background import BackgroundWork
-from weave_runtime.messages import read_address, read_key, write_address
-from weave_runtime.problem_list import write_problems
+from weave_runtime.problems.problem_list import write_problems
+from weave_runtime.rpc.messages import read_address, read_key, write_address
 from weave_runtime.store import unreadable
+from weave_runtime.tasks import retried
+from weave_runtime.tasks.background import BackgroundWork
 
 # The number of differences in a dry run if the caller sets no limit.
 _LISTED = 20

@@ -17,8 +17,8 @@ from weave_npc.config import Config
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.publisher_annotation import annotate
 from weave_npc.table.fallback_file import FallbackFile
-from weave_runtime import removal
-from weave_runtime.process import Supervisor
+from weave_runtime.lifecycle import removal
+from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.store import open_store
 
 # The agent starts only afterwards.

@@ -15,7 +15,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.verdicts.verdict import decide
 from weave_npc.kernel.connections import Alike, Connections
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # Changes come in bursts. Each look walks through the table of all connections, which takes the
 # kernel a few milliseconds even where there are none.

@@ -12,7 +12,7 @@ from pathlib import Path
 from weave_netlink.policy_table import FALLBACK_FILE, Fallback
 from weave_npc.core.enforcement.local_pods import Protected
 from weave_npc.kernel import fallback
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # The time of the file limits the length of a gap that npc has not seen begin.
 _TOUCH_S = 1.0

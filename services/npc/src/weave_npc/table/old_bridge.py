@@ -12,8 +12,8 @@ from pathlib import Path
 
 from weave_model.prefix import Family, Prefix, overlap
 from weave_npc.core.facts import Pod
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 _SETTINGS = {
     Family.IPV4: "net.bridge.bridge-nf-call-iptables",

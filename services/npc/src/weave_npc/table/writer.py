@@ -22,7 +22,7 @@ from weave_npc.core.enforcement.table import Change, Table, diff
 from weave_npc.core.names.lookups import Allowed
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.table_thread import TableInKernel, TableThread
-from weave_runtime.backoff import Backoff
+from weave_runtime.tasks.backoff import Backoff
 
 # After a refusal the table is read back, so the next try differs from the one before.
 RETRY_S = 1.0

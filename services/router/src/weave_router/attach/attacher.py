@@ -32,7 +32,7 @@ from weave_router.node.node import Node
 from weave_router.node.records import Records
 from weave_router.reconcile.locks import NamedLocks
 from weave_router.reconcile.threads import run_in
-from weave_runtime.background import BackgroundWork
+from weave_runtime.tasks.background import BackgroundWork
 
 log = logging.getLogger(__name__)
 

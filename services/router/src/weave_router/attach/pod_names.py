@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from weave.ipam.v1 import ipam_pb2
 from weave_router.attach.sandbox_repairs import SandboxRepairs
 from weave_router.node.node import Node
-from weave_runtime.messages import read_key, read_workload
-from weave_runtime.retried import Retried
-from weave_runtime.status import domain_errors
+from weave_runtime.rpc.messages import read_key, read_workload
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.tasks.retried import Retried
 
 if TYPE_CHECKING:
     from weave.ipam.v1.ipam_pb2_grpc import IpamAsyncStub

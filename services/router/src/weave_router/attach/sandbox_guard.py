@@ -26,8 +26,8 @@ from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
 from weave_router.reconcile.settled import Settled
 from weave_router.reconcile.threads import run_in
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 # The steps of one change are read together.
 SETTLE_S = 0.2

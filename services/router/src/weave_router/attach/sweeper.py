@@ -22,8 +22,8 @@ from weave_model.prefix import Prefix
 from weave_router.core.errors import KernelRefused
 from weave_router.kernel.tracking import Tracking
 from weave_router.reconcile.threads import run_in
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # Addresses released within this time are swept together, because each sweep reads the whole table.
 # For 100,000 entries that takes some 0.3 s of CPU time. A released address is in quarantine for 60

@@ -21,8 +21,8 @@ from weave_router.core.rules.packet_trace import Journey, Place, culprit, names
 from weave_router.core.state import LEGACY_CHAINS, Accept
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime.cancelling import in_thread
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.waits import is_set_within
 
 # The interval while packets pass. After a change that the kernel reports, the check runs at once.
 PERIOD_S = 5.0

@@ -12,7 +12,7 @@ from weave_router.core.errors import KernelRefused
 from weave_router.kernel import requirements
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.problems import Problem, Problems
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.cancelling import in_thread
 
 # A module may be installed while the router runs.
 _RETRY_S = 15.0

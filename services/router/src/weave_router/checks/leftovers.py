@@ -13,8 +13,8 @@ from weave_netlink.transactions import TransactionSocket
 from weave_router.kernel.firewall import legacy_tables, objects
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime.cancelling import in_thread
-from weave_runtime.pulse import pulse
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.pulse import pulse
 
 # How the names of its iptables chains and nftables tables begin, and what they can do.
 _PROGRAMS = {

@@ -18,9 +18,9 @@ from weave_router.core.gateways import networks_behind
 from weave_router.kernel.host import managers
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime.cancelling import in_thread
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # No event reports a socket. So the check repeats soon after a change, and while it finds something.
 _SOON_S = 2.0

@@ -19,7 +19,7 @@ from weave_router.core.rules.packet_trace import culprit, names
 from weave_router.core.state import Accept
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.cancelling import in_thread
 
 # The interval while packets pass and the kernel reports no change.
 PERIOD_S = 30.0

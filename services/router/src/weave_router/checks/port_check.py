@@ -20,9 +20,9 @@ from weave_router.kernel.firewall import objects
 from weave_router.kernel.netlink import listeners
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime.cancelling import in_thread
-from weave_runtime.messages import write_address
-from weave_runtime.waits import is_set_within
+from weave_runtime.rpc.messages import write_address
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.waits import is_set_within
 
 # Those of most distributions, and of MicroK8s.
 _API_PORTS = 6443, 16443

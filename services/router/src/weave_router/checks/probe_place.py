@@ -19,7 +19,7 @@ from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.kernel.pod_link import PodLink
 from weave_router.node.node import Node
 from weave_router.reconcile.locks import NamedLocks
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.cancelling import in_thread
 
 # Another test of the router may be running.
 _TURN_S = 3.0

@@ -22,9 +22,9 @@ from weave_router.core.rules.spare_port import IS_NO_TRIAL
 from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime.backoff import Backoff
-from weave_runtime.cancelling import in_thread
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.waits import is_set_within
 
 # Silent peers are probed every three seconds, and they probe this node as often.
 LISTEN_S = 4.0

@@ -29,7 +29,7 @@ from weave_router.core.paths.path_choice import MAX_EXCEPTIONS, Reach
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.rules.unmasqueraded import MAX_ALIASES
 from weave_router.core.trust import MAX_SUBNETS, NAME_BYTES, NO_CONSENT, Consent
-from weave_runtime.messages import (
+from weave_runtime.rpc.messages import (
     read_address,
     read_all,
     read_host,

@@ -15,10 +15,10 @@ from weave_model.peer import PeerName
 from weave_router.core import naming
 from weave_router.node import codec
 from weave_router.node.node import Node
-from weave_runtime import replication
-from weave_runtime.client import follow
-from weave_runtime.pulse import pulse
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.rpc import replication
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.watch_messages import event_decoder
+from weave_runtime.tasks.pulse import pulse
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

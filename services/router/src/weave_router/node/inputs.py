@@ -20,12 +20,12 @@ from weave_router.core.shared_keys import MeshSecret
 from weave_router.node import codec
 from weave_router.node.node import Node
 from weave_router.node.problems import Problem
-from weave_runtime import cluster_ranges
-from weave_runtime.client import follow
-from weave_runtime.messages import read_all, read_interface, read_ring, write_key
-from weave_runtime.pulse import pulse
-from weave_runtime.status import domain_errors
-from weave_runtime.watch_messages import event_decoder
+from weave_runtime.filesystem import cluster_ranges
+from weave_runtime.rpc.client import follow
+from weave_runtime.rpc.messages import read_all, read_interface, read_ring, write_key
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.rpc.watch_messages import event_decoder
+from weave_runtime.tasks.pulse import pulse
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

@@ -15,10 +15,9 @@ from weave_model.errors import DomainError
 from weave_model.peer import PeerName
 from weave_router.config import Config
 from weave_router.node.records import STATE_FORMAT, Records
-from weave_runtime import former_state
-from weave_runtime.client import connect
-from weave_runtime.status import domain_errors
-from weave_runtime.store import Store
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.store import Store, former_state
 
 _ASK_S = 5.0
 # gossip starts at the same time.

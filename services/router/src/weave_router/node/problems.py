@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal, NewType
 
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # The metrics show each kind at all times, so that a query finds it before the first fault.
 Kind = Literal[

@@ -19,10 +19,10 @@ from weave_router.core.attach.attachments import Record
 from weave_router.core.chosen_mode import StoredMode
 from weave_router.core.planner.switches import TRACKING
 from weave_router.node import codec, format1
-from weave_runtime.messages import read_address, read_all, write_address
+from weave_runtime.rpc.messages import read_address, read_all, write_address
 from weave_runtime.store import Format, Store, StoreError, unreadable
 from weave_runtime.store.migration import migrate
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.waits import is_set_within
 
 # Releases that call their format 1 can read these entries, see docs/formats.md.
 STATE_FORMAT = Format(version=2, oldest_reader=1)

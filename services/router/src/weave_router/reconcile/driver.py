@@ -29,9 +29,9 @@ from weave_router.node.node import Node
 from weave_router.node.problems import Problem
 from weave_router.reconcile.path_report import PathReport
 from weave_router.reconcile.threads import run_in
-from weave_runtime.logs import once_per
-from weave_runtime.status import domain_errors
-from weave_runtime.waits import is_set_within
+from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.tasks.waits import is_set_within
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

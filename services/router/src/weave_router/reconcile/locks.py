@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from weave_runtime.in_use import ValuesInUse
+from weave_runtime.tasks.in_use import ValuesInUse
 
 
 class NamedLocks:

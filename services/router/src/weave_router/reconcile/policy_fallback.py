@@ -15,8 +15,8 @@ from weave_netlink.transactions import TransactionSocket
 from weave_nftables.keeper import Keeper
 from weave_nftables.monitor import Monitor
 from weave_router.node.problems import Problem, Problems
-from weave_runtime.backoff import Backoff
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.backoff import Backoff
+from weave_runtime.tasks.cancelling import in_thread
 
 # An npc that runs has restored its table in this time.
 _AGAIN_S = 1.0

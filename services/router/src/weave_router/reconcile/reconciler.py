@@ -46,8 +46,8 @@ from weave_router.node.signals import Applied
 from weave_router.reconcile.locks import NamedLocks
 from weave_router.reconcile.refusals import Refusals, is_refused, unchangeable_tunnels
 from weave_router.reconcile.threads import run_in
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 # Bursts of changes, such as new peers or split blocks, are applied together.
 MIN_INTERVAL_S = 0.05

@@ -10,7 +10,7 @@ from weave_router.core.planner.peer_path import Cause, PathState, PeerPath
 from weave_router.node import problems
 from weave_router.node.feature import Feature
 from weave_router.node.mesh import Mesh
-from weave_runtime.problem_list import MAX_OF_KIND, WAIT, read_log
+from weave_runtime.problems.problem_list import MAX_OF_KIND, WAIT, read_log
 
 SERVICE = "router"
 _WAITS = ("waiting for", "encryption is on: waiting for", "the data plane is being set up")

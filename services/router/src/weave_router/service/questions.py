@@ -22,8 +22,8 @@ from weave_model.errors import DomainError
 from weave_router.node.inputs import OVERLAY_KEY
 from weave_router.service.servicer import RouterService
 from weave_router.service.waiting_questions import WaitingQuestions
-from weave_runtime import replication
-from weave_runtime.logs import once_per
+from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc import replication
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

@@ -26,8 +26,8 @@ from weave_router.service import problem_list
 from weave_router.service.answers.connection_tracer import ConnectionTracer
 from weave_router.service.answers.firewall_reader import FirewallReader
 from weave_router.service.answers.translator import Translator
-from weave_runtime import retried
-from weave_runtime.messages import (
+from weave_runtime.problems.problem_list import failing, set_aside, write_problems
+from weave_runtime.rpc.messages import (
     read_address,
     read_key,
     read_workload,
@@ -35,8 +35,8 @@ from weave_runtime.messages import (
     write_route,
     write_time,
 )
-from weave_runtime.problem_list import failing, set_aside, write_problems
 from weave_runtime.store import unreadable
+from weave_runtime.tasks import retried
 
 _Response = TypeVar("_Response", bound=Message)
 

@@ -16,7 +16,10 @@ from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, SERVERS, SYSTEM, is_served
 from weave_model.prefix import Prefix
 from weave_model.problem import Problem, Severity
-from weave_runtime import conflists, former_state, preflight, problem_file
+from weave_runtime.filesystem import conflists
+from weave_runtime.lifecycle import preflight
+from weave_runtime.problems import problem_file
+from weave_runtime.store import former_state
 
 # How long a node with our conflist asks. At a boot, kube-proxy may not run yet.
 ASK_S = 2.0

@@ -11,8 +11,8 @@ from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import old_network
 from weave_kubernetes.survey import condition, has_running_sandbox
 from weave_model.problem import Problem, Severity
-from weave_runtime.conflists import Conflist, Conflists, Rank
-from weave_runtime.preflight import OTHER_NETWORK
+from weave_runtime.filesystem.conflists import Conflist, Conflists, Rank
+from weave_runtime.lifecycle.preflight import OTHER_NETWORK
 
 _WEAVE_NET = "Weave Net"
 # By the first plugin of a conflist, or by the name of its network.

@@ -8,7 +8,7 @@ from weave_gossip.errors import StartError
 from weave_kubernetes.survey import Survey
 from weave_model.prefix import Family, Prefix, intersect, overlap, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range
-from weave_runtime.cluster_ranges import ClusterRanges, Mismatch
+from weave_runtime.filesystem.cluster_ranges import ClusterRanges, Mismatch
 
 _OTHERS = ("10.48.0.0/12", "10.244.0.0/16", "172.24.0.0/14", "100.80.0.0/12")
 DEFAULTS = (DEFAULT_RANGE, *map(Prefix.parse, (*_OTHERS, "fd00:32::/48", "fd57:32::/48")))

@@ -37,10 +37,11 @@ from weave_kubernetes.survey import (
 from weave_model.errors import DomainError
 from weave_model.prefix import Prefix, intersect, overlap, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range
-from weave_runtime import cluster_ranges, removal
-from weave_runtime.logs import once_per
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
+from weave_runtime.filesystem import cluster_ranges
+from weave_runtime.lifecycle import removal
+from weave_runtime.observability.logs import once_per
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(60))

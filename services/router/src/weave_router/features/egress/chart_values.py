@@ -11,8 +11,8 @@ from weave_model.egress import Entry, check_ranges, parse_entries
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
 from weave_router.config import Config
-from weave_runtime import live_settings
-from weave_runtime.retried import Retried
+from weave_runtime.filesystem import live_settings
+from weave_runtime.tasks.retried import Retried
 
 
 class Setting(NamedTuple):

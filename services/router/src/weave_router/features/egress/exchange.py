@@ -20,8 +20,8 @@ from weave_router.features.egress.core.plan import Decision
 from weave_router.node.codec import read_peer_name
 from weave_router.node.documents import PUBLISH_INTERVAL_S, follow_documents
 from weave_router.node.node import Node
-from weave_runtime import replication
-from weave_runtime.waits import is_set_within
+from weave_runtime.rpc import replication
+from weave_runtime.tasks.waits import is_set_within
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

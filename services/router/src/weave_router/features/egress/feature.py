@@ -18,7 +18,7 @@ from weave_router.features.egress.chart_values import Live
 from weave_router.features.egress.problems import REMEDIES
 from weave_router.node.feature import Feature
 from weave_router.router import Router
-from weave_runtime.messages import read_address, read_key
+from weave_runtime.rpc.messages import read_address, read_key
 
 if TYPE_CHECKING:
     from prometheus_client import Metric

@@ -32,8 +32,8 @@ from weave_router.kernel.event_source import Concern
 from weave_router.node.signals import Applied
 from weave_router.reconcile.threads import run_in
 from weave_router.router import Router
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

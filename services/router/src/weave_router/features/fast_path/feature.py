@@ -28,8 +28,8 @@ from weave_router.kernel.firewall.nftables import NftablesError
 from weave_router.node.feature import Feature
 from weave_router.reconcile.threads import run_in
 from weave_router.router import Router
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 if TYPE_CHECKING:
     from prometheus_client import Metric

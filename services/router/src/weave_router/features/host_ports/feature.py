@@ -18,9 +18,9 @@ from weave_router.features.host_ports.core import rules
 from weave_router.node.feature import Feature
 from weave_router.node.signals import Applied
 from weave_router.router import Router
-from weave_runtime.cancelling import in_thread
-from weave_runtime.retried import Retried
-from weave_runtime.waits import is_set_within
+from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.retried import Retried
+from weave_runtime.tasks.waits import is_set_within
 
 if TYPE_CHECKING:
     from weave.gossip.v1.gossip_pb2_grpc import GossipAsyncStub

@@ -18,8 +18,8 @@ from weave_router.features.limits.core import shares
 from weave_router.features.limits.report import LimitReport
 from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
-from weave_runtime.pulse import pulse
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 # Two pods fill a tenth of a table of usual size in about 2 s.
 _CHECK_S = 1.0

@@ -13,7 +13,7 @@ from weave_router.features.limits.report import LimitReport
 from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
 from weave_router.reconcile.threads import run_in
-from weave_runtime.pulse import pulse
+from weave_runtime.tasks.pulse import pulse
 
 # `switches` provides memory for what one sender can leave incomplete in this time.
 _CHECK_S = 1.0

@@ -9,7 +9,7 @@ import logging
 from pathlib import Path
 
 from weave_model.prefix import Prefix
-from weave_runtime.files import replace_file
+from weave_runtime.filesystem.files import replace_file
 
 # One CIDR on each line. Another form needs another name.
 FILE = "migration-from-1"

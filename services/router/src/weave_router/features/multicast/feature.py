@@ -40,10 +40,10 @@ from weave_router.node.inputs import OVERLAY_KEY
 from weave_router.node.problems import FeatureKind, Problem
 from weave_router.reconcile.threads import run_in
 from weave_router.router import Router
-from weave_runtime import replication
-from weave_runtime.messages import read_all, read_interface, write_address, write_key
-from weave_runtime.retried import Retried
-from weave_runtime.status import domain_errors
+from weave_runtime.rpc import replication
+from weave_runtime.rpc.messages import read_all, read_interface, write_address, write_key
+from weave_runtime.rpc.status import domain_errors
+from weave_runtime.tasks.retried import Retried
 
 if TYPE_CHECKING:
     from prometheus_client import Metric

@@ -20,7 +20,7 @@ from weave_router.core.rules import ruleset
 from weave_router.core.state import Binding, Element
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
-from weave_runtime.messages import read_address, read_prefix
+from weave_runtime.rpc.messages import read_address, read_prefix
 
 # A listing may fail for a moment, for example if the table changes faster than it can be read.
 LIST_TRIES = 5

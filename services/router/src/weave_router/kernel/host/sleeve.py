@@ -28,7 +28,7 @@ from weave_model.wireguard import (
     encode_setup,
 )
 from weave_netlink.wireguard import Device, Endpoint, Peer, Range
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 _CHUNK = 65536
 # A process reads at once.

@@ -13,7 +13,7 @@ from weave_netlink.buffers import set_buffer
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
 from weave_router.kernel.netlink import links
-from weave_runtime import memory_files
+from weave_runtime.filesystem import memory_files
 
 # The process may wait for a CPU while packets come in.
 _BUFFER_BYTES = 8 << 20

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from weave_router.kernel.pods.namespace import OpenedNamespace, run_inside
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # By then, an ADD in progress has succeeded or was undone.
 PAUSE_S = 90.0

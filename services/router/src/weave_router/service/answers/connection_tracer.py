@@ -22,8 +22,8 @@ from weave_router.kernel.pods.namespace import OpenedNamespace
 from weave_router.kernel.probes.first_packets import Attempt, Protocol, Reply
 from weave_router.kernel.probes.traced_connections import TracedConnections
 from weave_router.service.answers.translator import read_endpoint
-from weave_runtime.cancelling import in_thread
-from weave_runtime.messages import read_address, read_key, write_address
+from weave_runtime.rpc.messages import read_address, read_key, write_address
+from weave_runtime.tasks.cancelling import in_thread
 
 _MAX_CHAINS = 100
 # That of an IP packet.

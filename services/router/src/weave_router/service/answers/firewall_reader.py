@@ -8,7 +8,7 @@ from weave.router.v1 import router_pb2 as pb
 from weave_model.errors import Exhausted, Invalid, NotReady
 from weave_netlink.socket import TooMany
 from weave_router.kernel.firewall import table_messages
-from weave_runtime.cancelling import in_thread
+from weave_runtime.tasks.cancelling import in_thread
 
 _TABLES = ("weave", "weave-npc")
 # A node with 1,000 peers and 250 pods has less than one.

@@ -13,7 +13,7 @@ from weave_router.core.errors import NoEntry
 from weave_router.core.gateways import networks_behind
 from weave_router.kernel.pods import views
 from weave_router.node.node import Node
-from weave_runtime.messages import write_address
+from weave_runtime.rpc.messages import write_address
 
 
 async def inspect(

@@ -46,9 +46,9 @@ from weave_router.kernel.probes.traced_connections import TracedConnections
 from weave_router.node import codec
 from weave_router.service.answers import inspection
 from weave_router.service.answers.connection_tracer import ConnectionTracer
-from weave_runtime.client import connect
-from weave_runtime.messages import read_address, read_key
-from weave_runtime.server import Server
+from weave_runtime.rpc.client import connect
+from weave_runtime.rpc.messages import read_address, read_key
+from weave_runtime.rpc.server import Server
 
 _IPAM_S = 5.0
 

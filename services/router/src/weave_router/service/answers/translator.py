@@ -11,8 +11,8 @@ from weave_router.checks.probe_place import ProbePlace
 from weave_router.core.rules.packet_trace import Endpoint, Step, names
 from weave_router.core.rules.translation import Translation, translation
 from weave_router.core.state import Accept
-from weave_runtime.cancelling import in_thread
-from weave_runtime.messages import read_address, write_address
+from weave_runtime.rpc.messages import read_address, write_address
+from weave_runtime.tasks.cancelling import in_thread
 
 _KINDS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
 _MAX_PORT = 0xFFFF

@@ -13,7 +13,7 @@ from weave_netlink import conntrack
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.features.fast_path.kernel.layout import ADMITTED, KEY_BYTES, RESET, Connection
 from weave_router.features.fast_path.kernel.library import Loaded, Map
-from weave_runtime.retried import Retried
+from weave_runtime.tasks.retried import Retried
 
 # With the size of the queue, this limits the admissions to 1,280 a second.
 _PAUSE_S = 0.05

@@ -1,0 +1,89 @@
+"""Holds the services of a node back until gossip has found that they can take the node over.
+
+A service that waits here has changed nothing on the host. gossip decides, because it knows the
+cluster and the range of pods (weave_gossip.kubernetes.preflight). A node with pods of ours never
+waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pathlib import Path
+
+from weave_model.errors import Conflict
+from weave_model.footprint import FOOTPRINT
+from weave_model.problem import Problem, Severity
+from weave_runtime.lifecycle.options import CommonOptions
+from weave_runtime.network.http import HttpServer
+from weave_runtime.problems import problem_file
+
+# Below the run directory, an empty file. Each new agent removes it first (images/make-folders).
+MARK = "gossip/preflight-passed"
+# The kind of the problem that names another network.
+OTHER_NETWORK = "other-network"
+_WAITS = "waiting for gossip to find this node free for weave-net"
+_LOOK_S = 0.1
+_DEVICES = Path("/sys/class/net")
+# Weave Net's pods have interfaces with the same names as ours, but not with this address.
+_GATEWAY_MAC = "0e:ee:ee:ee:ee:01"
+
+log = logging.getLogger(__name__)
+
+
+def has_passed(run_dir: Path) -> bool:
+    """Whether the services may change this node."""
+    return (run_dir / MARK).exists() or _has_own_pods()
+
+
+def owns_node(run_dir: Path) -> bool | None:
+    """True after the preflight, False while another network serves the node, and else None."""
+    if has_passed(run_dir):
+        return True
+    kinds = {each.kind for each in problem_file.read((run_dir / MARK).parent)}
+    return False if OTHER_NETWORK in kinds else None
+
+
+def let_pass(run_dir: Path) -> None:
+    """Lets the other services start. Idempotent. Raises OSError."""
+    (run_dir / MARK).touch()
+
+
+@asynccontextmanager
+async def staying_up(config: CommonOptions, reason: Callable[[], str]) -> AsyncIterator[None]:
+    """Answers the kubelet's probes, which would otherwise restart the service."""
+    async with AsyncExitStack() as stack:
+        # Weave Net has some of our ports.
+        with suppress(Conflict):
+            if config.http_addr:
+                await stack.enter_async_context(HttpServer(config.http_addr, ready=reason))
+        yield
+
+
+async def wait(config: CommonOptions, service: str, meanwhile: Callable[[], object] = str) -> None:
+    """Returns when the service may start. It calls `meanwhile` about once a second."""
+    if not config.preflight or has_passed(config.run_dir):
+        return
+    log.info(_WAITS)
+    remedy = "If that lasts, solve the problem that gossip reports"
+    waits = Problem(service, "preflight", Severity.WAITING, _WAITS, remedy)
+    problem_file.write(config.socket_path.parent, [waits])
+    async with staying_up(config, lambda: _WAITS):
+        looks = 0
+        while not has_passed(config.run_dir):
+            if not looks % 10:
+                meanwhile()
+            looks += 1
+            await asyncio.sleep(_LOOK_S)
+    problem_file.write(config.socket_path.parent, [])
+
+
+def _has_own_pods() -> bool:
+    for path in _DEVICES.glob(f"{FOOTPRINT.pod_link_prefix}*/address"):
+        # The router's own two pods say nothing about those of the cluster.
+        with suppress(OSError):
+            if "probe" not in path.parent.name and path.read_text().strip() == _GATEWAY_MAC:
+                return True
+    return False

@@ -1,0 +1,1 @@
+"""Metrics for Prometheus: durations of requests, and one port for all services of a node."""

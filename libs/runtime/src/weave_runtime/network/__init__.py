@@ -1,0 +1,1 @@
+"""HTTP/1.1, TLS, and readable texts for network errors."""

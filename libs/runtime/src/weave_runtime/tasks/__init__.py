@@ -1,0 +1,1 @@
+"""Tools for asyncio tasks: retries, waits, periods and cancellation."""
