@@ -60,7 +60,10 @@ def _of_input(name: str, nargs: int | str | None, choices: Iterable[object]) -> 
 
 
 def _of_services(tree: Path) -> Iterator[str]:
-    options_of = resolve_name("weave_runtime.config:_options")
+    # Up to release 0.3.0, the module is at the top of its package.
+    is_flat = (tree / "libs/runtime/src/weave_runtime/config.py").exists()
+    reader = "weave_runtime.config" if is_flat else "weave_runtime.configuration.config"
+    options_of = resolve_name(f"{reader}:_options")
     for path in tree.glob("services/*/src/*/__main__.py"):
         service = path.parent.name
         yield f"{service}: the command"
@@ -77,7 +80,7 @@ def _of_services(tree: Path) -> Iterator[str]:
                 yield f"{service}: variable {variable}"
             if item.spec.positional:
                 yield f"{service}: argument 1 with several values"
-            if item.default is resolve_name("weave_runtime.config:REQUIRED"):
+            if item.default is resolve_name(f"{reader}:REQUIRED"):
                 yield f"{service}: requires flag {item.flag}"
 
 
