@@ -45,8 +45,8 @@ async def test_options_are_logged_without_secrets() -> None:
 async def test_optional_libraries_are_not_imported() -> None:
     """Optional libraries need memory, so they are imported only when they are configured."""
     process = await start("""
-        import weave_runtime.rpc.client, weave_runtime.network.http, weave_runtime.rpc.server, weave_runtime.store
-        import weave_runtime.rpc.watch
+        import weave_runtime.rpc.client, weave_runtime.network.http, weave_runtime.rpc.server
+        import weave_runtime.rpc.watch, weave_runtime.store
         optional = {"opentelemetry", "prometheus_client", "redis", "sqlite3", "argparse"}
 
         async def main(options, supervisor):

@@ -1,8 +1,8 @@
 """Uninstall: requested through Coordination, carried out here and in the router, then confirmed.
 
 A SIGTERM is not a sign of an uninstall, because an upgrade also ends this process. The other
-services delete their state when they end (weave_runtime.lifecycle.removal). This process deletes the
-directories, because their parent belongs to root.
+services delete their state when they end (weave_runtime.lifecycle.removal). This process deletes
+the directories, because their parent belongs to root.
 """
 
 from __future__ import annotations

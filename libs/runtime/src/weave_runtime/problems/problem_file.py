@@ -24,7 +24,7 @@ def write(folder: Path, problems: Sequence[Problem]) -> None:
         if not problems:
             (folder / NAME).unlink(missing_ok=True)
         elif folder.is_dir():
-            # weave_runtime.filesystem.files is only for Linux, but `kubectl weave` imports this module.
+            # filesystem/files.py is only for Linux, but `kubectl weave` imports this module.
             temporary = folder / f".{NAME}.tmp"
             temporary.write_text(json.dumps(list(map(asdict, problems))))
             temporary.chmod(0o644)

@@ -1,4 +1,4 @@
-"""Messages of the gRPC interface. `weave_runtime.rpc.messages` has those that several services use."""
+"""Messages of the gRPC interface. `weave_runtime.rpc.messages` has those of several services."""
 
 from __future__ import annotations
 
