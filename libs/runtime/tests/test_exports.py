@@ -31,6 +31,7 @@ class PlayedCollector:
 
     def __init__(self) -> None:
         self.metrics: dict[str, Any] = {}
+        self.metric_scopes: set[str] = set()
         self.logs: dict[str, Any] = {}
         self.services: set[str] = set()
         self._server = grpc.server(ThreadPoolExecutor(1))
@@ -48,6 +49,7 @@ class PlayedCollector:
         for group in request.resource_metrics:
             self._note(group.resource)
             self.metrics |= {m.name: m for scope in group.scope_metrics for m in scope.metrics}
+            self.metric_scopes |= {each.scope.name for each in group.scope_metrics}
         return metrics_service_pb2.ExportMetricsServiceResponse()
 
     def _take_logs(self, request: Any) -> Any:
@@ -109,6 +111,7 @@ async def test_collector_gets_the_metrics_of_prometheus(
     [dropped] = collector.metrics["toy_dropped_total"].sum.data_points
     [seconds] = collector.metrics["toy_seconds"].histogram.data_points
     assert (ready.as_double, dropped.as_double) == (1, 3)
+    assert collector.metric_scopes == {"weave_runtime.metric_export"}
     assert [(a.key, a.value.string_value) for a in dropped.attributes] == [("reason", "broken")]
     assert (seconds.count, seconds.sum) == (3, 60.004)
     counts = dict(zip([*seconds.explicit_bounds, None], seconds.bucket_counts, strict=True))

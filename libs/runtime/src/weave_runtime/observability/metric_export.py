@@ -29,6 +29,8 @@ from weave_runtime.observability.telemetry import EXPORT_TIMEOUT_S, is_plain
 _INTERVAL_MS = "OTEL_METRIC_EXPORT_INTERVAL"
 _DEFAULT_MS = 60_000
 _PAGE_TIMEOUT_S = 5.0
+# A collector makes it the label `otel_scope_name`, so another name would start new series.
+_SCOPE = "weave_runtime.metric_export"
 
 log = logging.getLogger(__name__)
 
@@ -82,5 +84,5 @@ def _read(http_addr: str, resource: Resource, began_ns: int) -> MetricsData:
     finally:
         connection.close()
     metrics = list(translated(text_string_to_metric_families(text), began_ns, time.time_ns()))
-    scope = ScopeMetrics(InstrumentationScope(__name__), metrics, "")
+    scope = ScopeMetrics(InstrumentationScope(_SCOPE), metrics, "")
     return MetricsData([ResourceMetrics(resource, [scope], "")])
