@@ -156,7 +156,8 @@ class _Boundary(grpc.aio.ServerInterceptor):
     """Wraps every RPC: turns errors into codes, opens a span, and ends streams at a stop."""
 
     def __init__(self) -> None:
-        self._tracer = telemetry.tracer(__name__)
+        # Queries of traces can select this scope, so it does not follow the name of the module.
+        self._tracer = telemetry.tracer("weave_runtime.server")
         # Streams that wait for their handler. A stream that is sending must not be cancelled: gRPC
         # would then send no status and wait for the caller until the end of the grace period.
         self._waiting: set[asyncio.Task[Any]] = set()
