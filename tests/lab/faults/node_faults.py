@@ -11,6 +11,8 @@ from weave_lab import Node
 
 _TABLE = "inet weave"
 _HOOK = "type filter hook forward priority"
+# In the mode `on`, packets to pods skip the host's routing rules, also if the router only observes.
+_PLAINTEXT = ("vxlan", "direct", "relay", "fallback", "cache")
 
 
 def _firewall(priority: int, rule: str) -> Cause:
@@ -106,8 +108,14 @@ FAULTS = [
     Fault("connection tracking is full", track, "cannot track more"),
     Fault("binding removed", _binding_removed, "as forged"),
     Fault("node's end of the link is down", _link_down, "connection of default/web"),
-    Fault("rule of the host drops answers", _answers_lost, "does not accept packets from", "n2"),
-    Fault("VPN takes all routes", _vpn, "to foreign, not to default/web", "n2"),
+    Fault(
+        "rule of the host drops answers",
+        _answers_lost,
+        "does not accept packets from",
+        "n2",
+        only=_PLAINTEXT,
+    ),
+    Fault("VPN takes all routes", _vpn, "to foreign, not to default/web", "n2", only=_PLAINTEXT),
     Fault(
         "firewall drops one port",
         _firewall(-150, f"tcp dport {PORT} drop"),
