@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
+import grpc
 import pytest
 
 from tests.debian_kernel.underlay import ALL_UDP, count, firewall, kinds
@@ -60,9 +61,21 @@ def change(lab: Lab, node: str, mode: str) -> None:
 
 def rotate_keys(lab: Lab) -> None:
     """What `weave encryption rotate-keys` does. Returns when all nodes have new sessions."""
+    wait(lab, lambda status: not status.changes_keys)
     with router_of(lab.node("n1")) as router:
+
+        def refusal() -> str:
+            """The documents that say that a former change has ended come a moment later."""
+            try:
+                router.RotateKeys(router_pb2.RotateKeysRequest())
+            except grpc.RpcError as error:
+                if "wait until it has" not in error.details():
+                    raise
+                return error.details()
+            return ""
+
         before = router.GetStatus(router_pb2.GetStatusRequest()).key_round
-        router.RotateKeys(router_pb2.RotateKeysRequest())
+        until(refusal)
     wait(lab, lambda status: status.key_round == before + 1 and is_encrypted(status))
 
 
