@@ -5,12 +5,14 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.debian_kernel.encrypted_nodes import set_mode
 from tests.debian_kernel.pings import PATIENCE_S, reaches
 from tests.debian_kernel.underlay import captured
 from tests.kernel.hostile_packets import packets_counted
 from tests.sleeve.nodes import encrypting_nodes
 from tests.waiting import wait_until
 from weave_router.core import naming
+from weave_router.core.encryption import Mode
 
 pytestmark = pytest.mark.kernel
 
@@ -45,18 +47,13 @@ def deleted_tunnel(node):
 
 @contextmanager
 def deleted_tunnel_and_rules(node):
+    set_mode(node, Mode.ON)
     node.netns.run("nft", "flush ruleset")
     with deleted_tunnel(node):
         yield
 
 
-_UNGUARDED = pytest.mark.xfail(strict=True, reason="only nftables rules drop such an ICMP error")
-
-
-@pytest.mark.parametrize(
-    "fault",
-    [host_firewall, deleted_tunnel, pytest.param(deleted_tunnel_and_rules, marks=_UNGUARDED)],
-)
+@pytest.mark.parametrize("fault", [host_firewall, deleted_tunnel, deleted_tunnel_and_rules])
 def test_refused_tunnel_packet_is_not_quoted(nodes, fault):
     assert readable_frames(nodes, fault) == []
 

@@ -89,13 +89,14 @@ def test_separated_keeps_the_found_tables_while_the_ring_is_unknown() -> None:
 def test_guards_hide_routes_that_are_wider_than_the_range() -> None:
     assert plan.plan(ENCRYPTED, KernelState()).rules == {
         Rule(32765, 0, V4, goto=LAST_PREFERENCE),
+        Rule(32765, 0, EVERYTHING, goto=LAST_PREFERENCE, errors_from=V4),
         Rule(LAST_PREFERENCE, MAIN_TABLE, V4, shortest=12),
     }
 
 
 @pytest.mark.parametrize(
     ("free", "jumps"),
-    [(range(1, 100), [99]), (range(101, 32766), [32765]), (range(32766, 32766), [])],
+    [(range(1, 100), [99, 99]), (range(101, 32766), [32765, 32765]), (range(32766, 32766), [])],
 )
 def test_guards_jump_only_between_the_local_and_the_main_table(
     free: range, jumps: list[int]

@@ -186,6 +186,8 @@ class Rule:
     shortest: int = 0
     # Packets skip all rules before this preference, and `table` is 0. 0: they skip none.
     goto: int = 0
+    # Only ICMP errors "port unreachable" that the node itself sends from these addresses.
+    errors_from: Prefix | None = None
 
     @property
     def key(self) -> Rule:
@@ -199,6 +201,8 @@ class Rule:
 
     def __str__(self) -> str:
         mark = f" for mark {self.mark:#x}" if self.mark else ""
+        if self.errors_from:
+            return f"rule {self.preference} for ICMP errors from {self.errors_from}"
         return f"rule {self.preference} to {self.destination}{mark}"
 
 

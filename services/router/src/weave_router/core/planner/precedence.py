@@ -118,6 +118,9 @@ def guards(inputs: Inputs, found: KernelState) -> Iterator[Rule]:
         # The kernel routes a packet of the node to a Service before kube-proxy translates it.
         for part in subtract([universe], [*inputs.services, *skipped - {universe}]):
             yield Rule(first, 0, part, goto=LAST_PREFERENCE)
+        # Without its VXLAN device, the node would quote a decrypted packet to the peer's underlay.
+        anywhere = Prefix(universe.family, 0, 0)
+        yield Rule(first, 0, anywhere, goto=LAST_PREFERENCE, errors_from=universe)
         has_equal = any(each.destination == universe for each in inside)
         yield Rule(LAST_PREFERENCE, MAIN_TABLE, universe, shortest=universe.length + has_equal)
 

@@ -11,7 +11,7 @@ from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
-from weave_router.core.state import EGRESS_MASK, ROUTE_PROTOCOL, Rule
+from weave_router.core.state import EGRESS_MASK, LAST_PREFERENCE, ROUTE_PROTOCOL, Rule
 from weave_router.core.underlay import SourceRule
 from weave_router.kernel.netlink.routes import RTPROT_KERNEL
 
@@ -31,6 +31,11 @@ _FRA_SUPPRESS_PREFIXLEN = 14
 _FRA_TABLE = 15
 _FRA_FWMASK = 16
 _FRA_PROTOCOL = 21
+_FRA_IP_PROTO = 22
+_FRA_DPORT_RANGE = 24
+# The protocol, and type and code. A route lookup has these two in the place of the destination port
+# (union flowi_uli in net/flow.h).
+_PORT_UNREACHABLE = {Family.IPV4: (1, 0x0303), Family.IPV6: (58, 0x0104)}
 # Other selectors of a rule (linux/fib_rules.h): source, device, mark, tunnel, user, ports.
 _SELECTORS = frozenset({2, 3, 10, 12, 16, 17, 19, 20, 22, 23, 24, *range(25, 40)})
 _TO_TABLE = 1
@@ -74,10 +79,12 @@ def dump(family: Family) -> Request:
 
 def decode(message: Message) -> Rule | None:
     """One of our rules; None for any other."""
-    family_number, length, _, _, table, _, _ = _HEADER.unpack_from(message.payload)
+    family_number, length, source_length, _, table, _, _ = _HEADER.unpack_from(message.payload)
     attributes = wire.parse_attributes(message.payload, _HEADER.size)
     destination, mark = attributes.get(_FRA_DST), _number(attributes, _FRA_FWMARK, 0)
-    if family_number not in FAMILY or not (destination or mark):
+    goto = _number(attributes, _FRA_GOTO, 0)
+    source = attributes.get(_FRA_SRC) if goto == LAST_PREFERENCE else None
+    if family_number not in FAMILY or not (destination or mark or source):
         return None
     rule = Rule(
         preference=_number(attributes, _FRA_PRIORITY, 0),
@@ -85,7 +92,8 @@ def decode(message: Message) -> Rule | None:
         destination=Prefix.from_bytes(destination or bytes(FAMILY[family_number].octets), length),
         mark=mark,
         shortest=_shortest(attributes),
-        goto=_number(attributes, _FRA_GOTO, 0),
+        goto=goto,
+        errors_from=Prefix.from_bytes(source, source_length) if source else None,
     )
     return rule if attributes.get(_FRA_PROTOCOL, b"\0")[0] == _protocol(rule) else None
 
@@ -143,10 +151,23 @@ def _number(attributes: dict[int, bytes], kind: int, default: int) -> int:
     return wire.read_u32(attributes[kind]) if kind in attributes else default
 
 
-def _payload(rule: Rule) -> bytes:
-    to = rule.destination
+def _errors_from(source: Prefix) -> bytes:
+    protocol, port = _PORT_UNREACHABLE[source.family]
     parts = (
-        _HEADER.pack(AF[to.family], to.length, 0, 0, 0, _GOTO if rule.goto else _TO_TABLE, 0),
+        wire.attribute(_FRA_SRC, source.to_bytes()),
+        # With any other device, the kernel would dissect each forwarded packet for this rule.
+        wire.text(_FRA_IIFNAME, "lo"),
+        wire.u8(_FRA_IP_PROTO, protocol),
+        wire.attribute(_FRA_DPORT_RANGE, struct.pack("=HH", port, port)),
+    )
+    return b"".join(parts)
+
+
+def _payload(rule: Rule) -> bytes:
+    to, source, action = rule.destination, rule.errors_from, _GOTO if rule.goto else _TO_TABLE
+    parts = (
+        _HEADER.pack(AF[to.family], to.length, source.length if source else 0, 0, 0, action, 0),
+        _errors_from(source) if source else b"",
         wire.u32(_FRA_PRIORITY, rule.preference),
         wire.u32(_FRA_GOTO, rule.goto) if rule.goto else wire.u32(_FRA_TABLE, rule.table),
         wire.u8(_FRA_PROTOCOL, _protocol(rule)),
