@@ -113,6 +113,20 @@ async def test_udp_flow_that_began_without_the_rules_is_forgotten():
 
 
 @in_namespace
+async def test_refusal_of_conntrack_causes_no_repair(monkeypatch):
+    async with published() as ports:
+        await ports.arrange([])
+        monkeypatch.setattr("weave_host.ports._forget_flows", Mock(side_effect=OSError("refused")))
+        with pytest.raises(OSError, match="refused"):
+            await ports.arrange(PUBLISHED)
+
+        async with asyncio.timeout(10):
+            await ports.keeper.check()
+
+        assert not ports.keeper.repairs
+
+
+@in_namespace
 async def test_failing_repair_is_a_problem_until_it_works(monkeypatch):
     async with published() as ports:
         jobs = Jobs(Mock(start=lambda _, work: work.close()))

@@ -80,10 +80,10 @@ class Ports:
             await programs.run("nft", "-f", "-", stdin=commands(wanted))
             self._applied, self._written = wanted, None
             found = await asyncio.to_thread(_read_table)
-        if udp := [each for each in were_closed if each.protocol == "udp"]:
-            await asyncio.to_thread(_forget_flows, udp)
         if len(writers) == 1 and LOST not in writers:
             self._written = found
+        if udp := [each for each in were_closed if each.protocol == "udp"]:
+            await asyncio.to_thread(_forget_flows, udp)
 
     def _hold(self, item: Item, forward: Forward) -> None:
         # podman binds the ports itself.
