@@ -106,6 +106,13 @@ def test_guards_jump_only_between_the_local_and_the_main_table(
     assert [rule.preference for rule in plan.plan(ENCRYPTED, found).rules if rule.goto] == jumps
 
 
+def test_guards_of_a_separate_table_follow_a_moved_lookup_of_the_local_table() -> None:
+    inputs = replace(ENCRYPTED, separated=SEPARATED.separated)
+    found = KernelState(before_main={Family.IPV4: range(101, 32766)})
+
+    assert {rule.preference for rule in plan.plan(inputs, found).rules if rule.goto} == {101}
+
+
 @pytest.mark.parametrize("mode", [Mode.OFF, Mode.PERMISSIVE])
 def test_guards_end_with_the_mode_on(mode: Mode) -> None:
     inputs = replace(BASE, options=replace(BASE.options, encryption=mode))

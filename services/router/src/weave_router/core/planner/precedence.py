@@ -108,8 +108,9 @@ def guards(inputs: Inputs, found: KernelState) -> Iterator[Rule]:
     for universe in universes(inputs) if inputs.options.encryption is Mode.ON else ():
         free = found.before_main.get(universe.family, range(1, MAIN_PREFERENCE))
         # As late as possible: `ip rule add` without a preference puts a rule before all others.
-        first = OWN_PREFERENCE + 1 if universe.family in inputs.separated else free.stop - 1
-        if first < free.start:
+        earliest = max(OWN_PREFERENCE + 1, free.start)
+        first = earliest if universe.family in inputs.separated else free.stop - 1
+        if first not in free:
             # The jump would hide the node's own addresses.
             continue
         inside = [each for each in inputs.host_routes if universe.contains(each.destination)]
