@@ -116,7 +116,7 @@ class Monitor:
             if datagrams is None:
                 on_events(None)
                 return
-            messages = (m for each in datagrams if wanted for m in wire.split_messages(each))
+            messages = (m for each in datagrams for m in wire.split_messages(each))
             on_events(_decode(wanted[m.kind], m) for m in messages if m.kind in wanted)
 
         return self._subscribe(decode)

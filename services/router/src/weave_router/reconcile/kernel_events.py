@@ -57,7 +57,7 @@ class KernelEvents:
 
     def listen(self) -> None:
         """Starts to listen. From now on drift is noticed at once."""
-        node, kernel, observe = self._node, self._kernel, self._monitor.observe
+        node, kernel = self._node, self._kernel
         self._own_ports = kernel.nftables_ports()
         self._sources = [
             # Any change may forbid a connection, so the observers do not wait until it has settled.
@@ -66,8 +66,7 @@ class KernelEvents:
                 self._expected_link, lambda: (*node.universes, *node.host.old_ranges)
             )
         ]
-        self._observing.enter_context(observe((), lambda _: kernel.changed()))
-        self._observing.enter_context(observe(foreign_events.KINDS, self._on_chains))
+        self._observing.enter_context(self._monitor.observe(foreign_events.KINDS, self._on_chains))
 
     def close(self) -> None:
         """Stops listening."""
@@ -86,7 +85,9 @@ class KernelEvents:
         return ()
 
     def _on_chains(self, events: Iterator[Event] | None) -> None:
-        """They wait, because after a flush the policies must come back first."""
+        """Comes after each change of nftables. The events wait, because after a flush the policies
+        must come back first."""
+        self._kernel.changed()
         if not self._unread:
             self._settling = asyncio.get_running_loop().call_later(
                 EVENTS_SETTLE_S, self._read_chains
@@ -121,19 +122,19 @@ class KernelEvents:
         if Concern.STATE in concern and Concern.OVERLAPS not in concern:
             self._reconciler.request()
         if Concern.PORT in concern:
-            self._look_later()
+            self._check_ports_later()
         self._node.signals.kernel_changed.emit(concern)
 
-    def _look_later(self) -> None:
+    def _check_ports_later(self) -> None:
         if self._later is None:
             loop = asyncio.get_running_loop()
-            self._later = loop.call_later(PORT_SETTLE_S, self._look_again, self._locks.now)
+            self._later = loop.call_later(PORT_SETTLE_S, self._check_ports, self._locks.now)
 
-    def _look_again(self, since: int) -> None:
+    def _check_ports(self, since: int) -> None:
         def is_busy(link: str) -> bool:
             """The last events of its attach may be unread. A round would compare all pods."""
             if has_changed := self._locks.has_changed(link, since):
-                self._look_later()
+                self._check_ports_later()
             return has_changed
 
         self._later = None

@@ -283,9 +283,10 @@ class Multicast(Feature):
         await self._read_members()
         if not self._is_used:
             return not self._unread
-        if await run_in(self._thread, partial(copier.halt_without_policies, self._nft)):
-            self._applied = None
-            raise NotReady("the table weave-npc is of a former release: see the log of npc")
+        async with self._writing:
+            if await run_in(self._thread, partial(copier.halt_without_policies, self._nft)):
+                self._applied = None
+                raise NotReady("the table weave-npc is of a former release: see the log of npc")
         name, rings = node.own.name, node.mesh.rings
         if name is None or not rings or self._documents is None:
             return False
