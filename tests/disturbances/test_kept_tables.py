@@ -61,5 +61,7 @@ def assert_comes_back(space, table):
 
     wait_until(
         lambda: content(space, table) == before,
+        # Shorter than each interval, so only the kernel's event can bring it back.
+        3,
         state=lambda: (table, set(before) ^ set(content(space, table))),
     )

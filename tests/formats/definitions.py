@@ -9,7 +9,7 @@ import weave
 ROOT = Path(weave.__file__).parents[3]
 # For each format: the source that has its version, and its files below proto/weave.
 PROTOS = {
-    "router store": ("router/src/*/records.py", "router.state"),
+    "router store": ("router/src/**/records.py", "router.state"),
     "ipam store": ("ipam/src/*/codec/store.py", "ipam.state ipam.ring"),
     "gossip store": ("gossip/src/*/state.py", ""),
     "npc store": ("npc/src/*/pods/admitted.py", ""),

@@ -111,7 +111,7 @@ def test_page_has_each_metric_of_the_reference_and_no_other(lab: Lab) -> None:
     page = scrape(lab.node("n1"))
 
     served = set(re.findall(r"^# TYPE (weave\w+)", page, re.MULTILINE))
-    sources = Path(__file__).parents[3].glob("services/*/src/*/metrics.py")
+    sources = Path(__file__).parents[3].glob("services/*/src/**/metrics.py")
     described = {metric.name for path in sources for metric in declared_metrics(path)}
     # These exist only with domain names and egress addresses. The tests of those read them.
     unused = {each for each in described if re.match("weavenpc_names_|weave_router_egress_", each)}
