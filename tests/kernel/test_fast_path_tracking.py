@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
@@ -23,6 +24,7 @@ from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
 from weave_router.core.planner.switches import TRACKING
 from weave_router.features.fast_path.kernel.layout import LEASE_NS
 from weave_router.features.fast_path.kernel.programs import remove_all
+from weave_router.testing.features import SHARES
 
 pytestmark = [pytest.mark.kernel]
 
@@ -137,7 +139,7 @@ def test_a_late_reset_is_valid_only_with_the_setting(node, setting):
     with near, far:
         make_fast(node, near, far)
         # The router ends. After a pause, conntrack sees data and its acknowledgement.
-        node.kernel._flow_cache.close()
+        node.datapath._release()
         far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         time.sleep(1.5 * LEASE_NS / 1e9)
         near.sendall(b"?")
@@ -215,9 +217,10 @@ def test_a_connection_keeps_its_entry_after_the_end_of_the_fast_path(plain):
         leave_unacknowledged(plain, near, far)
         send(near, far, 64)
 
-        plain.netns.call(plain.kernel.remove_flow_cache)
+        plain.netns.call(plain.datapath.remove)
         plain.kernel.tracking.forget_sequences(plain.inputs.options.universes)
-        plain.options(fast_path=False)
+        plain.inputs = replace(plain.inputs, shares=SHARES)
+        plain.reconcile()
         send(near, far, 1)
 
         wait_until(lambda: seconds_left(plain) > DAY_S)
