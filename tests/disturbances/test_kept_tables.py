@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,8 @@ from tests.disturbances.site import Site
 from tests.lab import chart_values
 from tests.lab.spaces import host
 from tests.waiting import wait_until
+from weave_netlink.transactions import TransactionSocket
+from weave_router.kernel.firewall import objects
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(300)]
 
@@ -51,6 +54,16 @@ def test_each_table_comes_back_after_its_removal(start):
 
         for table in sorted(tables(space) & DOCUMENTED):
             assert_comes_back(space, table)
+
+        # A keeper that takes its own writes for foreign ones never rests.
+        with space.call(TransactionSocket) as kernel:
+            wait_until(lambda: rests(kernel), 15)
+
+
+def rests(kernel):
+    before = objects.generation(kernel)
+    time.sleep(1)
+    return objects.generation(kernel) == before
 
 
 def assert_comes_back(space, table):

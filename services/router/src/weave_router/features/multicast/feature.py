@@ -135,11 +135,12 @@ class Multicast(Feature):
             self.addresses = copier.own_addresses()
             # Also if multicast is off: later the pods may have all low descriptors.
             nft = self._nft
-            self._own_ports = self._kernel.nftables_ports()
             if not self._config.multicast:
                 return
             copier.halt_without_policies(nft)
             copier.try_out(nft, node.families if self._kernel.has_ipv6() else [Family.IPV4])
+            # The socket of libnftables gets its port with the first command.
+            self._own_ports = self._kernel.nftables_ports()
             reports = self._opened.enter_context(members.Reports())
             reports.listen()
         except copier.REFUSALS as error:
@@ -311,6 +312,8 @@ class Multicast(Feature):
 
     async def _restore(self, _changed_at: float | None) -> Sequence[str]:
         """Writes everything again, because the device and the elements of sets are not compared."""
+        # After a flush the policies must come back first.
+        await asyncio.sleep(_PAUSE_S)
         async with self._writing:
             self._is_intact = False
             if self._applied is None or not self._node.settings.repairs_drift:
