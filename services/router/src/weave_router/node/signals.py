@@ -32,7 +32,7 @@ class Signal(Generic[_P]):
 
 
 class Applied(NamedTuple):
-    """A round of the reconciler, with its operations on the objects that all pods share."""
+    """A round of the reconciler."""
 
     inputs: Inputs
     desired: KernelState
@@ -53,8 +53,9 @@ class Signals:
         self.detached = Signal[[Record]]()
         # Another program has changed the kernel.
         self.kernel_changed = Signal[[Concern]]()
+        # A round has written the objects that all pods share.
         self.applied = Signal[[Applied]]()
-        # Like `applied`, at the end of a round that has read the kernel.
+        # A round that has read the kernel has also written the ports of pods.
         self.resynced = Signal[[Applied]]()
         # Once, after the first round that left nothing to do.
         self.standing = Signal[[]]()

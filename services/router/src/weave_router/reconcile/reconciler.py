@@ -222,8 +222,7 @@ class Reconciler:
         if tunnels := unchangeable_tunnels(failed):
             observed = [] if self._node.settings.repairs_drift else drifted
             failed = await self._create_again(tunnels, inputs, desired, observed)
-        applied = Applied(inputs, desired, shared, tuple(failed))
-        self._node.signals.applied.emit(applied)
+        self._node.signals.applied.emit(Applied(inputs, desired, shared, failed))
         links = {link.name for link in found.links}
         for link, of_port in by_port.items():
             result = await self._apply_to_port(link, of_port, moment, is_there=link in links)
@@ -240,7 +239,8 @@ class Reconciler:
             await self._arrange_gateway(inputs)
             removals = frozenset(str(o) for o in chain(shared, *by_port.values()) if _removes(o))
             self._look_again(found, removals)
-            self._node.signals.resynced.emit(applied)
+            tried = [*shared, *chain(*by_port.values())]
+            self._node.signals.resynced.emit(Applied(inputs, desired, tried, failed))
         elif self._known is None:
             # The kernel may hold something else.
             self.request()

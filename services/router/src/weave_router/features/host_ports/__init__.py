@@ -6,7 +6,7 @@ ports into `inet weave`, behind those of portmap. After each resync, `feature` r
 
 - A saved ruleset brings rules of former pods back. They would come first, so they are removed.
 - An attachment of a former release, or from a lost store, gets its ports from portmap's rules.
-- UDP flows that began under other rules are ended.
+- UDP flows that began under other rules, or without the route to their pod, are ended.
 
 CRI-O writes rules of its own instead of portmap. An attachment gets its ports from those, too, but
 they are never removed.

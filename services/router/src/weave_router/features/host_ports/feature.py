@@ -11,8 +11,9 @@ from weave_model.attachment import AttachmentKey
 from weave_model.host_ports import Forward, HostPort
 from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Record
-from weave_router.core.changes.diff import LoadRuleset
+from weave_router.core.changes.diff import Add, LoadRuleset
 from weave_router.core.planner.inputs import Inputs, Share
+from weave_router.core.state import Route
 from weave_router.features.host_ports import crio, portmap
 from weave_router.features.host_ports.core import rules
 from weave_router.node.feature import Feature
@@ -63,6 +64,10 @@ class HostPorts(Feature):
         self._planned = frozenset(each for p in inputs.ports if p.open for each in p.forwards)
         if any(isinstance(each, LoadRuleset) for each in done.operations):
             self._changed |= before | self._planned
+        # The rules translate no flow that begins while the route to its pod is missing.
+        added = (each.what for each in done.operations if isinstance(each, Add))
+        routed = {each.destination for each in added if isinstance(each, Route)}
+        self._changed.update(f for f in self._planned if Prefix.parse(f.address) in routed)
         self._wake.set()
 
     async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
