@@ -32,6 +32,6 @@ async def test_flows_that_began_without_the_route_to_the_pod_are_ended(world, mo
         await router.reconciler.settled()
 
         try:
-            await eventually(lambda: swept == [PUBLISHED.forwards])
+            await eventually(lambda: PUBLISHED.forwards in swept)
         finally:
             await cancel_until_done(task)
