@@ -1,1 +1,1 @@
-"""`weave policy` and `weave flows`: what policies allow and block, and suggested policies."""
+"""The commands `weave policy` and `weave flows`. They explain and suggest network policies."""

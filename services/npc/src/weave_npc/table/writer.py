@@ -191,6 +191,7 @@ class Writer:
                 work = partial(self._repair, change, desired, protected, may_replace=may_replace)
                 differences = await self._table.run(work)
             except Exception as error:
+                # Any error may leave pods without their policies. The keeper reports it.
                 await self._fail(error, is_changed=bool(changed_at or self.keeper.changed_at))
                 raise
             self._describe()
