@@ -60,10 +60,10 @@ class Site:
         packet = udp_packet(pod.address, other.address, _LAST_PORT, b"last")
         return frame(self.macs[sender][6:], _GATEWAY, packet)
 
-    def connections(self, count: int) -> list[Connection]:
+    def connections(self, count: int, first: int = 0) -> list[Connection]:
         """Connections of the first pod: to both others, directly and through a Service, over TCP
         and UDP, over IPv4 and IPv6."""
-        return [self._connection(number) for number in range(count)]
+        return [self._connection(number) for number in range(first, first + count)]
 
     def _connection(self, number: int) -> Connection:
         version, protocol = number & 1, (TCP, UDP)[number >> 1 & 1]

@@ -8,13 +8,12 @@ path. No clock of another process is needed.
 from __future__ import annotations
 
 import contextlib
-import json
 import socket
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.lab.fast_path.test_fast_path import SOON_S, rule
+from tests.lab.fast_path.test_fast_path import SOON_S, forwarded, rule
 from tests.lab.spaces import datagrams
 from tests.waiting import wait_until
 from weave_lab import Node, Pod
@@ -90,9 +89,9 @@ def fast_stream(client: Pod, server: Pod, port: int, node: Node) -> Iterator[Str
         stream = Stream(near, far)
 
         def is_fast() -> bool:
-            before = _forwarded(node)
+            before = forwarded(node, _TABLE)
             stream.exchange()
-            return _forwarded(node) - before < _TURNS // 2
+            return forwarded(node, _TABLE) - before < _TURNS // 2
 
         wait_until(is_fast, SOON_S)
         yield stream
@@ -104,9 +103,3 @@ def waiting(receiver: socket.socket) -> Iterator[bytes]:
     with contextlib.suppress(BlockingIOError):
         while True:
             yield receiver.recv(_LARGE_BYTES)
-
-
-def _forwarded(node: Node) -> int:
-    """The datagrams of the stream that took the normal path."""
-    listed = json.loads(node.exec(["nft", "-j", f"list table inet {_TABLE}"]).stdout)
-    return int(listed["nftables"][-1]["rule"]["expr"][-1]["counter"]["packets"])

@@ -20,20 +20,26 @@ pytestmark = pytest.mark.kernel
     ("right", "wrong", "way"),
     [
         ("ip->check = ~sum;", "ip->check = sum;", "to another node"),
+        ("store(&note->peer, &flow);", "", "with an outer lease"),
+        (
+            "__builtin_memcpy(lease->macs, inner, 12);",
+            "lease->macs[0] = 2;",
+            "with the outer",
+        ),
         ("forward(skb, inner);", "", "from another node"),
         ("is_accepted = skb->mark & ACCEPTED", "is_accepted = 1", "to another node"),
         ("ip->check = header_sum(ip);", "", "to another node"),
         ("if (!(skb->mark & ACCEPTED))", "if (0)", "between pods of one node"),
         ("from_device(skb, 1)", "TC_ACT_UNSPEC", "on a direct path"),
     ],
-    ids=["from_pod", "from_wire", "to_tunnel", "to_wire", "to_pod", "direct"],
+    ids=["from_pod", "wrap", "unwrap", "from_wire", "to_tunnel", "to_wire", "to_pod", "direct"],
 )
 def test_self_test_finds_a_defect_in_each_program(
     tmp_path: Path, right: str, wrong: str, way: str
 ) -> None:
     folder = tmp_path / "bpf"
     shutil.copytree(PROGRAMS.parents[1], folder, ignore=shutil.ignore_patterns("build"))
-    source = folder / "flow_cache.c"
+    (source,) = (each for each in folder.glob("*.[ch]") if right in each.read_text())
     assert source.read_text().count(right) == 1
     source.write_text(source.read_text().replace(right, wrong))
     subprocess.run(["make", "--silent", "-C", folder], check=True)

@@ -18,7 +18,15 @@ from tests.kernel.namespaces import netns
 from tests.kernel.packets import frame, udp6_packet, udp_packet, vxlan
 from weave_netlink.socket import NetlinkSocket
 from weave_router.features.fast_path.kernel import foreign, presence, self_test
-from weave_router.features.fast_path.kernel.layout import FIRST, PEER, Config, Connection, flow
+from weave_router.features.fast_path.kernel.layout import (
+    FIRST,
+    PEER,
+    Config,
+    Connection,
+    FromPeer,
+    flow,
+    lease,
+)
 from weave_router.features.fast_path.kernel.library import EGRESS, Library, Loaded
 from weave_router.features.fast_path.kernel.places import Tcx
 from weave_router.features.fast_path.kernel.programs import Programs, remove_all
@@ -156,6 +164,15 @@ def test_an_entry_that_another_connection_takes_over_is_not_used(
         assert rig.run(name, packet) == NORMAL
     flows[connection.to_bytes()] = own
     assert rig.run(name, packet) == REDIRECTED
+
+
+def test_an_outer_lease_that_another_peer_takes_over_is_not_used(rig):
+    flows, key = rig.loaded.map("weave_flows"), FromPeer(packed(SENDER))
+    expires_ns, packet = time.monotonic_ns() + 60 * 10**9, tunnelled(datagram(4))
+
+    for owner, is_used in ((FromPeer(packed(NODE)), False), (key, True)):
+        flows[key.to_bytes()] = lease(CONFIG, owner, LOOPBACK, expires_ns)
+        assert (REDIRECTED in {rig.run("weave_from_wire", packet) for _ in range(20)}) == is_used
 
 
 def test_the_address_of_a_peer_counts_only_at_the_device_that_leads_to_it(rig: Rig) -> None:

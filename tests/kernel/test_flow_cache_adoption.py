@@ -68,14 +68,14 @@ def test_the_next_router_repeats_no_epoch(host: Host) -> None:
 
 def test_missing_programs_get_the_maps_of_the_running_one(host: Host) -> None:
     host.arrange(replace(WANTED, is_paused=True))
-    (of_tunnel,) = running(host)
+    of_tunnel = running(host)
 
     host.start()
     host.arrange()
 
     assert host.counts() == COUNTS
-    assert of_tunnel in running(host)
-    assert {each.maps for each in running(host)} == {of_tunnel.maps}
+    assert of_tunnel < running(host)
+    assert {each.maps for each in running(host)} == {each.maps for each in of_tunnel}
 
 
 def test_a_router_of_another_release_replaces_everything(host: Host, tmp_path: Path) -> None:

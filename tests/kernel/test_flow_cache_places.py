@@ -24,7 +24,7 @@ from weave_router.kernel.firewall.nftables import Nftables
 pytestmark = pytest.mark.kernel
 
 UPLINK, TUNNEL, POD, OTHER = "eth0", "vxlan-6784", "vethwepl1", "br0"
-COUNTS = {UPLINK: 2, TUNNEL: 1, POD: 2, OTHER: 0}
+COUNTS = {UPLINK: 2, TUNNEL: 2, POD: 2, OTHER: 0}
 WANTED = FlowCache(
     Prefix.parse("192.0.2.1"), bytes(6), frozenset({UPLINK}), {}, pods=frozenset({POD})
 )
@@ -132,12 +132,12 @@ def test_the_next_router_takes_the_place_of_the_last_one(host: Host) -> None:
     assert host.counts() == COUNTS
 
 
-def test_only_the_tunnel_keeps_its_program_during_a_pause(host: Host) -> None:
+def test_only_the_tunnel_keeps_its_programs_during_a_pause(host: Host) -> None:
     host.arrange()
 
     host.arrange(replace(WANTED, is_paused=True))
 
-    assert host.counts() == {**dict.fromkeys(COUNTS, 0), TUNNEL: 1}
+    assert host.counts() == {**dict.fromkeys(COUNTS, 0), TUNNEL: 2}
     host.arrange()
     assert host.counts() == COUNTS
 

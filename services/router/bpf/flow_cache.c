@@ -8,10 +8,13 @@
  * A packet between two pods meets these programs, with the device and the direction that each is attached to:
  *
  *     weave_from_pod     host end of a pod, in      known: sends the packet on; unknown: notes it
- *     weave_to_tunnel    VXLAN device, out          compares the packet with the note
+ *     weave_to_tunnel    VXLAN device, out          compares the packet with the note, or adds the header of an outer lease
  *     weave_to_wire      network device, out        stores the connection with the header that VXLAN has written
  *     weave_from_wire    network device, in         known: removes the header and gives the packet to the pod
+ *     weave_from_peer    VXLAN device, in           renews the outer lease for the sender
  *     weave_to_pod       host end of a pod, out     stores the connection
+ *
+ * Packets of other connections pass the rules, but skip them as tunnel packets while their peer has an outer lease (outer.h).
  *
  * With `direct`, IPv4 has no tunnel. weave_to_wire then stores only the MAC addresses, and weave_from_wire treats a packet
  * like one of a local pod.
@@ -19,6 +22,10 @@
  * docs/adr/0022 gives the reasons. Only IPv4 carries tunnels here. Inside, both families pass. */
 #include "admission.h"
 #include "arrival.h"
+#include "outer.h"
+
+/* One in so many packets of an unknown connection ignores the outer lease of its sender, so that the connection can be stored. */
+#define ONE_IN 16
 
 /* Came inside IPsec. A stored connection would also let in packets that IPsec has not checked. */
 static __always_inline int is_decrypted(struct __sk_buff *skb)
@@ -27,22 +34,39 @@ static __always_inline int is_decrypted(struct __sk_buff *skb)
 	return bpf_skb_get_xfrm_state(skb, 0, &state, sizeof(state), 0) == 0;
 }
 
-static __always_inline int is_known(struct key *key, struct flow *flow, struct config *config)
+enum knowledge { UNKNOWN, STALE, KNOWN };
+
+static __always_inline enum knowledge look_up(struct key *key, struct flow *flow, struct config *config)
 {
-	if (!recall(key, flow))
+	if (!recall(key, flow)) {
 		COUNT(missed);
-	else if (flow->epoch != config->epoch || bpf_ktime_get_ns() > flow->expires_ns)
-		COUNT(stale);
-	else
-		return 1;
-	return 0;
+		return UNKNOWN;
+	}
+	if (is_current(flow, config))
+		return KNOWN;
+	COUNT(stale);
+	return STALE;
+}
+
+/* The size of the IP packets that a device makes of this one, or more. */
+static __always_inline __u32 segment_size(struct __sk_buff *skb, __u32 headers, const int is_wire)
+{
+	/* Read once: the verifier loses the bounds otherwise. */
+	__u32 segments = skb->gso_segs, segment = skb->gso_size, length = skb->len - ETH_HLEN;
+	asm volatile("" : "+r"(segments), "+r"(segment), "+r"(length));
+	/* virtio does not count the segments that it receives. */
+	return (segments || is_wire) && segment && is_whole(headers) ? segment + headers : length;
+}
+
+static __always_inline int fits(struct __sk_buff *skb, struct flow *flow, __u32 size)
+{
+	return size <= flow->mtu && (flow->way != BY_TUNNEL || skb->len - ETH_HLEN <= MAX_BYTES - OUTER_BYTES);
 }
 
 static __always_inline int to_peer(struct __sk_buff *skb, struct flow *flow)
 {
 	skb->priority = flow->priority;
 	skb->mark = flow->mark;
-	COUNT(sent);
 	return bpf_redirect(flow->device, 0);
 }
 
@@ -66,7 +90,7 @@ static __always_inline int from_device(struct __sk_buff *skb, const int is_wire)
 		return TC_ACT_UNSPEC;
 	struct flow flow;
 	__u16 class = class_and_hops(ethernet);
-	if (!is_known(&key, &flow, config)) {
+	if (look_up(&key, &flow, config) != KNOWN) {
 		struct note *note = only(&weave_note);
 		if (note) {
 			note->sent = key;
@@ -81,61 +105,38 @@ static __always_inline int from_device(struct __sk_buff *skb, const int is_wire)
 	}
 	if (macs_differ(ethernet->h_source, flow.source_mac) || flow.class_and_hops != (class & ~ECN_BITS))
 		return TC_ACT_UNSPEC;
-	/* The device cuts a large packet into segments of gso_size. Read once: the verifier loses the bounds otherwise. */
-	__u32 segments = skb->gso_segs, segment = skb->gso_size, length = skb->len - ETH_HLEN;
-	asm volatile("" : "+r"(segments), "+r"(segment), "+r"(length));
-	/* virtio does not count the segments that it receives. */
-	__u32 size = (segments || is_wire) && segment ? segment + headers : length;
-	if (size > flow.mtu || (flow.way == BY_TUNNEL && length > MAX_BYTES - OUTER_BYTES))
+	__u32 size = segment_size(skb, headers, is_wire);
+	if (!fits(skb, &flow, size))
 		return TC_ACT_UNSPEC;
 	/* The wire may carry more than the pod can take. GRO may have chained datagrams that each keep their header. */
-	if (is_wire && (flow.way != TO_POD || size > config->direct_mtu || (is_udp(&key) && segment)))
+	if (is_wire && (flow.way != TO_POD || size > config->direct_mtu || (is_udp(&key) && skb->gso_size)))
 		return TC_ACT_UNSPEC;
 	int is_ipv6 = ethernet->h_proto == bpf_htons(ETH_P_IPV6);
-	/* As in Linux, a mark of congestion stays inside. */
-	__u8 ecn = (class & ECN_BITS) == ECN_BITS ? 2 : (class & ECN_BITS) >> 8;
 	if (flow.way != BY_TUNNEL) {
 		forward(skb, ethernet);
 		__builtin_memcpy(ethernet, flow.macs, 12);
 		if (flow.translation.kind && translate(skb, 0, &flow.translation, &key, is_ipv6))
 			return TC_ACT_SHOT;
-		if (flow.way == DIRECT)
+		if (flow.way == DIRECT) {
+			COUNT(sent);
 			return to_peer(skb, &flow);
+		}
 		if (is_wire)
 			COUNT(received);
 		else
 			COUNT(local);
 		return bpf_redirect_peer(flow.device, 0);
 	}
-	__u32 hash = bpf_get_hash_recalc(skb);
-	/* The kernel refuses packets of a tunnel that the pod has made, and leaves them unchanged. */
-	if (bpf_skb_adjust_room(skb, OUTER_BYTES, BPF_ADJ_ROOM_MAC,
-				BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 | BPF_F_ADJ_ROOM_ENCAP_L4_UDP |
-					BPF_F_ADJ_ROOM_ENCAP_L2(ETH_HLEN) | BPF_F_ADJ_ROOM_ENCAP_L2_ETH))
-		return TC_ACT_UNSPEC;
+	int failure = wrap(skb, &flow, class);
+	if (failure)
+		return failure;
 	data = (void *)(long)skb->data;
-	end = (void *)(long)skb->data_end;
-	if (data + HEADER_BYTES + sizeof(struct iphdr) > end)
+	if (data + HEADER_BYTES + sizeof(struct iphdr) > (void *)(long)skb->data_end)
 		return TC_ACT_SHOT;
-	__builtin_memcpy(data, flow.header, HEADER_BYTES);
 	forward(skb, data + OUTER_BYTES);
-	struct iphdr *ip = data + ETH_HLEN;
-	struct udphdr *udp = (void *)(ip + 1);
-	/* The stored checksum lacks the length and ECN (RFC 6040: the outer header has that of the inner one). */
-	__u32 sum = ip->check;
-	ip->tot_len = bpf_htons(skb->len - ETH_HLEN);
-	ip->tos |= ecn;
-	sum += ip->tot_len + bpf_htons(ecn);
-	sum = (sum & 0xffff) + (sum >> 16);
-	sum = (sum & 0xffff) + (sum >> 16);
-	ip->check = ~sum;
-	/* RFC 7348: the source port spreads connections over the paths of the network. Linux uses the same range. */
-	hash ^= hash << 16;
-	udp->source = bpf_htons((((__u64)hash * (60999 - 32768)) >> 32) + 32768);
-	udp->len = bpf_htons(skb->len - ETH_HLEN - sizeof(*ip));
-	udp->check = 0;
 	if (flow.translation.kind && translate(skb, OUTER_BYTES, &flow.translation, &key, is_ipv6))
 		return TC_ACT_SHOT;
+	COUNT(sent);
 	return to_peer(skb, &flow);
 }
 
@@ -180,17 +181,22 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	/* The host may refuse a peer's address at all other devices (rp_filter). */
 	if (!peer || peer->device != skb->ifindex || !(headers = parse(inner, end, skb->len - OUTER_BYTES, &key)))
 		return TC_ACT_UNSPEC;
-	if (!is_whole(headers)) {
-		bpf_map_delete_elem(&weave_flows, &key);
-		return TC_ACT_UNSPEC;
-	}
 	struct flow flow;
+	enum knowledge known = UNKNOWN;
 	__u16 class = class_and_hops(inner);
-	if (!is_known(&key, &flow, config)) {
+	if (is_whole(headers))
+		known = look_up(&key, &flow, config);
+	else if (bpf_map_lookup_elem(&weave_flows, &key))
+		bpf_map_delete_elem(&weave_flows, &key);
+	if (known != KNOWN) {
+		if (is_decrypted(skb))
+			return TC_ACT_UNSPEC;
+		struct key from = key_from_peer(sender);
+		if (known == UNKNOWN && (!is_whole(headers) || bpf_get_prandom_u32() % ONE_IN) && is_leased(&from, &flow, config))
+			return to_tunnel_device(skb, &flow, inner);
 		struct arrival arrival = { .key = key, .sender = sender, .epoch = config->epoch, .class_and_hops = class };
 		arrival.sample = sample(skb, OUTER_BYTES, &key);
-		if (!is_decrypted(skb))
-			skb->tc_index = remember_arrival(&arrival);
+		skb->tc_index = remember_arrival(&arrival);
 		return TC_ACT_UNSPEC;
 	}
 	/* The normal path fragments a packet that is too large for its pod, or sends an ICMP error. */
@@ -200,64 +206,100 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	if (flow.sender != sender || flow.class_and_hops != (class & ~ECN_BITS) || (is_udp(&key) && skb->gso_size))
 		return TC_ACT_UNSPEC;
 	forward(skb, inner);
-	if (bpf_skb_adjust_room(skb, -OUTER_BYTES, BPF_ADJ_ROOM_MAC, BPF_F_ADJ_ROOM_FIXED_GSO | (is_ipv6 ? DECAP_L3_IPV6 : 0)))
-		return TC_ACT_SHOT;
-	data = (void *)(long)skb->data;
-	end = (void *)(long)skb->data_end;
-	ethernet = data;
-	if ((void *)(ethernet + 1) > end)
-		return TC_ACT_SHOT;
-	__builtin_memcpy(ethernet, flow.macs, 12);
-	ethernet->h_proto = protocol;
-	if (flow.translation.kind && translate(skb, 0, &flow.translation, &key, is_ipv6))
+	if (unwrap(skb, flow.macs, protocol) || (flow.translation.kind && translate(skb, 0, &flow.translation, &key, is_ipv6)))
 		return TC_ACT_SHOT;
 	COUNT(received);
 	return bpf_redirect_peer(flow.device, 0);
 }
 
-/* Whether this is the noted packet, and the rules have accepted it. Then the note also says how it leaves. */
-static __always_inline int leaves(struct __sk_buff *skb, struct note *note)
+/* A packet with a ticket has passed the whole normal path as a tunnel packet. */
+SEC("tc") int weave_from_peer(struct __sk_buff *skb)
+{
+	struct arrival before;
+	/* A redirect to this device would keep the mark that the host has given to the tunnel packet, but not the priority. */
+	if (skb->priority || !recall_arrival(skb->tc_index, &before) || before.sample != sample(skb, 0, &before.key))
+		return TC_ACT_UNSPEC;
+	struct config *config = only(&weave_config);
+	struct key from = key_from_peer(before.sender);
+	struct flow lease;
+	if (!config || is_leased(&from, &lease, config))
+		return TC_ACT_UNSPEC;
+	lease = (struct flow){ .epoch = before.epoch, .device = skb->ifindex, .mark = skb->mark };
+	lease.expires_ns = bpf_ktime_get_ns() + config->lease_ns;
+	store(&from, &lease);
+	return TC_ACT_UNSPEC;
+}
+
+/* Parses a packet that leaves the node into the note, with the key that a pod's program would give it. Returns what `parse` does.
+ * `is_noted`: the connection of the noted packet may be stored, because this is that packet and the rules have accepted it. */
+static __always_inline __u32 leaves(struct __sk_buff *skb, struct note *note, int *is_noted)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
 	struct key key = {};
 	__u32 is_accepted = skb->mark & ACCEPTED, origin = skb->ingress_ifindex, stage = note->stage;
+	__u32 headers = parse(data, end, skb->len, &key);
 	skb->mark &= ~ACCEPTED;
 	note->stage = NOTHING_NOTED;
-	if (!is_accepted || stage != SENT_BY_POD || skb->tc_index != note->number || !is_whole(parse(data, end, skb->len, &key)) ||
-	    class_and_hops(data) != note->class_and_hops - 1)
-		return 0;
 	key.origin |= origin << 8;
-	/* A translated source is not stored. */
-	if (key.origin != note->sent.origin || differ(key.source, note->sent.source, 4) || key.source_port != note->sent.source_port)
-		return 0;
 	note->left = key;
-	return 1;
+	/* A translated source is not stored. */
+	*is_noted = is_accepted && stage == SENT_BY_POD && skb->tc_index == note->number && is_whole(headers) &&
+		    class_and_hops(data) == note->class_and_hops - 1 && key.origin == note->sent.origin &&
+		    !differ(key.source, note->sent.source, 4) && key.source_port == note->sent.source_port;
+	return headers;
 }
 
 SEC("tc") int weave_to_tunnel(struct __sk_buff *skb)
 {
 	struct note *note = only(&weave_note);
-	if (note && leaves(skb, note))
-		note->stage = LEFT_BY_TUNNEL;
+	struct config *config = only(&weave_config);
+	int is_noted;
+	if (!note || !config)
+		return TC_ACT_UNSPEC;
+	__u32 headers = leaves(skb, note, &is_noted);
 	/* A node in the same kernel would take the ticket of a relayed packet for one of its own. */
 	skb->tc_index = 0;
+	struct ethhdr *ethernet = (void *)(long)skb->data;
+	/* Rules may judge a tunnel packet of the node's own programs by their socket. */
+	if (!headers || !config->is_on || !skb->ingress_ifindex || (void *)(ethernet + 1) + 20 > (void *)(long)skb->data_end)
+		return TC_ACT_UNSPEC;
+	__u16 class = class_and_hops(ethernet);
+	struct key to = key_to_peer(skb, ethernet, class);
+	struct flow lease;
+	/* GRO may have chained datagrams that each keep their header. */
+	if (is_leased(&to, &lease, config) && fits(skb, &lease, segment_size(skb, headers, 0)) &&
+	    !(is_udp(&note->left) && skb->gso_size) && !(is_noted && is_admitted(&note->sent))) {
+		int failure = wrap(skb, &lease, class);
+		if (failure)
+			return failure;
+		COUNT(wrapped);
+		return to_peer(skb, &lease);
+	}
+	note->peer = to;
+	note->stage = is_noted ? FOR_CONNECTION : FOR_LEASE;
+	if (!is_noted)
+		note->epoch = config->epoch;
 	return TC_ACT_UNSPEC;
 }
 
-/* Completes the flow of the noted packet, which leaves through this network device, and stores it. */
-static __always_inline void store_sent(struct __sk_buff *skb, struct note *note, struct config *config, struct flow *flow)
+/* Completes a flow with the way of the noted packet, which leaves through this network device. */
+static __always_inline void set_way(struct __sk_buff *skb, struct note *note, struct config *config, struct flow *flow)
 {
-	if (!is_admitted(&note->sent))
-		return;
 	flow->expires_ns = bpf_ktime_get_ns() + config->lease_ns;
 	flow->epoch = note->epoch;
 	flow->device = skb->ifindex;
-	flow->class_and_hops = note->class_and_hops & ~ECN_BITS;
 	flow->priority = skb->priority;
 	flow->mark = skb->mark;
+}
+
+static __always_inline void store_sent(struct note *note, struct flow *flow)
+{
+	flow->class_and_hops = note->class_and_hops & ~ECN_BITS;
 	__builtin_memcpy(flow->source_mac, note->source_mac, 6);
-	if (!compare(&note->sent, &note->left, &flow->translation))
+	if (is_admitted(&note->sent) && !compare(&note->sent, &note->left, &flow->translation)) {
 		store(&note->sent, flow);
+		COUNT(learned);
+	}
 }
 
 SEC("tc") int weave_to_wire(struct __sk_buff *skb)
@@ -269,11 +311,16 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 		return TC_ACT_UNSPEC;
 	if (config->direct_mtu && skb->mark & ACCEPTED && skb->ingress_ifindex) {
 		struct flow flow = { .way = DIRECT, .mtu = config->direct_mtu };
-		if (leaves(skb, note) && !skb->vlan_present && !bpf_skb_load_bytes(skb, 0, flow.macs, 12))
-			store_sent(skb, note, config, &flow);
+		int is_noted;
+		leaves(skb, note, &is_noted);
+		if (is_noted && !skb->vlan_present && !bpf_skb_load_bytes(skb, 0, flow.macs, 12)) {
+			set_way(skb, note, config, &flow);
+			store_sent(note, &flow);
+		}
 		return TC_ACT_UNSPEC;
 	}
-	if (note->stage != LEFT_BY_TUNNEL)
+	__u32 stage = note->stage;
+	if (stage < FOR_LEASE)
 		return TC_ACT_UNSPEC;
 	note->stage = NOTHING_NOTED;
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
@@ -281,22 +328,22 @@ SEC("tc") int weave_to_wire(struct __sk_buff *skb)
 	struct iphdr *ip = (void *)(ethernet + 1);
 	struct udphdr *udp = (void *)(ip + 1);
 	struct ethhdr *inner = (void *)udp + 16;
+	/* Only the VXLAN device writes a checksum. A rule may have dropped the noted packet, and this may be one of the programs. */
 	if ((void *)(inner + 1) > end || ethernet->h_proto != bpf_htons(ETH_P_IP) || *(__u8 *)ip != 0x45 || ip->protocol != IPPROTO_UDP ||
-	    udp->dest != config->tunnel_port || !is_whole(parse(inner, end, skb->len - OUTER_BYTES, &key)))
+	    udp->dest != config->tunnel_port || !udp->check || !parse(inner, end, skb->len - OUTER_BYTES, &key))
 		return TC_ACT_UNSPEC;
-	key.origin |= note->sent.origin & ~0xffu;
+	key.origin |= note->left.origin & ~0xffu;
 	__u32 receiver = ip->daddr;
 	struct peer *peer = bpf_map_lookup_elem(&weave_peers, &receiver);
-	if (!peer || differ(&key, &note->left, sizeof(key) / 4))
+	if (!peer || differ(&key, &note->left, sizeof(key) / 4) || macs_differ(inner->h_dest, note->peer.destination))
 		return TC_ACT_UNSPEC;
 	peer->device = skb->ifindex;
 	struct flow flow = { .way = BY_TUNNEL, .mtu = peer->mtu };
-	__builtin_memcpy(flow.header, data, HEADER_BYTES);
-	ip = (void *)(flow.header + ETH_HLEN);
-	ip->tos &= ~3;
-	ip->tot_len = ip->check = ip->id = 0;
-	ip->check = header_sum(ip);
-	store_sent(skb, note, config, &flow);
+	copy_headers(&flow, data);
+	set_way(skb, note, config, &flow);
+	store(&note->peer, &flow);
+	if (stage == FOR_CONNECTION)
+		store_sent(note, &flow);
 	return TC_ACT_UNSPEC;
 }
 
@@ -347,8 +394,10 @@ SEC("tc") int weave_to_pod(struct __sk_buff *skb)
 	flow.class_and_hops = class & ~ECN_BITS;
 	/* Many packets may be on their way before the first one is stored. A torn entry only delays this one. */
 	struct flow *other = bpf_map_lookup_elem(&weave_flows, &before.key);
-	if (!other || other->epoch != flow.epoch || other->device != flow.device || other->expires_ns < flow.expires_ns - config->lease_ns / 2)
+	if (!other || other->epoch != flow.epoch || other->device != flow.device || other->expires_ns < flow.expires_ns - config->lease_ns / 2) {
 		store(&before.key, &flow);
+		COUNT(learned);
+	}
 	return TC_ACT_UNSPEC;
 }
 

@@ -16,7 +16,8 @@
 #define VXLAN_HAS_VNI 0x08000000
 #define SEAL_FACTOR 0x9e3779b97f4a7c15ull
 
-enum stage { NOTHING_NOTED, SENT_BY_POD, LEFT_BY_TUNNEL };
+/* After the tunnel, the programs store an outer lease, or also a connection. */
+enum stage { NOTHING_NOTED, SENT_BY_POD, FOR_LEASE, FOR_CONNECTION };
 enum way { BY_TUNNEL, TO_POD, DIRECT };
 
 /* User space writes it (features/fast_path/kernel/layout.py has the same layout). */
@@ -60,6 +61,8 @@ struct flow {
 /* The packet that this processor handles: as its pod sent it, and as it entered the tunnel. */
 struct note {
 	struct key sent, left;
+	/* The key of its outer lease. */
+	struct key peer;
 	__u32 stage, epoch;
 	__u8 source_mac[6];
 	/* The packet itself has this number, too. */
@@ -68,7 +71,7 @@ struct note {
 };
 
 struct counters {
-	__u64 sent, received, local, learned, stale, missed;
+	__u64 sent, received, local, learned, stale, missed, wrapped, unwrapped;
 };
 
 struct digest {
@@ -123,7 +126,11 @@ static __always_inline void store(struct key *key, struct flow *flow)
 {
 	flow->seal = seal(key, flow);
 	bpf_map_update_elem(&weave_flows, key, flow, BPF_ANY);
-	COUNT(learned);
+}
+
+static __always_inline int is_current(const struct flow *flow, const struct config *config)
+{
+	return flow->epoch == config->epoch && bpf_ktime_get_ns() <= flow->expires_ns;
 }
 
 /* Copies what is stored for this key. Returns 0 if there is nothing.

@@ -62,6 +62,12 @@ def rule(node: Node, name: str, text: str) -> None:
     assert not added.stderr
 
 
+def forwarded(node, name):
+    """The packets that the counter at the end of such a firewall has seen."""
+    listed = json.loads(node.exec(["nft", "-j", f"list table inet {name}"]).stdout)
+    return int(listed["nftables"][-1]["rule"]["expr"][-1]["counter"]["packets"])
+
+
 def fast_path(node: Node) -> dict[str, Any]:
     """As `weave report` shows it."""
     answer = json.loads(node.exec(["weave", "report"]).stdout)

@@ -12,7 +12,7 @@ import pytest
 
 from tests.kernel.namespaces import Netns
 from tests.kernel.packets import frame, frames, packet_socket, udp6_packet, udp_packet, vxlan
-from tests.lab.fast_path.test_fast_path import ON, SOON_S, fast_path, rule
+from tests.lab.fast_path.test_fast_path import ON, SOON_S, fast_path, forwarded, rule
 from tests.lab.spaces import (
     connected,
     datagrams,
@@ -86,13 +86,14 @@ def known(request: pytest.FixtureRequest, site: Site) -> Iterator[socket.socket]
 
 def passed(site: Site, send: Callable[[], object]) -> tuple[list[bytes], int]:
     """The frames that arrive in the far pod, and how many packets took the normal path."""
-    with (
-        packet_socket(inside(site.far), "eth0") as end,
-        packet_socket(host(site.lab.node("n1")), TUNNEL) as tunnel,
-    ):
+    n1 = site.lab.node("n1")
+    rule(n1, "normal", f"udp dport {PORT} counter")
+    with packet_socket(inside(site.far), "eth0") as end:
         send()
         arrived = [data for data in frames(end) if is_to(data, PORT)]
-        return arrived, sum(is_to(data, PORT) for data in frames(tunnel))
+    normal = forwarded(n1, "normal")
+    n1.exec(["nft", "delete table inet normal"])
+    return arrived, normal
 
 
 def is_to(data: bytes, port: int) -> bool:

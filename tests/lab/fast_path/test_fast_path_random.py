@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fast_path.comparison import compare_random
+from tests.fast_path.comparison import compare_leased, compare_random
 from tests.fast_path.site import Site, site
 
 pytestmark = pytest.mark.lab
@@ -27,3 +27,10 @@ def test_random_packets_arrive_as_on_the_normal_path(made: Site) -> None:
     assert (found.only_fast, found.only_normal) == ([], [])
     # Otherwise it has compared nothing.
     assert found.handled > PACKETS / 20
+
+
+def test_rules_see_each_packet_that_uses_an_outer_lease(made):
+    found = compare_leased(made, 1, PACKETS)
+
+    assert (found.only_fast, found.only_normal, found.unseen, found.handled) == ([], [], 0, 0)
+    assert min(found.wrapped, found.unwrapped) > PACKETS / 50

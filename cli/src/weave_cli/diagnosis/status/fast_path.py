@@ -39,6 +39,8 @@ def fast_path(answers: Answers) -> str:
         f"{found.local:>14,} between pods of this node",
         f"{found.missed:>14,} on the normal path, because their connection was unknown",
         f"{found.stale:>14,} on the normal path, to check their connection again",
+        f"{found.wrapped:>14,} on the normal path, but sent with a cached VXLAN header",
+        f"{found.unwrapped:>14,} on the normal path, but taken out of VXLAN at the NIC",
         f"Connections were stored or renewed {found.learned:,} times.",
     ]
     lines += [f"{device.name}: left alone, {device.reason}" for device in found.left_alone]

@@ -1860,6 +1860,8 @@ class GetStatusResponse(_message.Message):
         STALE_FIELD_NUMBER: _builtins.int
         MISSED_FIELD_NUMBER: _builtins.int
         LEFT_ALONE_FIELD_NUMBER: _builtins.int
+        WRAPPED_FIELD_NUMBER: _builtins.int
+        UNWRAPPED_FIELD_NUMBER: _builtins.int
         reason: _builtins.str
         """Why no packet uses it. Empty: packets do."""
         sent: _builtins.int
@@ -1871,6 +1873,9 @@ class GetStatusResponse(_message.Message):
         stale: _builtins.int
         """Packets on the normal path, because their connection had to be checked again or was unknown."""
         missed: _builtins.int
+        wrapped: _builtins.int
+        """Packets to and from other nodes that passed the rules, but skipped them as tunnel packets."""
+        unwrapped: _builtins.int
         @_builtins.property
         def left_alone(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.FastPath.Device]:
             """Devices of pods and of the node whose packets never use it."""
@@ -1886,10 +1891,12 @@ class GetStatusResponse(_message.Message):
             stale: _builtins.int = ...,
             missed: _builtins.int = ...,
             left_alone: _abc.Iterable[Global___GetStatusResponse.FastPath.Device] | None = ...,
+            wrapped: _builtins.int = ...,
+            unwrapped: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["learned", b"learned", "left_alone", b"left_alone", "local", b"local", "missed", b"missed", "reason", b"reason", "received", b"received", "sent", b"sent", "stale", b"stale"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["learned", b"learned", "left_alone", b"left_alone", "local", b"local", "missed", b"missed", "reason", b"reason", "received", b"received", "sent", b"sent", "stale", b"stale", "unwrapped", b"unwrapped", "wrapped", b"wrapped"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -304,6 +304,8 @@ def _write_status(found: Found) -> pb.GetStatusResponse.FastPath:
         learned=counters.learned,
         stale=counters.stale,
         missed=counters.missed,
+        wrapped=counters.wrapped,
+        unwrapped=counters.unwrapped,
         left_alone=[
             pb.GetStatusResponse.FastPath.Device(name=name, reason=reason)
             for name, reason in sorted(found.left_alone.items())

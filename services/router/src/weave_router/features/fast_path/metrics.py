@@ -46,3 +46,11 @@ def collect(found: Found) -> Iterator[Metric]:
     for way in ("sent", "received", "local"):
         packets.add_metric([way], getattr(counters, way))
     yield packets
+    leased = CounterMetricFamily(
+        "weave_router_fast_path_leased_packets",
+        "Packets that passed the firewall, but bypassed it as tunnel packets.",
+        labels=["way"],
+    )
+    leased.add_metric(["sent"], counters.wrapped)
+    leased.add_metric(["received"], counters.unwrapped)
+    yield leased

@@ -55,6 +55,9 @@ class Counters:
     # Packets that took the normal path: their connection had to be checked again, or was unknown.
     stale: int = 0
     missed: int = 0
+    # Packets to and from other nodes that passed the rules, but skipped them as tunnel packets.
+    wrapped: int = 0
+    unwrapped: int = 0
 
 
 @dataclass(frozen=True, slots=True)

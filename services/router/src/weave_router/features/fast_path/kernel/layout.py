@@ -17,7 +17,7 @@ FIRST = bytes(4)
 # struct peer: the MTU of the path, and the device that leads to it. 0: the programs find it.
 PEER = struct.Struct("=II")
 # struct note: the bytes before and after the number of the packet. That is 0 in a test run.
-NOTE = struct.Struct("=94s2x8s")
+NOTE = struct.Struct("=134s2x8s")
 _CONFIG = struct.Struct("=QII4s4sI2s6sHH")
 CONFIG_BYTES = _CONFIG.size
 _KEY = struct.Struct("=16s16s2s2sI")
@@ -28,9 +28,10 @@ _FLOW = struct.Struct("=QIIHH6sH12s64s20s4s4x")
 # SEAL_FACTOR in state.h.
 _SEAL_FACTOR = 0x9E3779B97F4A7C15
 _OF_IPV6 = 0x80
+_FROM_PEER = 2 << 8
 # The remaining hops of the packets that `flow` describes. Their traffic class is 0.
 HOPS = 64
-_COUNTERS = struct.Struct("=6Q")
+_COUNTERS = struct.Struct("=8Q")
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +91,23 @@ class Connection:
         source, destination = (struct.pack(">H", port) for port in self.ports)
         origin = self.device << 8 | self.protocol | (_OF_IPV6 if len(self.source) == 16 else 0)
         return _KEY.pack(self.source, self.destination, source, destination, origin)
+
+
+@dataclass(frozen=True, slots=True)
+class FromPeer:
+    """The key of the outer lease for the packets of a peer (outer.h)."""
+
+    sender: bytes
+
+    def to_bytes(self) -> bytes:
+        """The key of the map."""
+        return _KEY.pack(self.sender, b"", b"", b"", _FROM_PEER)
+
+
+def lease(config: Config, key: FromPeer, device: int, expires_ns: int) -> bytes:
+    """struct flow of an outer lease whose packets go to the VXLAN device `device`."""
+    fields = _FLOW.pack(expires_ns, config.epoch, device, 0, 0, b"", 0, b"", b"", b"", b"")
+    return fields + struct.pack("=I", _seal(fields, key.to_bytes()))
 
 
 def flow(

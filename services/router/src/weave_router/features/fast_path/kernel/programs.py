@@ -32,7 +32,7 @@ __all__ = ["Programs", "remove_all"]
 _TUNNEL_DEVICE = naming.VXLAN[Family.IPV4]
 _POD = {INGRESS: "weave_from_pod", EGRESS: "weave_to_pod"}
 _UPLINK = {INGRESS: "weave_from_wire", EGRESS: "weave_to_wire"}
-_TUNNEL = {EGRESS: "weave_to_tunnel"}
+_TUNNEL = {INGRESS: "weave_from_peer", EGRESS: "weave_to_tunnel"}
 
 
 class Programs:
@@ -83,7 +83,7 @@ class Programs:
         if bare := {indexes[name] for name in pods if not present[name].ours.get(INGRESS)}:
             self._admission.withdraw(bare)
         for name, found in present.items():
-            # The program of the tunnel device bypasses nothing.
+            # Without the programs of the uplinks, those of the tunnel device bypass nothing.
             is_left_out = name in left_alone and name != _TUNNEL_DEVICE
             programs = {} if is_left_out else plan.get(name, {})
             if reason := self._settle(indexes[name], found, programs):

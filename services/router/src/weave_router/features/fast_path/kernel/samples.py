@@ -18,6 +18,7 @@ IPV4, IPV6 = (
 )
 # The place of the outer source port, which the kernel derives from a random number.
 SOURCE_PORT = slice(34, 36)
+_CHECKSUM = slice(40, 42)
 
 
 def frame(connection: Connection, hops: int = HOPS) -> bytes:
@@ -33,6 +34,11 @@ def tunnelled(inner: bytes, source: bytes, destination: bytes, source_port: int 
     """A frame inside VXLAN (RFC 7348), between two IPv4 addresses."""
     vxlan = struct.pack(">II", 0x08000000, VNI << 8) + inner
     return _ipv4(source, destination, _udp((source_port, TUNNEL_PORT), vxlan), HOPS)
+
+
+def by_kernel(outer: bytes) -> bytes:
+    """A tunnel packet with a UDP checksum, as the VXLAN device writes one. No program checks it."""
+    return outer[: _CHECKSUM.start] + b"\xff\xff" + outer[_CHECKSUM.stop :]
 
 
 def _ethernet(protocol: int) -> bytes:

@@ -23,6 +23,7 @@ from weave_router.features.fast_path.kernel.samples import (
     NODE,
     PEER,
     SOURCE_PORT,
+    by_kernel,
     frame,
     tunnelled,
 )
@@ -31,6 +32,8 @@ from weave_router.features.fast_path.kernel.samples import (
 _CONTINUE, _REDIRECT = 0xFFFFFFFF, 7
 # struct __sk_buff: the mark, and the device that the packet came from.
 _CONTEXT = struct.Struct("=8xI24xI")
+# Packets of a connection, of which the programs leave one in 16 to the VXLAN device.
+_TRIES = 20
 # A lease must not end while a busy machine delays the test.
 _CONFIG = Config(is_on=True, address=NODE, lease_ns=3600 * 10**9)
 
@@ -48,10 +51,12 @@ def run(library: Library, loaded: Loaded) -> bool:
         for family, trial in (("IPv4", ipv4), ("IPv6", ipv6)):
             _require(f"{family} between pods of one node", is_right=trial.reaches_pod())
             _require(f"{family} to another node", is_right=trial.enters_tunnel())
+            _require(f"{family} with an outer lease", is_right=trial.is_wrapped())
         _require("IPv4 from another node", is_right=ipv4.leaves_tunnel())
+        _require("IPv4 with the outer lease of its sender", is_right=ipv4.is_unwrapped())
         settings[FIRST] = replace(_CONFIG, direct_mtu=1450).to_bytes()
         _require("IPv4 on a direct path", is_right=ipv4.goes_direct())
-        return ipv6.leaves_tunnel()
+        return ipv6.leaves_tunnel() and ipv6.is_unwrapped()
     finally:
         settings[FIRST] = Config().to_bytes()
         del peers[PEER]
@@ -71,14 +76,32 @@ class _Trial:
         self._connection = connection
         self._flows = loaded.map("weave_flows")
         self._sent, self._routed = frame(connection), frame(connection, HOPS - 1)
+        self._outer = by_kernel(tunnelled(self._routed, NODE, PEER))
 
     def reaches_pod(self) -> bool:
         return self._learn({"weave_to_pod": self._routed}) == self._routed
 
     def enters_tunnel(self) -> bool:
-        outer = tunnelled(self._routed, NODE, PEER)
-        fast = self._learn({"weave_to_tunnel": self._routed, "weave_to_wire": outer})
-        return fast == tunnelled(self._routed, NODE, PEER, int.from_bytes(fast[SOURCE_PORT], "big"))
+        normal_path = {"weave_to_tunnel": self._routed, "weave_to_wire": self._outer}
+        return self._is_in_tunnel(self._learn(normal_path))
+
+    def is_wrapped(self) -> bool:
+        first = self._run("weave_to_tunnel", self._routed)
+        self._run("weave_to_wire", self._outer)
+        verdict, packet = self._run("weave_to_tunnel", self._routed)
+        self._forget()
+        is_wrapped = verdict == _REDIRECT and self._is_in_tunnel(packet)
+        return first == (_CONTINUE, self._routed) and is_wrapped
+
+    def is_unwrapped(self) -> bool:
+        """This method stores the lease itself, for the reason of `leaves_tunnel`."""
+        key, expires_ns = layout.FromPeer(PEER), time.monotonic_ns() + _CONFIG.lease_ns
+        outer = tunnelled(self._sent, PEER, NODE)
+        first = self._run("weave_from_wire", outer)
+        self._flows[key.to_bytes()] = layout.lease(_CONFIG, key, LOOPBACK, expires_ns)
+        results = {self._run("weave_from_wire", outer) for _ in range(_TRIES)}
+        self._forget()
+        return first == (_CONTINUE, outer) and results - {first} == {(_REDIRECT, self._sent)}
 
     def goes_direct(self) -> bool:
         sent = self._learn({"weave_to_wire": self._routed})
@@ -105,8 +128,16 @@ class _Trial:
         verdict, packet = self._run(first, self._sent)
         if verdict != _REDIRECT:
             return b""
-        del self._flows[self._connection.to_bytes()]
+        self._forget()
         return packet
+
+    def _forget(self) -> None:
+        for key in self._flows.keys(layout.KEY_BYTES):
+            del self._flows[key]
+
+    def _is_in_tunnel(self, packet: bytes) -> bool:
+        port = int.from_bytes(packet[SOURCE_PORT], "big")
+        return packet == tunnelled(self._routed, NODE, PEER, port)
 
     def _run(self, name: str, packet: bytes, mark: int = 0) -> tuple[int, bytes]:
         """Runs a program, and gives its note to all CPUs. The next one may run on any of them."""
