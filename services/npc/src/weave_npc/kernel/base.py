@@ -86,15 +86,20 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
     # A pod must find its gateway, whatever it may send to its node.
     to_node = expressions.is_neighbour_discovery() + _ACCEPT, *_led(End.SOURCE, TO_NODE)
     late = expressions.seems_an_answer() + decide(Code.JUMP, LATE)
+    # Each packet between nodes comes here again in its tunnel. Old pods have other devices.
+    outer_out, outer_in = (
+        () if old_ranges else (expressions.is_tunnel_packet(leaves=leaves) + _ACCEPT,)
+        for leaves in (True, False)
+    )
     found = {
         LATE: BaseChain(tuple(_late()), purpose=_IS_LATE),
         LOST: BaseChain(tuple(_lost()), purpose=_IS_LOST),
         STAGED: BaseChain(tuple(_staged())),
         "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE), _IS_CUT),
         "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
-        "to-pods": BaseChain((known, late, *targets), BEFORE_PODS),
+        "to-pods": BaseChain((known, *outer_out, late, *targets), BEFORE_PODS),
         "to-this-node": BaseChain((cut,), (_INPUT, _SOURCE), _IS_CUT),
-        "to-programs": BaseChain((known, *to_node), BEFORE_PROGRAMS),
+        "to-programs": BaseChain((*outer_in, known, *to_node), BEFORE_PROGRAMS),
     }
     found |= {name: BaseChain(rules) for name, rules in blocked.chains().items()}
     # Only the maps lead there. The hooks of a deleted table run on for a moment with empty maps.

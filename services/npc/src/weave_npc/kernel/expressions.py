@@ -10,6 +10,7 @@ import struct
 from collections.abc import Sequence
 
 from weave_model import groups
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.conntrack import FIRST_CLIENT_PORT
@@ -53,9 +54,9 @@ _ADDRESS = {
 _FAMILY = {Family.IPV4: 2, Family.IPV6: 10}
 _NEXT_HOP = {Family.IPV4: 1, Family.IPV6: 2}
 _NETWORK, _TRANSPORT = 1, 2
-_NFPROTO, _L4PROTO = 15, 16
+_IIFNAME, _OIFNAME, _NFPROTO, _L4PROTO = 6, 7, 15, 16
 _EQUAL, _NOT_EQUAL, _AT_MOST, _AT_LEAST = 0, 1, 3, 5
-_ESTABLISHED_OR_RELATED, _NEW = 2 | 4, 8
+_ESTABLISHED_OR_RELATED, _NEW, _UNTRACKED = 2 | 4, 8, 64
 _SYN = 2
 _CT_STATE, _CT_DIRECTION, _CT_LABELS = 0, 1, 13
 _FIB_SOURCE, _FIB_DESTINATION, _FIB_TYPE, _LOCAL = 1, 2, 3, 2
@@ -118,6 +119,14 @@ def is_established() -> bytes:
     """The packet belongs to a connection that was allowed, or is an error about one."""
     mask = struct.pack("=I", _ESTABLISHED_OR_RELATED)
     return tracking(_CT_STATE) + has_bits(mask)
+
+
+def is_tunnel_packet(*, leaves: bool) -> bytes:
+    """The packet is untracked VXLAN, and does not leave or arrive by the device of a pod."""
+    untracked = tracking(_CT_STATE) + has_bits(struct.pack("=I", _UNTRACKED))
+    port = condition_expressions(PortIs(Protocol.UDP, FOOTPRINT.vxlan_port, FOOTPRINT.vxlan_port))
+    device = meta(_OIFNAME if leaves else _IIFNAME)
+    return untracked + port + device + compare(_NOT_EQUAL, FOOTPRINT.pod_link_prefix.encode())
 
 
 def is_neighbour_discovery() -> bytes:
