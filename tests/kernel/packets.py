@@ -46,13 +46,20 @@ def udp6_packet(source: str, destination: str, port: int, payload: bytes) -> byt
 
 def reset(source: str, destination: str) -> bytes:
     """A TCP reset for a connection that does not exist, in either address family (RFC 9293)."""
+    segment = tcp_segment(source, destination, (40000, 9), (1, 0), _RESET)
+    make = ipv6_packet if ":" in source else ipv4_packet
+    return make(source, destination, _TCP, segment)
+
+
+def tcp_segment(
+    source: str, destination: str, ports: tuple[int, int], numbers: tuple[int, int], flags: int
+) -> bytes:
+    """A TCP header. `numbers` are those of the sequence and of the acknowledgement."""
     family = family_of(source)
     ends = socket.inet_pton(family, source) + socket.inet_pton(family, destination)
-    ports, rest = struct.pack("!HHII", 40000, 9, 1, 0), struct.pack("!BBH", 5 << 4, _RESET, 0)
-    checksum = _checksum(ends + struct.pack("!II", 20, _TCP) + ports + rest + bytes(4))
-    segment = ports + rest + struct.pack("!HH", checksum, 0)
-    make = ipv6_packet if family == socket.AF_INET6 else ipv4_packet
-    return make(source, destination, _TCP, segment)
+    head = struct.pack("!HHIIBBH", *ports, *numbers, 5 << 4, flags, 0)
+    checksum = _checksum(ends + struct.pack("!II", 20, _TCP) + head + bytes(4))
+    return head + struct.pack("!HH", checksum, 0)
 
 
 def ipv6_packet(source: str, destination: str, protocol: int, payload: bytes) -> bytes:

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.router.tests.router_world import KEY, POD, SANDBOX, UNDERLAY, World, attach
+from services.router.tests.router_world import KEY, POD, SANDBOX, UNDERLAY, WANTED, World, attach
 from services.router.tests.worlds import NAMES, SELF, V4
 from weave_model.errors import Absent
 from weave_model.prefix import Family, Prefix
@@ -142,6 +142,19 @@ async def test_guard_ignores_short_removals_by_a_plugin(world: World) -> None:
         await router.sandboxes.look(record)
 
         assert router.node.data_path.drift.repairs == 0
+
+
+async def test_the_rules_for_the_mss_follow_the_smallest_mtu(world: World) -> None:
+    async with world.router() as router:
+        await router.reconciler.settled()
+        await attach(router, replace(WANTED, mtu=1400))
+        await eventually(lambda: "maxseg size > 1360" in world.kernel.firewall.ruleset)
+        sandbox = world.kernel.sandboxes.by_path[SANDBOX]
+        sandbox["eth0"] = replace(sandbox["eth0"], mtu=1300)
+
+        await router.sandboxes.look(*router.node.attachments)
+
+        await eventually(lambda: "maxseg size > 1260" in world.kernel.firewall.ruleset)
 
 
 async def test_host_end_follows_changes_of_the_pod_interface(world: World) -> None:

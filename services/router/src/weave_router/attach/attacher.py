@@ -222,6 +222,9 @@ class Attacher:
         elif networks_behind(record.attachment.workload, self._node.settings.gateway_pods):
             # Such a pod has rules of its own.
             self._node.on_change()
+        elif record.mtu < self._node.mtu and self._node.attachments.is_narrowest(record):
+            # The rules for the MSS name the smallest MTU.
+            self._node.on_change()
         self._node.signals.port_opened.emit(record)
         if self._on_attached is not None:
             self._work.start(self._on_attached(record))

@@ -102,6 +102,9 @@ class SandboxRepairs:
             if replace(followed, routes=record.routes) == record:
                 return followed
             failed = await self._ports.change(record, followed)
+            if followed.mtu != record.mtu:
+                # The rules for the MSS name the smallest MTU.
+                self._node.on_change()
             log.info(
                 "adapted the host to a change in a sandbox",
                 extra={

@@ -197,6 +197,11 @@ class Attachments:
         keys = self._by_address.get(address, ())
         return next((self._records[key] for key in keys if key != besides), None)
 
+    def is_narrowest(self, record: Record) -> bool:
+        """Whether each other open port has a larger MTU."""
+        others = (each for each in self if each.key != record.key and each.phase is Phase.ACTIVE)
+        return all(each.mtu > record.mtu for each in others)
+
     def free_link_name(self, key: AttachmentKey) -> str:
         """A name for the host end that no other attachment has."""
         attempt = 0

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class PortChange(str):
-    """A rule that changes a port or an address. If the kernel refuses it, it is left out."""
+    """A rule that changes a port, an address or the MSS. It is left out if the kernel refuses."""
 
     __slots__ = ()
 

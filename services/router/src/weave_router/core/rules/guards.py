@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import closed_ports, direct_probes, spare_port, wireguard
+from weave_router.core.rules import closed_ports, direct_probes, spare_port, tcp_flags, wireguard
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
@@ -80,6 +80,7 @@ def _guard_in(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         f"{_TO_MESH_PORTS} jump mesh_in",
+        *tcp_flags.INPUT,
         f"{_TO_DHCP_CLIENT} jump configuring",
         "icmpv6 type nd-router-advert jump configuring",
         # Some hosts let packets from outside reach the loopback device (route_localnet).
@@ -138,6 +139,7 @@ def _guard_fwd(options: RulesetOptions) -> list[str]:
         # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
         *when(is_kernel, drop(f"oifname {encryption.names} udp dport {TUNNEL_PORT}", _FORGED)),
         f"{_TO_MESH_PORTS} jump mesh_fwd",
+        tcp_flags.FORWARD,
         f"{TO_OUTSIDE} ct status snat jump unrouted",
         Anchor.GUARD_FWD_BEFORE_LEAVING,
         Anchor.GUARD_FWD_LEAVING,
@@ -199,6 +201,7 @@ def _guard_out(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         *spare_port.outward(encryption),
+        tcp_flags.OUTPUT,
         *when(not options.exposed, *_unexposed_out()),
         # A forwarding entry can still name an address that has left the sets. Behind NAT, WireGuard
         # and any client can have these ports, too.
@@ -247,6 +250,7 @@ def _new_out() -> list[str]:
     outside the universe. Masqueraded, such packets would come from a peer."""
     return [
         Anchor.NEW_OUT_FIRST,
+        tcp_flags.FIRST_OUT,
         # Most connections end the chain here: the rules below close no other port of TCP.
         f"tcp dport != {_span(closed_ports.MESH_PORTS[closed_ports.TCP])} accept",
         *(f"{_TO_DHCP_CLIENT} {HEADER[f]} daddr @peers{f} jump configuring" for f in Family),

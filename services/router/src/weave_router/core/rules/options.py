@@ -33,6 +33,8 @@ class RulesetOptions:
     forwards: frozenset[Forward] = frozenset()
     # The host has routes to networks of its own inside the universe.
     shares_universe: bool = False
+    # That of the overlay, or of a pod of this node that has a smaller one.
+    smallest_mtu: int = 1450
     features: tuple[FeatureRules, ...] = ()
 
 

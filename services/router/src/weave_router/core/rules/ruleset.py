@@ -26,6 +26,7 @@ from weave_router.core.rules import (
     other_networks,
     spare_port,
     subnets,
+    tcp_flags,
     unmasqueraded,
     wireguard,
 )
@@ -97,6 +98,7 @@ def text(options: RulesetOptions) -> str:
     added = [rules(options) for rules in options.features]
     of_features = {each.feature: each.sets for each in added}
     declared = {**SETS, **of_features.pop("limits", {}), **of_features.pop("multicast", {})}
+    declared |= tcp_flags.SETS
     declared |= direct_probes.SETS if options.settings.direct else {}
     declared |= unmasqueraded.SETS if options.settings.non_masquerade_cidrs else {}
     declared |= {name: kind for sets in of_features.values() for name, kind in sets.items()}
@@ -196,6 +198,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *of_features.pop("limits", ()),
         *origins.chains(options),
         *spare_port.chains(encryption),
+        *tcp_flags.chains(options.smallest_mtu),
         *guards.chains(options),
         *subnets.chains(options.subnets),
         *other_networks.chains(options),

@@ -125,7 +125,8 @@ class WeaveTable:
             if plain != body and not features.can_change_packets(self._nft):
                 self._load(plain)
                 log.warning(
-                    "the kernel lets no rule change a port, so the spare port does not work"
+                    "the kernel lets no rule change a packet, so the spare port does not work, "
+                    "and the MSS of pods is not clamped"
                 )
             else:
                 # A set of another release may have another type.
