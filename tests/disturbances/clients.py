@@ -5,6 +5,7 @@ A client sends its number, so a server also sees forbidden packets whose answers
 
 import contextlib
 import functools
+import queue
 import selectors
 import socket
 import struct
@@ -187,6 +188,9 @@ class Traffic:
         self.clients = []
         self._selector = selectors.DefaultSelector()
         self._spaces = {}
+        # The namespace of each end of a TCP connection.
+        self._streams = {}
+        self._calls = queue.SimpleQueue()
         self._ended = threading.Event()
         self._round = threading.Event()
         self._work = None
@@ -201,7 +205,7 @@ class Traffic:
         listener.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
         listener.bind(("::", PORT))
         listener.listen(1024)
-        self.watch(listener, lambda: self._accept(listener))
+        self.watch(listener, lambda: self._accept(space, listener))
 
     def serve_datagrams(self, bound):
         bound.setblocking(False)
@@ -226,7 +230,17 @@ class Traffic:
     def socket_in(self, space, address, kind):
         if space not in self._spaces:
             self._spaces[space] = namespace.OpenedNamespace(space.path)
-        return namespace.visit(self._spaces[space], lambda: _socket(address, kind))
+        made = namespace.visit(self._spaces[space], lambda: _socket(address, kind))
+        if kind == socket.SOCK_STREAM:
+            self._streams[made] = space
+        return made
+
+    def for_each_stream(self, work):
+        """Calls `work` between two rounds, with the namespace and the socket of each TCP end."""
+        done = threading.Event()
+        self._calls.put((work, done))
+        while not done.is_set():
+            self.wait_for_round()
 
     def watch(self, made, handle, events=selectors.EVENT_READ):
         is_known = made.fileno() in self._selector.get_map()
@@ -234,6 +248,7 @@ class Traffic:
 
     def close(self, made):
         self._selector.unregister(made)
+        self._streams.pop(made, None)
         made.close()
 
     def close_all(self):
@@ -251,12 +266,18 @@ class Traffic:
                 while events := self._selector.select(end - time.monotonic()):
                     for key, _ in events:
                         key.data()
+            while not self._calls.empty():
+                work, done = self._calls.get()
+                for made, space in self._streams.items():
+                    work(space, made)
+                done.set()
             self._round.set()
 
-    def _accept(self, listener):
+    def _accept(self, space, listener):
         with contextlib.suppress(ConnectionError, BlockingIOError):
             accepted, sender = listener.accept()
             accepted.setblocking(False)
+            self._streams[accepted] = space
             self.watch(accepted, lambda: self._echo_stream(accepted, sender))
 
     def _echo_stream(self, accepted, sender):

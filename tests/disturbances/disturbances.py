@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from enum import IntEnum
 
+from tests.disturbances import transfers
 from tests.disturbances.programs import DHCP_EVERYWHERE
 from tests.disturbances.promises import EGRESS, N1
 from tests.lab import chart_values
@@ -184,6 +185,10 @@ DISTURBANCES = {
         "ip route flush root 10.32.0.0/12; ip -6 route flush root fd00:32::/64"
     ),
     "neighbours-flushed": Disturbance("ip neighbour flush nud permanent nud reachable nud stale"),
+    "docker-in-a-pod": Disturbance(
+        lambda site: site.guest.start(), lambda site: site.guest.close()
+    ),
+    "stray-segments": Disturbance(transfers.send_strays),
     **{f"no-{name}": _loss_of(name) for name in ("gossip", "ipam", "router", "cni-shim", "npc")},
     "no-agent": _loss_of("gossip", "ipam", "router", "cni-shim", "npc"),
     "no-sleeve": Disturbance(

@@ -109,4 +109,5 @@ CHECKS = {
     "no plaintext with encryption": Check(_plaintext, is_forbidden=True),
     # A steady client would make npc write all the time, and so hide a missing repair.
     "a new domain name": Check(_closed_name),
+    "transfers of a container inside a pod": Check(lambda site: site.guest.fault()),
 }

@@ -9,7 +9,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.disturbances import clients, promises
+from tests.disturbances import clients, promises, transfers
 from tests.disturbances.programs import programs_in
 from tests.disturbances.promises import HOST_PORT, N1, NAMED, NODE_PORTS, OFFERED, OUTSIDE, PROMISES
 from tests.lab import chart_values
@@ -34,7 +34,8 @@ VARIANTS = {
 }
 _KINDS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
 _HOST_PORTS = [
-    {"hostPort": HOST_PORT, "containerPort": PORT, "protocol": p} for p in ("tcp", "udp")
+    *({"hostPort": HOST_PORT, "containerPort": PORT, "protocol": p} for p in ("tcp", "udp")),
+    {"hostPort": transfers.GUEST_PORT, "containerPort": transfers.GUEST_PORT, "protocol": "tcp"},
 ]
 _SERVICES = """
 table inet services {{
@@ -75,6 +76,7 @@ class Site:
         self.programs = stack.enter_context(programs_in(host(self.node)))
         self.programs.give_to_networkd("eth0")
         self._add_pods()
+        self.guest = stack.enter_context(contextlib.closing(transfers.Guest(self, N1)))
         self._start_resolver()
         self._start_rogue()
         self._start_traffic()
