@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import errno
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_router.core.planner.switches import LATE_RESETS
 from weave_router.core.state import Sysctl
@@ -33,6 +33,13 @@ class FakeFlowCache:
         if Sysctl(LATE_RESETS, "1") not in self.kernel.found([LATE_RESETS]).sysctls:
             return Found(f"the setting {LATE_RESETS.replace('/', '.')} is not 1")
         return Found(PAUSED if wanted.is_paused else "")
+
+    def switch_off(self) -> bool:
+        """See `Datapath`."""
+        if self.told is None or self.told.is_paused:
+            return False
+        self.told = replace(self.told, is_paused=True)
+        return True
 
     def remove(self) -> int:
         """See `Datapath`."""

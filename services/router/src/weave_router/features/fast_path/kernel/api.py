@@ -18,6 +18,11 @@ class Datapath(Protocol):
         """The next packet of each connection takes the normal path. Never blocks."""
         ...
 
+    def switch_off(self) -> bool:
+        """All packets take the normal path until the next `arrange`, also after `close`. The
+        programs still report resets. Returns whether they were on. Raises OSError."""
+        ...
+
     def remove(self) -> int:
         """Removes the programs, also those of a former process, and counts them. Raises OSError."""
         ...

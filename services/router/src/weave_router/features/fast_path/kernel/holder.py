@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -27,22 +28,18 @@ class HeldPrograms:
 
     def arrange(self, wanted: FlowCache) -> Found:
         """See `Datapath`."""
-        if self._refusal:
-            raise OSError(self._refusal)
-        if self._programs is None:
-            from weave_router.features.fast_path.kernel.programs import Programs
+        return self._load().arrange(wanted)
 
-            try:
-                self._programs = Programs(self._path, self._rtnetlink, self._nft)
-            except OSError as error:
-                self._refusal = str(error)
-                raise
-        return self._programs.arrange(wanted)
+    def switch_off(self) -> bool:
+        """See `Datapath`."""
+        return self._programs is not None and self._programs.switch_off()
 
     def remove(self) -> int:
         """See `Datapath`."""
-        self._release()
-        return remove_all(self._rtnetlink)
+        try:
+            return remove_all(self._rtnetlink, self._adopt)
+        finally:
+            self._release()
 
     def invalidate(self) -> None:
         """See `Datapath`."""
@@ -53,6 +50,25 @@ class HeldPrograms:
         """See `Datapath`."""
         self._release()
         self._rtnetlink.close()
+
+    def _load(self) -> Programs:
+        if self._refusal:
+            raise OSError(self._refusal)
+        if self._programs is None:
+            from weave_router.features.fast_path.kernel.programs import Programs
+
+            try:
+                self._programs = Programs(self._path, self._rtnetlink, self._nft)
+            except OSError as error:
+                self._refusal = str(error)
+                raise
+        return self._programs
+
+    def _adopt(self) -> None:
+        """The programs of a former process may have reported resets since it has ended."""
+        # No failure, also of the self-test, may keep the programs from being removed.
+        with contextlib.suppress(Exception):
+            self._load()
 
     def _release(self) -> None:
         programs, self._programs = self._programs, None

@@ -106,6 +106,12 @@ class Programs:
         counters = layout.read_counters(self._counters.read(FIRST, self._counters_size()))
         return Found(reason, counters, left_alone)
 
+    def switch_off(self) -> bool:
+        """See `Datapath`."""
+        was_on = self._config.is_on
+        self._configure(is_on=False)
+        return was_on
+
     def invalidate(self) -> None:
         """The next packet of each connection takes the normal path. Does nothing after `close`."""
         with self._lock:

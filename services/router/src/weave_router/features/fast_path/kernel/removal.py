@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from weave_netlink.socket import NetlinkSocket
 from weave_router.features.fast_path.kernel import presence
@@ -13,9 +13,9 @@ from weave_router.features.fast_path.kernel.library import Library
 from weave_router.features.fast_path.kernel.places import Clsact, Places, Tcx
 
 
-def remove_all(rtnetlink: NetlinkSocket) -> int:
+def remove_all(rtnetlink: NetlinkSocket, before: Callable[[], None] = lambda: None) -> int:
     """Removes the programs of the router from all devices, also those of a former process. Returns
-    their number. Raises OSError."""
+    their number. `before` runs before each removal. Raises OSError."""
     ways: list[Places] = [Clsact(rtnetlink)]
     if presence.has_programs():
         ways.append(Tcx(Library()))
@@ -25,6 +25,7 @@ def remove_all(rtnetlink: NetlinkSocket) -> int:
             with may_be_gone():
                 present = way.at(index)
                 if present.count:
+                    before()
                     way.change(index, present, {})
                     removed += present.count
     return removed
