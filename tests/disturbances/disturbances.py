@@ -38,6 +38,8 @@ class Disturbance:
     is_slow: bool = False
     # Empty: it applies to all variants of the lab.
     variant: str = ""
+    # A function that takes the site while it is still calm.
+    prepare: object = None
 
 
 # Only an npc that has restarted needs the API server for a repair.
@@ -191,6 +193,14 @@ DISTURBANCES = {
     "stray-segments": Disturbance(transfers.send_strays),
     **{f"no-{name}": _loss_of(name) for name in ("gossip", "ipam", "router", "cni-shim", "npc")},
     "no-agent": _loss_of("gossip", "ipam", "router", "cni-shim", "npc"),
+    "router-stopped": Disturbance(
+        lambda site: site.planned_stop.begin(),
+        lambda site: site.planned_stop.end(),
+        "/router/api.sock",
+        ends=("router",),
+        variant="fast-path",
+        prepare=lambda site: site.planned_stop.prepare(),
+    ),
     "no-sleeve": Disturbance(
         lambda site: site.kill_sleeve(),
         lambda site: site.start_sleeve(),

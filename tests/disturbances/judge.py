@@ -31,6 +31,8 @@ def assert_calm(site):
 def assert_rule(site, disturbances, pause_s=0.0):
     """Each disturbance begins while those before it last. The site is calm afterwards."""
     _let_reconnect(site, max(each.breaks for each in disturbances))
+    for prepare in (each.prepare for each in disturbances if each.prepare):
+        prepare(site)
     for each in disturbances:
         _perform(site, each.begin)
         time.sleep(pause_s if each is not disturbances[-1] else 0)

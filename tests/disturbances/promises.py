@@ -110,4 +110,8 @@ CHECKS = {
     # A steady client would make npc write all the time, and so hide a missing repair.
     "a new domain name": Check(_closed_name),
     "transfers of a container inside a pod": Check(lambda site: site.guest.fault()),
+    # The status names the stopped router, which is no excuse here.
+    "conntrack after a planned stop": Check(
+        lambda site: site.planned_stop.fault(), is_forbidden=True
+    ),
 }

@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.disturbances import clients, promises, transfers
+from tests.disturbances.planned_stop import PlannedStop
 from tests.disturbances.programs import programs_in
 from tests.disturbances.promises import HOST_PORT, N1, NAMED, NODE_PORTS, OFFERED, OUTSIDE, PROMISES
 from tests.lab import chart_values
@@ -77,6 +78,7 @@ class Site:
         self.programs.give_to_networkd("eth0")
         self._add_pods()
         self.guest = stack.enter_context(contextlib.closing(transfers.Guest(self, N1)))
+        self.planned_stop = stack.enter_context(contextlib.closing(PlannedStop(self)))
         self._start_resolver()
         self._start_rogue()
         self._start_traffic()

@@ -14,7 +14,12 @@ from dataclasses import replace
 import pytest
 
 from tests.kernel.cluster import Node
-from tests.kernel.fast_path import prepare_node, with_programs
+from tests.kernel.fast_path import (
+    acknowledge_two_at_once,
+    begin_slowly,
+    prepare_node,
+    with_programs,
+)
 from tests.kernel.test_fast_path_tunnel import PORT, connected, counters
 from tests.kernel.test_flow_cache import PROGRAMS
 from tests.lab.spaces import exchange
@@ -105,16 +110,9 @@ def seconds_left(node):
 
 
 def leave_unacknowledged(node, near, far):
-    """The first byte after a lease takes the normal path, and one answer acknowledges both."""
-
     def is_short():
         time.sleep(1.5 * LEASE_NS / 1e9)
-        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
-        for _ in range(2):
-            near.sendall(b"?")
-        for _ in range(2):
-            far.recv(1)
-        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        acknowledge_two_at_once(near, far)
         return seconds_left(node) <= 300
 
     make_fast(node, near, far)
@@ -249,20 +247,47 @@ def test_a_reset_closes_the_entries_of_a_connection_that_began_slowly(family, se
             turn_on(each)
         near, far = connected(*(each.pods[0] for each in made.nodes), family)
         with near, far:
-
-            def answer(times):
-                for _ in range(times):
-                    near.sendall(b"?")
-                    far.sendall(far.recv(1))
-                    near.recv(1)
-
-            for times in (40, 1, 200):
-                answer(times)
-                time.sleep(3 * LEASE_NS / 1e9)
+            begin_slowly([(near, far)])
             assert all(counters(each).sent for each in made.nodes)
             reset(*((near, far) if sender == "client" else (far, near)))
 
         wait_until(lambda: all(seconds_left(each) <= 10 for each in made.nodes), 5)
+
+
+@FAMILIES
+def test_an_idle_connection_keeps_its_entry_after_a_planned_stop(plain, family):
+    near, far = connected(*plain.pods, family)
+    with near, far:
+        turn_on(plain)
+        leave_unacknowledged(plain, near, far)
+
+        assert plain.datapath.switch_off()
+        plain.kernel.tracking.forget_sequences(plain.inputs.options.universes)
+        prolong(plain)
+        plain.datapath._release()
+
+        for _ in range(3):
+            assert seconds_left(plain) > DAY_S
+            time.sleep(1.5 * LEASE_NS / 1e9)
+            acknowledge_two_at_once(near, far)
+        assert seconds_left(plain) > DAY_S
+
+
+@FAMILIES
+@pytest.mark.parametrize("next_router", ["with the fast path", "without it"])
+def test_the_next_router_closes_the_entry_of_a_reset_after_a_crash(node, family, next_router):
+    near, far = connected(*node.pods, family)
+    with near, far:
+        begin_slowly([(near, far)])
+        node.datapath._release()
+        reset(near, far)
+
+    if next_router == "without it":
+        node.netns.call(node.datapath.remove)
+    else:
+        counters(node)
+
+    wait_until(lambda: seconds_left(node) <= 10, 5)
 
 
 def test_a_short_full_timeout_is_never_prolonged(plain):

@@ -211,6 +211,26 @@ async def test_entries_are_prolonged_again_and_again_and_at_the_end(world, monke
         assert list(calls[-1]) == [V4]
 
 
+@pytest.mark.parametrize("event", ["stop", "pause", "reset"])
+async def test_entries_are_corrected_when_no_packet_is_fast_any_more(world, monkeypatch, event):
+    """Before that, a packet could undo it. After the removal, no program reports a reset."""
+    calls = []
+
+    def note(name):
+        told = world.flow_cache.told
+        calls.append((name, told is not None and told.is_paused))
+
+    async with world.router(fast_path=FastPath.AUTO) as router:
+        await eventually(lambda: not keeper(router).found.reason)
+        for name in ("forget_sequences", "prolong"):
+            monkeypatch.setattr(world.kernel.tracking, name, lambda _, name=name: note(name))
+        if event != "stop":
+            await (keeper(router).switch(on=False) if event == "pause" else router.reset())
+            assert ("prolong", True) in calls
+
+    assert {("forget_sequences", True), ("prolong", True)} <= set(calls)
+
+
 async def test_entries_are_prolonged_while_the_router_waits_for_its_facts(world, monkeypatch):
     """The programs of the former process still run."""
     calls = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Collection, Iterable
 from dataclasses import replace
@@ -113,8 +114,13 @@ class FastPath(Feature):
         return []
 
     def close(self) -> None:
-        """See `Feature`."""
-        self._datapath.close()
+        """Without a router, nothing would correct the conntrack entries of fast connections."""
+        try:
+            self._switch_off()
+        except (OSError, KernelRefused) as error:
+            log.warning("cannot leave the connections of the fast path to conntrack: %s", error)
+        finally:
+            self._datapath.close()
 
     def plan(self, inputs: Inputs) -> Share:
         """See `Feature`."""
@@ -157,7 +163,11 @@ class FastPath(Feature):
 
     async def _sync(self) -> None:
         async with self._lock:
-            self.found = await self._attach_programs()
+            before, self.found = self.found, await self._attach_programs()
+            is_less = self.found.left_alone.keys() - before.left_alone.keys()
+            if is_less or self.found.reason != before.reason:
+                # Connections may have left the fast path, and no program reports their resets.
+                self._refresh_at = 0.0
             self._log_state()
             await self._refresh_conntrack()
 
@@ -173,14 +183,20 @@ class FastPath(Feature):
                 if ends_liberal:
                     await self._restore(frozenset([switches.LIBERAL]))
                     node.on_change()
-                await self._correct_entries()
+                await asyncio.to_thread(self._correct_entries)
                 self._refresh_at = now + _RESYNC_S
 
-    async def _correct_entries(self) -> None:
+    def _correct_entries(self) -> None:
         """A reset must close a relaxed entry, and an idle one must stay. `PATIENCE` is not enough:
         the kernel gives it only to new entries, and a flush of the ruleset takes it from all."""
-        for correct in (self._kernel.tracking.forget_sequences, self._kernel.tracking.prolong):
-            await asyncio.to_thread(correct, self._node.universes)
+        self._kernel.tracking.forget_sequences(self._node.universes)
+        self._kernel.tracking.prolong(self._node.universes)
+
+    def _switch_off(self) -> None:
+        """Afterwards conntrack sees each packet, so the entries need no further correction. The
+        programs report resets until then, so they must not be removed before. Blocks."""
+        if self._datapath.switch_off():
+            self._correct_entries()
 
     async def _attach_programs(self) -> Found:
         node = self._node
@@ -197,6 +213,8 @@ class FastPath(Feature):
         was_there = node.fast_path.is_there
         try:
             node.fast_path.learn_presence(is_there=True)
+            if wanted.is_paused:
+                await run_in(self._executor, self._switch_off)
             found = await self._arrange(wanted)
             if not self._is_supported:
                 # Only these return to 0 later. kube-proxy may have set another one, and needs it.
@@ -263,11 +281,14 @@ class FastPath(Feature):
         KernelRefused."""
         facts = self._node.fast_path
         try:
+            # A refusal must not keep the programs. The entries are corrected again below.
+            with contextlib.suppress(OSError, KernelRefused):
+                await run_in(self._executor, self._switch_off)
             removed = await run_in(self._executor, self._datapath.remove)
             facts.learn_presence(is_there=False)
             if removed or facts.loosened or self._removing.failure:
                 await self._restore(facts.loosened & {switches.LIBERAL})
-                await self._correct_entries()
+                await asyncio.to_thread(self._correct_entries)
                 await self._restore(facts.loosened)
         except (OSError, KernelRefused, NftablesError) as error:
             raise KernelRefused(f"cannot remove the fast path: {error}") from error

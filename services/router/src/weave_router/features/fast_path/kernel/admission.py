@@ -18,6 +18,8 @@ from weave_runtime.tasks.retried import Retried
 # With the size of the queue, this limits the admissions to 1,280 a second.
 _PAUSE_S = 0.05
 _AT_ONCE = 64
+# The size of the queue of resets.
+_RESETS = 4096
 # The default of nf_conntrack_tcp_timeout_close.
 _CLOSED_S = 10
 _SUBJECT = "tracked connection"
@@ -36,7 +38,7 @@ class Admission:
         self._thread.start()
 
     def close(self) -> None:
-        """Admitted connections keep the fast path."""
+        """Closes the entries of all resets so far. Other connections stay admitted."""
         self._ends.set()
         self._thread.join()
         self._socket.close()
@@ -60,6 +62,11 @@ class Admission:
                         admitting.succeeded()
                 except OSError as error:
                     admitting.failed(error)
+            try:
+                # The queue may end with the programs.
+                self._answer(admitted, [], _taken(self._resets, _RESETS))
+            except OSError as error:
+                admitting.failed(error)
 
     def _answer(
         self, former: list[conntrack.Entry], keys: list[bytes], resets: list[bytes]
@@ -94,5 +101,5 @@ class Admission:
             return None
 
 
-def _taken(queue: Map) -> list[bytes]:
-    return list(islice(iter(lambda: queue.pop(KEY_BYTES), b""), _AT_ONCE))
+def _taken(queue: Map, most: int = _AT_ONCE) -> list[bytes]:
+    return list(islice(iter(lambda: queue.pop(KEY_BYTES), b""), most))
