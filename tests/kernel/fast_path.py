@@ -11,6 +11,8 @@ from weave_router.features.fast_path.kernel.holder import HeldPrograms
 from weave_router.features.fast_path.kernel.layout import LEASE_NS
 from weave_router.testing.features import SHARES
 
+EXITS = frozenset({"vxlan-6784", "eth0"})
+
 
 @contextlib.contextmanager
 def with_programs(size, programs, **options):
@@ -25,7 +27,7 @@ def with_programs(size, programs, **options):
 
 def prepare_node(node):
     """Gives a node the rules and settings for the programs."""
-    node.inputs = replace(node.inputs, shares=(*SHARES, rules.SHARE))
+    node.inputs = replace(node.inputs, shares=(*SHARES, rules.share(EXITS)))
     node.options(uplinks=("eth0",))
 
 

@@ -26,7 +26,7 @@ from weave_router.features.fast_path.core import rules as fast_path
 from weave_router.testing.features import RULES
 kernel, address = LinuxKernel(), Prefix.parse("10.32.0.1")
 kernel.found(())
-features = (*RULES, fast_path.addition)
+features = (*RULES, fast_path.Rules())
 body = ruleset.text(ruleset.RulesetOptions(features=features, mark_forwarded=True))
 failed = kernel.apply([LoadRuleset(body), UpdateSets(added={"local4": {address}})])
 assert not failed, failed[0].reason
@@ -76,7 +76,7 @@ def test_router_works_beside_foreign_sets_and_leaves_them_as_they_were(nft):
 def test_router_starts_after_the_host_saved_and_restored_all_rules(nft, tmp_path):
     saved = tmp_path / "saved"
     with netns("node") as node:
-        node.run(sys.executable, "-c", START.replace("fast_path.addition", ""))
+        node.run(sys.executable, "-c", START.replace("fast_path.Rules()", ""))
         saved.write_text("flush ruleset\n" + node.run(nft, "list ruleset"))
         node.run(nft, "-f", str(saved))
 

@@ -25,6 +25,7 @@ from weave_router.testing.features import RULES
 
 GOLDEN = Path(__file__).parent / "golden"
 DEVICES = ("weave-wg", "weave-wg1")
+FAST_PATH = fast_path.Rules(frozenset({"vxlan-6784", "eth0"}))
 
 
 def prefixes(text: str) -> tuple[Prefix, ...]:
@@ -44,7 +45,7 @@ options = partial(RulesetOptions, features=RULES)
 OPTIONS = {
     "default": options(),
     "wireguard": options(
-        encryption=Encryption(DEVICES, refuses_clear=True), features=(*RULES, fast_path.addition)
+        encryption=Encryption(DEVICES, refuses_clear=True), features=(*RULES, FAST_PATH)
     ),
     "sleeve": options(
         encryption=Encryption(DEVICES, refuses_clear=True, is_process=True, trusts=True),
@@ -67,7 +68,7 @@ OPTIONS = {
         exposed=False,
         mark_forwarded=True,
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
-        features=(*RULES, fast_path.addition, multicast.addition),
+        features=(*RULES, FAST_PATH, multicast.addition),
         old=OLD,
         gateways=GATEWAYS,
         subnets=SUBNETS,

@@ -7,7 +7,7 @@ import pytest
 from tests.fast_path import changes
 from tests.fast_path.stream import waiting
 from tests.kernel.packets import frame, packet_socket, udp_packet
-from tests.lab.fast_path.test_fast_path import INVALID, ON, rule
+from tests.lab.fast_path.test_fast_path import INVALID, ON, SOON_S, forwarded, rule
 from tests.lab.fast_path.test_fast_path_changes import MARGIN_S
 from tests.lab.fast_path.test_fast_path_packets import (
     KEEPALIVE_S,
@@ -21,6 +21,7 @@ from tests.lab.paths.test_direct import kinds
 from tests.lab.spaces import connected, datagrams, exchange, host, mac
 from tests.waiting import wait_until
 from weave_lab.traffic import transfer
+from weave_router.core.rules.ruleset import ACCEPTED
 
 pytestmark = pytest.mark.lab
 
@@ -129,3 +130,33 @@ def test_connection_moves_to_the_tunnel_with_its_route(cluster, pods):
         wait_until(lambda: kinds(cluster.lab) == ["vxlan", "vxlan"])
 
         wait_until_fast(cluster, lambda: exchange(*ends))
+
+
+@pytest.mark.parametrize(
+    ("begin", "end"),
+    [
+        ("weave fastpath off", "weave fastpath on"),
+        ("tc qdisc add dev eth0 ingress", "tc qdisc del dev eth0 ingress"),
+    ],
+    ids=["paused", "left alone"],
+)
+def test_no_mark_leaves_by_a_nic_without_the_programs(cluster, pods, begin, end):
+    node = cluster.lab.node("n1")
+    marked = f"oifname eth0 meta mark and {ACCEPTED} != 0 counter"
+    with connected(*pods, pods[1].address, 7010, 7010) as ends:
+        wait_until_fast(cluster, lambda: exchange(*ends))
+
+        assert not node.exec(begin.split()).stderr
+        wait_until(lambda: 'oifname "eth0"' not in guard_fwd(node), SOON_S)
+        rule(node, "marked", marked)
+        exchange(*ends)
+        found = forwarded(node, "marked")
+        node.exec(["nft", "delete table inet marked"])
+        assert not node.exec(end.split()).stderr
+
+        assert found == 0
+        wait_until_fast(cluster, lambda: exchange(*ends))
+
+
+def guard_fwd(node):
+    return node.exec(["nft", "list chain inet weave guard_fwd"]).stdout

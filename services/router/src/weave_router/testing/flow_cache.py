@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 from dataclasses import dataclass, replace
 
+from weave_model.prefix import Family
+from weave_router.core import naming
 from weave_router.core.planner.switches import LATE_RESETS
 from weave_router.core.state import Sysctl
 from weave_router.features.fast_path.core.flow_cache import PAUSED, FlowCache, Found
@@ -30,9 +32,11 @@ class FakeFlowCache:
         if not self.is_possible:
             raise OSError(errno.EOPNOTSUPP, "it needs Linux 5.14")
         self.told = wanted
+        uplinks = frozenset() if wanted.is_paused else wanted.uplinks
+        exits = uplinks | {naming.VXLAN[Family.IPV4]}
         if Sysctl(LATE_RESETS, "1") not in self.kernel.found([LATE_RESETS]).sysctls:
-            return Found(f"the setting {LATE_RESETS.replace('/', '.')} is not 1")
-        return Found(PAUSED if wanted.is_paused else "")
+            return Found(f"the setting {LATE_RESETS.replace('/', '.')} is not 1", exits=exits)
+        return Found(PAUSED if wanted.is_paused else "", exits=exits)
 
     def switch_off(self) -> bool:
         """See `Datapath`."""

@@ -64,6 +64,7 @@ class FastPath(Feature):
         self._datapath = datapath
         # The kernel can run the programs, so rules and settings are prepared for them.
         self._is_supported = False
+        self._exits: frozenset[str] = frozenset()
         self._wake = asyncio.Event()
         self._logged = ""
         self._is_paused = False
@@ -124,7 +125,7 @@ class FastPath(Feature):
 
     def plan(self, inputs: Inputs) -> Share:
         """See `Feature`."""
-        return rules.SHARE if self._is_supported else Share()
+        return rules.share(self._exits) if self._is_supported else Share()
 
     async def answer(self, request: Message, response: Message) -> None:
         """See `Feature`."""
@@ -305,7 +306,11 @@ class FastPath(Feature):
         self._node.fast_path.restore(paths)
 
     async def _arrange(self, wanted: FlowCache) -> Found:
-        return await run_in(self._executor, lambda: self._datapath.arrange(wanted))
+        found = await run_in(self._executor, lambda: self._datapath.arrange(wanted))
+        if found.exits != self._exits:
+            self._exits = found.exits
+            self._node.on_change()
+        return found
 
     def _log_state(self) -> None:
         reason = self.found.reason

@@ -68,6 +68,8 @@ class Found:
     counters: Counters = Counters()
     # Devices without the programs, and why.
     left_alone: Mapping[str, str] = field(default_factory=dict)
+    # The tunnel device and the uplinks, if they have the programs.
+    exits: frozenset[str] = frozenset()
 
 
 def wanted(inputs: Inputs, pods: Iterable[str]) -> FlowCache | str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from dataclasses import dataclass
 
 from weave_model.prefix import Family
 from weave_router.core import naming
@@ -21,42 +21,63 @@ PATIENCE = [
     f"ct timeout patient{f} {{ protocol tcp; l3proto {HEADER[f]}; policy = {{ unack : 432000 }}; }}"
     for f in Family
 ]
-# The groups of devices between which the fast path works.
-_OURS = f"{{ {naming.POD_GROUP}, {naming.TUNNEL_GROUP} }}"
-_BETWEEN_OURS = f"iifgroup {_OURS} oifgroup {_OURS}"
-_DIRECT = (
-    f"iifgroup {naming.POD_GROUP} ip daddr @direct4",
-    f"oifgroup {naming.POD_GROUP} ip saddr @direct4",
-)
+_TUNNEL = naming.VXLAN[Family.IPV4]
 
 
-def addition(options: RulesetOptions) -> Addition:
-    """The rules for packets among pods and tunnels, and for those on a direct path."""
-    direct = [rule for way in _DIRECT for rule in (*_accepted(way), *_patient(way, [Family.IPV4]))]
-    rules = {
-        Anchor.GUARD_FWD_BEFORE_LEAVING: direct if options.settings.direct else [],
-        Anchor.GUARD_FWD_LAST: [*_accepted(_BETWEEN_OURS), *_patient(_BETWEEN_OURS, Family)],
-    }
-    return Addition("fast path", rules, objects=PATIENCE)
+@dataclass(frozen=True, slots=True)
+class Rules:
+    """The rules for packets among pods and tunnels, and for those on a direct path.
+
+    `exits`: the tunnel and the uplinks, if they have the programs. These clear the mark, as the
+    kernel does for a packet that enters a pod. A packet for any other device gets none.
+    """
+
+    exits: frozenset[str] = frozenset()
+
+    def __call__(self, options: RulesetOptions) -> Addition:
+        """See `FeatureRules`."""
+        rules = {
+            Anchor.GUARD_FWD_BEFORE_LEAVING: self._direct() if options.settings.direct else [],
+            Anchor.GUARD_FWD_LAST: self._between_ours(),
+        }
+        return Addition("fast path", rules, objects=PATIENCE)
+
+    def _between_ours(self) -> list[str]:
+        # Comparisons cost less than a set or a range.
+        to_tunnel = f'oifname != "{_TUNNEL}" ' if _TUNNEL in self.exits else ""
+        return [
+            f"iifgroup != {naming.POD_GROUP} iifgroup != {naming.TUNNEL_GROUP} accept",
+            f"oifgroup != {naming.POD_GROUP} {to_tunnel}accept",
+            f"{_accepted()} accept",
+            "ct state != new accept",
+            *(_patient(f) for f in Family),
+        ]
+
+    def _direct(self) -> list[str]:
+        from_pod = f"iifgroup {naming.POD_GROUP} ip daddr @direct4"
+        to_pod = f"oifgroup {naming.POD_GROUP} ip saddr @direct4"
+        ways = [f'{from_pod} oifname "{name}"' for name in sorted(self.exits - {_TUNNEL})]
+        return [
+            *(_accepted(way) for way in (*ways, to_pod)),
+            *(f"ct state new {way} {_patient(Family.IPV4)}" for way in (from_pod, to_pod)),
+        ]
 
 
-# What the plan has while the kernel can run the programs.
-SHARE = Share(addition, sysctls=frozenset({Sysctl(LATE_RESETS, "1")}))
+def share(exits: frozenset[str]) -> Share:
+    """What the plan has while the kernel can run the programs."""
+    return Share(Rules(exits), sysctls=frozenset({Sysctl(LATE_RESETS, "1")}))
 
 
-def _accepted(way: str) -> list[str]:
+def _accepted(way: str = "") -> str:
     """Marks packets between pods whose connection has answers and no other treatment. A packet that
     another chain drops later does not reach the programs."""
     # linux/netfilter/nf_conntrack_common.h: assured, but no changed source, sequence or helper.
     status = "ct status & (assured | snat | 0x40 | 0x2000) == assured"
     mark = f"meta mark set meta mark or {ACCEPTED:#010x}"
     # The cheap tests come first. They end the rule for packets that the programs cannot store.
-    return [f"{status} ct state established {way} {mark}"]
+    return " ".join(filter(None, [status, "ct state established", way, mark]))
 
 
-def _patient(way: str, families: Iterable[Family]) -> list[str]:
-    """Gives new connections that may take the fast path the times of `PATIENCE`."""
-    ours = f"meta l4proto tcp {way}"
-    return [
-        f'ct state new meta nfproto ipv{f} {ours} ct timeout set "patient{f}"' for f in families
-    ]
+def _patient(family: Family) -> str:
+    """Gives a new connection that may take the fast path the times of `PATIENCE`."""
+    return f'meta nfproto ipv{family} meta l4proto tcp ct timeout set "patient{family}"'

@@ -82,12 +82,15 @@ class Programs:
         pods = (wanted.pods & plan.keys() & present.keys()) - left_alone.keys()
         if bare := {indexes[name] for name in pods if not present[name].ours.get(INGRESS)}:
             self._admission.withdraw(bare)
+        exits = set()
         for name, found in present.items():
             # Without the programs of the uplinks, those of the tunnel device bypass nothing.
             is_left_out = name in left_alone and name != _TUNNEL_DEVICE
             programs = {} if is_left_out else plan.get(name, {})
             if reason := self._settle(indexes[name], found, programs):
                 left_alone[name] = reason
+            elif programs:
+                exits.add(name)
         self._set_peers({a.to_bytes(): mtu for a, mtu in wanted.peers.items()})
         missing = sysctl.read(LATE_RESETS) != "1"
         device = indexes.get(_TUNNEL_DEVICE, 0)
@@ -104,7 +107,7 @@ class Programs:
         if missing:
             reason = f"the setting {LATE_RESETS.replace('/', '.')} is not 1"
         counters = layout.read_counters(self._counters.read(FIRST, self._counters_size()))
-        return Found(reason, counters, left_alone)
+        return Found(reason, counters, left_alone, frozenset(exits - wanted.pods))
 
     def switch_off(self) -> bool:
         """See `Datapath`."""
