@@ -245,7 +245,7 @@ sim-ipam: setup ## Random operations on the address rings of small clusters: SEE
 		--seed $(or $(SEED),107000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
 		--workers $(WORKERS) $(if $(STATE),--state $(abspath $(STATE))) $(ARGS)
 
-KERNEL_TESTS = .venv/bin/python -m pytest -q -p no:cacheprovider --color=no $(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py)
+KERNEL_TESTS = .venv/bin/python -m pytest -q -p no:cacheprovider --color=no $(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py tests/kernel/test_fast_path_outer.py)
 
 test-debian-kernel: system build ## Tests of IPVS, SCTP, WireGuard and the fast path on Debian's kernel, in a virtual machine; needs root; BACKPORTS=1: Linux 6.12; TESTS=FILE...
 	scripts/install-debian-packages machine
