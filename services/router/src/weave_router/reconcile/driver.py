@@ -129,6 +129,13 @@ class Driver:
 
         return end_round
 
+    def hint_mtu(self, address: Prefix, mtu: int) -> bool:
+        """See `PeerPaths.hint_mtu`. The probes leave after the caller has returned to the loop."""
+        is_news = self._paths.hint_mtu(address, mtu, time.monotonic())
+        if is_news and self._paths.next_deadline() < self._sleeps_until:
+            self._wake.set()
+        return is_news
+
     def choose_mode(self, mode: Mode) -> None:
         """Chooses a mode for all nodes. Raises Conflict or NotReady."""
         self.refresh()

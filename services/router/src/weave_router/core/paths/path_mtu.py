@@ -6,7 +6,8 @@
     RAISE   tries the largest size again; every SEARCH_EVERY tries a search follows
 
 Lost packets show a limit only while small ones pass. So the caller polls only while the path is up.
-ICMP is neither needed nor trusted (RFC 8899 does the same for a transport).
+ICMP is neither needed nor trusted (RFC 8899 does the same for a transport). `mtu_hint` tests what
+it says.
 """
 
 from __future__ import annotations
@@ -87,10 +88,27 @@ class PathMtu:
         """The largest size that both ends allow."""
         return self._ceiling
 
+    @property
+    def in_use(self) -> int:
+        """The size that pods may send."""
+        return self.mtu or self._ceiling
+
+    def lower(self, size: int, now: float) -> None:
+        """Probes have shown that `size` passes, and `in_use` does not. One byte more is tried next,
+        and only if that passes, a search follows."""
+        self._low, self._high = size, self.in_use
+        self.mtu, self.too_small = size, False
+        self._begin(Phase.SEARCH, size + 1, now)
+
+    def check(self, now: float) -> None:
+        """Brings the next routine test forward."""
+        if self._trial.phase is Phase.SETTLED and not self._trial.is_waiting:
+            self.next_at = min(self.next_at, now)
+
     def restart(self, now: float) -> None:
         """Starts again after the path came back, perhaps as another one. It tries the last known
         size first."""
-        self._begin(Phase.VERIFY, self.mtu or self._ceiling, now)
+        self._begin(Phase.VERIFY, self.in_use, now)
 
     def poll(self, now: float, interval_s: float) -> int:
         """The size of the probe to send now. 0: none. `interval_s` is the

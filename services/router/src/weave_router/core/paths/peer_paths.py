@@ -25,6 +25,7 @@ from weave_router.core.changes.keys import changed
 from weave_router.core.chosen_mode import StoredMode, is_outdated
 from weave_router.core.encryption import Mode, Offer, Stage, stage
 from weave_router.core.key_change import Progress
+from weave_router.core.mtu import TUNNEL_OVERHEAD
 from weave_router.core.paths import claims, effects, own_encryption, path_choice, port_ways, probes
 from weave_router.core.paths.agenda import Agenda, Visit
 from weave_router.core.paths.decision import Decision, Snapshot
@@ -130,6 +131,10 @@ class PeerPaths:
         # It is read each second, and holds until the next decision or the end of an absence.
         self._reach: Reach | None = None
         self._reach_until = -inf
+        # The peer at each end of plain VXLAN. None: it is made at the next hint.
+        self._plain_ends: dict[Prefix, PeerName] | None = None
+        # The documents whose MTUs were taken as hints.
+        self._hinting: Mapping[PeerName, Reach] = {}
 
     # Inputs
 
@@ -252,6 +257,15 @@ class PeerPaths:
         prober.answered(token, now)
         self.is_stale |= prober.changes != changes
 
+    def hint_mtu(self, address: Prefix, mtu: int, now: float) -> bool:
+        """Takes an ICMP error about a VXLAN packet to this underlay address. Returns whether it
+        contradicts the MTU in use."""
+        if self._plain_ends is None:
+            plain = ((n, path.hop) for n, path in self.wanted.paths.items() if path.stage.is_plain)
+            self._plain_ends = {hop.address: name for name, hop in plain if hop}
+        peer = self._plain_ends.get(address)
+        return peer is not None and self._hint(peer, mtu - TUNNEL_OVERHEAD[address.family], now)
+
     def port_probe_received(self, datagram: Datagram, now: float) -> None:
         """Takes an answer, or answers a question."""
         if datagram.is_answer and self._trials:
@@ -289,7 +303,7 @@ class PeerPaths:
         """Takes all steps that the inputs allow. A new mode changes the facts, so `learn` and
         `decide` must be repeated while the machine `is_stale`."""
         facts, own, paths = self.facts, self.own, self.wanted.paths
-        self.is_stale, self._reach_until = False, -inf
+        self.is_stale, self._reach_until, self._plain_ends = False, -inf, None
         # Only a step out of `permissive` depends on what the kernel does.
         if facts.knows_mesh and own.mode in (Mode.OFF, Mode.ON, self.applied.stored.mode):
             own.step_mode(facts, unix_ms, sends_clear=self.sends_clear or facts.has_flow_cache)
@@ -312,6 +326,7 @@ class PeerPaths:
             ]
             visit = self._begin_visit(facts.options, now, is_strict=is_strict)
             paths = self._decide_paths(facts.options, visit, now, is_strict=is_strict)
+            self._take_hints_of_peers(facts.options.name, now)
             self._choose_ports(visit, paths, now)
             self._note_sessions(visit)
             name = facts.options.name
@@ -547,6 +562,18 @@ class PeerPaths:
             options.name, self.verdicts, relays, present, self._routes, direct, verdicts
         )
         self._routes = visit.merged(self._routes, routes)
+
+    def _take_hints_of_peers(self, own: PeerName, now: float) -> None:
+        """An answer is as large as its probe, so both ends of a tunnel find the same MTU. But ICMP
+        may tell only one of them."""
+        before, self._hinting = self._hinting, self.facts.reaches
+        for name in sorted(changed(before, self._hinting) & self._hinting.keys()):
+            if size := self._hinting[name].exceptions.get(own):
+                self._hint(name, size, now)
+
+    def _hint(self, peer: PeerName, size: int, now: float) -> bool:
+        probers = (self._probers[kind] for kind in probes.OF_TUNNELS if kind in self._probers)
+        return any(prober.hint(peer, size, now) for prober in probers)
 
     def _settle_claims(self) -> None:
         paths = self.wanted.paths if self._claimed else {}

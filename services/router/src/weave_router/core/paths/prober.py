@@ -15,6 +15,7 @@ from itertools import takewhile
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.paths.liveness import MAX_TIMEOUT_S, Liveness, State
+from weave_router.core.paths.mtu_hint import MtuHint
 from weave_router.core.paths.path_mtu import PathMtu
 
 # Interval for a path that is up. With many peers, the rate below makes it longer.
@@ -100,6 +101,7 @@ class _Path:
     target: Target
     liveness: Liveness
     mtu: PathMtu
+    hint: MtuHint = field(default_factory=MtuHint)
     # The time of its valid entry in the queue. Negative: there is none yet.
     next_at: float = -1.0
 
@@ -107,7 +109,7 @@ class _Path:
         """Computes the time of the next probe. Returns whether it is another one."""
         before, self.next_at = self.next_at, self.liveness.next_at
         if measures_mtu and self.liveness.state is State.UP:
-            self.next_at = min(self.next_at, self.mtu.next_at)
+            self.next_at = min(self.next_at, self.mtu.next_at, self.hint.next_at)
         return self.next_at != before
 
     @property
@@ -187,6 +189,19 @@ class Prober:
                 liveness.next_at = now + max(INTERVAL_S, self.shortest_s)
                 self._schedule(peer)
 
+    def hint(self, peer: PeerName, size: int, now: float) -> bool:
+        """Tests the claim that no larger packets reach a peer. Returns whether it contradicts the
+        MTU in use."""
+        path = self._paths.get(peer)
+        if path is None or path.liveness.state is not State.UP or path.mtu.too_small:
+            return False
+        size = max(size, path.target.floor)
+        if size >= path.mtu.in_use:
+            return False
+        path.hint.take(size, now)
+        self._schedule(peer)
+        return True
+
     def due(self, now: float) -> list[Probe]:
         """The probes to send now. Before this, all answers that have arrived must go to
         `answered`."""
@@ -234,6 +249,8 @@ class Prober:
                 path.mtu.restart(now)
         else:
             path.mtu.answered(sent.size, now, self.interval_s)
+            if path.hint.answered(sent.size, now) and sent.size < path.mtu.in_use:
+                path.mtu.lower(sent.size, now)
         self._note(sent.peer, has_changed=path.standing != before)
         self._schedule(sent.peer)
 
@@ -278,9 +295,12 @@ class Prober:
         if path.liveness.poll(now, max(INTERVAL_S, len(self._down) / RATE)):
             probes.append(self._probe(peer, path, SMALL_BYTES, now))
         if path.liveness.state is State.UP and not self.shortest_s:
-            size = path.mtu.poll(now, self.interval_s)
-            if size:
-                probes.append(self._probe(peer, path, size, now))
+            sizes = path.hint.poll(path.mtu.in_use, now)
+            if path.hint.is_unanswered:
+                # The path may be narrower than the hint says.
+                path.mtu.check(now)
+            sizes += (path.mtu.poll(now, self.interval_s),)
+            probes += [self._probe(peer, path, size, now) for size in sizes if size]
         return probes
 
     def _probe(self, peer: PeerName, path: _Path, size: int, now: float) -> Probe:
