@@ -28,6 +28,7 @@ class Anchor(enum.StrEnum):
     # Input, in `guards`.
     GUARD_IN_FIRST = enum.auto()  # migration
     GUARD_IN_BEFORE_TUNNELS = enum.auto()  # multicast
+    GUARD_IN_AFTER_TUNNELS = enum.auto()  # too big
     MESH_IN_FIRST = enum.auto()  # migration
 
     # Forward, in `guards`.
@@ -36,7 +37,7 @@ class Anchor(enum.StrEnum):
     # The chain ends here for packets from pods to the uplink.
     GUARD_FWD_LEAVING = enum.auto()  # limits
     # In the chains `leaving` and `few_neighbours` of the feature limits.
-    LEAVING_FIRST = enum.auto()  # migration
+    LEAVING_FIRST = enum.auto()  # migration, too big
     FEW_NEIGHBOURS_FIRST = enum.auto()  # egress
     GUARD_FWD_AFTER_LEAVING = enum.auto()  # egress
     GUARD_FWD_LAST = enum.auto()  # fast path

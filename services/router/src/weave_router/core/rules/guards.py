@@ -81,6 +81,7 @@ def _guard_in(options: RulesetOptions) -> list[str]:
         ),
         f"{_TO_MESH_PORTS} jump mesh_in",
         *tcp_flags.INPUT,
+        Anchor.GUARD_IN_AFTER_TUNNELS,
         f"{_TO_DHCP_CLIENT} jump configuring",
         "icmpv6 type nd-router-advert jump configuring",
         # Some hosts let packets from outside reach the loopback device (route_localnet).
