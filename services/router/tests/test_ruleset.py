@@ -21,6 +21,7 @@ from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
 from weave_router.features.fast_path.core import rules as fast_path
 from weave_router.features.multicast.core import rules as multicast
+from weave_router.features.too_big.core import rules as too_big
 from weave_router.testing.features import RULES
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -68,7 +69,7 @@ OPTIONS = {
         exposed=False,
         mark_forwarded=True,
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
-        features=(*RULES, FAST_PATH, multicast.addition),
+        features=(*RULES, FAST_PATH, multicast.addition, too_big.addition),
         old=OLD,
         gateways=GATEWAYS,
         subnets=SUBNETS,

@@ -38,6 +38,8 @@ from weave_router.features.host_ports.feature import HostPorts
 from weave_router.features.limits.feature import Limits
 from weave_router.features.migration.feature import Migration
 from weave_router.features.multicast.feature import Multicast
+from weave_router.features.too_big.feature import TooBigErrors
+from weave_router.features.too_big.kernel import ErrorLog, open_log
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
@@ -74,7 +76,9 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-def features(router: Router, live: chart_values.Live, datapath: Datapath) -> list[Feature]:
+def features(
+    router: Router, live: chart_values.Live, datapath: Datapath, errors: ErrorLog | None = None
+) -> list[Feature]:
     """All features, in the order in which they start and are reset."""
     limits = Limits(router)
     return [
@@ -84,6 +88,7 @@ def features(router: Router, live: chart_values.Live, datapath: Datapath) -> lis
         Egress(router, live),
         HostPorts(router),
         Multicast(router, limits.report),
+        TooBigErrors(router, errors),
     ]
 
 
@@ -115,7 +120,8 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("records", records.run())
         monitor = stack.enter_context(Monitor())
         router = Router(config, kernel, records, monitor)
-        router.node.features = features(router, live, HeldPrograms(config.programs, kernel.nft))
+        programs = HeldPrograms(config.programs, kernel.nft)
+        router.node.features = features(router, live, programs, open_log(kernel.nft))
         stack.push_async_callback(router.close)
         supervisor.start("kernel options", options.report(router.node.problems))
         fallback = PolicyFallback(config.run_dir, router.node.problems, monitor)

@@ -164,6 +164,16 @@ def get(destination: Prefix, *, matched: bool = False) -> Request:
     return Request(RTM_GETROUTE, 0, payload, f"route to {destination}")
 
 
+def remove_cached(destination: Prefix, answer: Message) -> Request:
+    """Removes what the kernel has learnt about the way to an IPv6 host, and never a route.
+    `answer`: that to `get`. Succeeds if there is nothing."""
+    table = wire.parse_attributes(answer.payload, _RTMSG.size)[_RTA_TABLE]
+    family, length = AF[destination.family], destination.length
+    payload = _RTMSG.pack(family, length, 0, 0, 0, 0, 0, 0, _RTM_F_CLONED)
+    payload += wire.attribute(_RTA_DST, destination.to_bytes()) + wire.attribute(_RTA_TABLE, table)
+    return Request(RTM_DELROUTE, 0, payload, f"cached route to {destination}", (errno.ESRCH,))
+
+
 def decode_source(message: Message) -> Prefix | None:
     """The source address in an answer to `get`."""
     raw = wire.parse_attributes(message.payload, _RTMSG.size).get(_RTA_PREFSRC)
