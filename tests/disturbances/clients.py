@@ -38,6 +38,8 @@ class Client:
     """`fault` tells what went wrong last, with a packet of the time `wrong_at`."""
 
     is_forbidden = False
+    # How often each message repeats the number.
+    copies = 1
 
     def __init__(self, traffic, name, way):
         self.name, self.way = name, way
@@ -83,7 +85,7 @@ class Client:
 
     def _send(self, connection):
         try:
-            connection.socket.sendto(self._message, self.way.target)
+            connection.socket.sendto(self._message * self.copies, self.way.target)
         except BlockingIOError:
             pass
         except OSError as error:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import IntEnum
 
-from tests.disturbances import transfers
+from tests.disturbances import narrow_path, transfers
 from tests.disturbances.programs import DHCP_EVERYWHERE
 from tests.disturbances.promises import EGRESS, N1
 from tests.lab import chart_values
@@ -218,4 +218,5 @@ DISTURBANCES = {
     ),
     "values-wrong": Disturbance(_chart_values(egress="?", nameServers=""), _chart_values()),
     "npc-restart": Disturbance(_restart_npc, cause=_WAITS),
+    "path-narrows": Disturbance(narrow_path.narrow, narrow_path.widen),
 }
