@@ -85,13 +85,16 @@ static __always_inline __u32 parse(struct ethhdr *ethernet, void *end, __u32 len
 	} else
 		return NORMAL_PATH;
 	udp = (void *)tcp;
-	if (protocol == IPPROTO_TCP ? (void *)(tcp + 1) > end : protocol != IPPROTO_UDP || (void *)(udp + 1) > end)
+	if ((protocol != IPPROTO_TCP && protocol != IPPROTO_UDP) || (void *)(udp + 1) > end)
 		return NORMAL_PATH;
 	key->source_port = tcp->source;
 	key->destination_port = tcp->dest;
 	key->origin = headers == sizeof(*ip6) ? protocol | OF_IPV6 : protocol;
 	if (protocol == IPPROTO_UDP)
 		return bpf_ntohs(udp->len) + headers == length ? headers + sizeof(*udp) : NORMAL_PATH;
+	/* Only here: the verifier of Linux 6.1 may have forgotten which protocol an earlier test was for. */
+	if ((void *)(tcp + 1) > end)
+		return NORMAL_PATH;
 	/* Connection tracking must see these. Afterwards the ports may belong to another connection. */
 	if (tcp->syn || tcp->fin || tcp->rst)
 		return tcp->rst ? CONNECTION_RESET : CONNECTION_ENDS;
