@@ -171,8 +171,8 @@ test-visitor: root setup ## Run the README's commands on bare Debian 12 and 13, 
 	scripts/install-debian-packages visitor
 	$(PYTEST) -n0 -s -v tests/visitor/first_commands.py $(ARGS)
 
-bench: system build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors
-	scripts/install-debian-packages loads
+bench: system build ## Compare ADD, DEL, throughput and memory with other plugins; ARGS=--check fails below the regression floors, ARGS='--peers DIR' compares with Calico and kube-router
+	scripts/install-debian-packages $(if $(filter --peers%,$(ARGS)),peers,loads)
 	$(BIN)/python -m bench $(ARGS)
 
 soak: system build ## Churn of pods, policies and nodes with random kills, as root, with micromamba; MINUTES=60 ARGS='--seed 1 --pod-source mesh --encryption'

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
 import os
@@ -33,13 +34,17 @@ from bench import (
     throughput,
 )
 from bench.figures import Row, command_line, exit_status, markdown
+from bench.peers import run as peers
+from bench.peers.results import PARTS
 from bench.plugin import BenchError, Plugin, reference, started
 from bench.throughput import Way
+from tests.k8s.go_programs import Unavailable
 from weave_client import Node as Services
 from weave_lab import Lab, LabError, LabSpec
 from weave_lab.cni import BIN_DIR, load_network
 
 LAB = "bench"
+FIGURES = Path("build/bench.json")
 
 
 def tell(line: str) -> None:
@@ -137,7 +142,7 @@ def main() -> int:
     parser.add_argument("--samples", type=int, default=40, help="calls of each kind (default 40)")
     parser.add_argument("--rounds", type=int, default=5, help="of each load (default 5)")
     parser.add_argument(
-        "--json", type=Path, default=Path("build/bench.json"), help="where figures go"
+        "--json", type=Path, help=f"where figures go (default {FIGURES} or {peers.FIGURES})"
     )
     parser.add_argument(
         "--path", action="store_true", help="only what the parts of a packet's path cost"
@@ -161,7 +166,34 @@ def main() -> int:
     parser.add_argument("--record", action="store_true", help="only the record of connections")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     parser.add_argument("--full-node", action="store_true", help="only a node with 1,000 pods")
+    parser.add_argument(
+        "--peers", type=Path, metavar="DIR", help="only a comparison with the programs in DIR"
+    )
+    parser.add_argument("--parts", nargs="+", choices=PARTS, help="of --peers (default all)")
     arguments = parser.parse_args()
+    if arguments.parts and not arguments.peers:
+        parser.error("--parts needs --peers")
+    if arguments.rounds < 1:
+        parser.error("--rounds is at least 1")
+    return beside_peers(arguments) if arguments.peers else alone(arguments)
+
+
+def beside_peers(arguments: argparse.Namespace) -> int:
+    """Runs `--peers`, and returns the exit status."""
+    path = arguments.json or peers.FIGURES
+    try:
+        peers.run(arguments.peers, arguments.parts or PARTS, arguments.rounds, path, tell)
+    # `wait_until` asserts.
+    except (BenchError, LabError, Unavailable, AssertionError) as error:
+        tell(f"bench: {error}")
+        return 2
+    except KeyboardInterrupt:
+        return 130
+    return 0
+
+
+def alone(arguments: argparse.Namespace) -> int:
+    """Runs the benchmarks that need no other pod network, and returns the exit status."""
     try:
         if arguments.delays:
             return report(fast_path.delays(arguments.rounds, tell), check=arguments.check)
@@ -207,13 +239,14 @@ def main() -> int:
     except (BenchError, LabError) as error:
         tell(f"bench: {error}")
         return 2
-    arguments.json.parent.mkdir(parents=True, exist_ok=True)
+    path = arguments.json or FIGURES
+    path.parent.mkdir(parents=True, exist_ok=True)
     figures = {
         "kernel": platform.release(),
         "load_average": os.getloadavg(),
         "rows": [asdict(row) | {"met": row.is_met} for row in rows],
     }
-    arguments.json.write_text(json.dumps(figures, indent=2) + "\n")
+    path.write_text(json.dumps(figures, indent=2) + "\n")
     return report(rows, check=arguments.check)
 
 

@@ -19,20 +19,17 @@ from bench.web_server import compare_requests
 from tests.kernel.namespaces import Netns, join, netns
 
 PODS = "10.244.0.0/16"
+SYSCTLS = "net.ipv4.ip_forward=1", "net.bridge.bridge-nf-call-iptables=1"
+_UNDERLAY = "10.98.0"
 _SETTINGS = "default values", "`fastPath`"
 _NODE = """
-ip link add flannel.1 address 0e:00:00:00:00:0{own} mtu {mtu} type vxlan id 1 local 10.98.0.{own} \
-    dev eth0 dstport 8472 nolearning udpcsum
+ip link add flannel.1 address 0e:00:00:00:00:0{own} mtu {mtu} type vxlan id 1 \
+    local {underlay}.{own} dev eth0 dstport 8472 nolearning udpcsum
 ip address add 10.244.{own}.0/32 dev flannel.1
 ip link set flannel.1 up
 ip neighbour add 10.244.{other}.0 lladdr 0e:00:00:00:00:0{other} dev flannel.1 nud permanent
-bridge fdb add 0e:00:00:00:00:0{other} dev flannel.1 dst 10.98.0.{other} self permanent
+bridge fdb add 0e:00:00:00:00:0{other} dev flannel.1 dst {underlay}.{other} self permanent
 ip route add 10.244.{other}.0/24 via 10.244.{other}.0 dev flannel.1 onlink
-
-ip link add cni0 up mtu {mtu} type bridge
-ip address add 10.244.{own}.1/24 dev cni0
-ip link add pod up mtu {mtu} master cni0 type veth peer name eth0 mtu {mtu} netns {pod}
-bridge link set dev pod hairpin on
 
 iptables -N FLANNEL-FWD
 iptables -A FORWARD -j FLANNEL-FWD
@@ -46,6 +43,12 @@ iptables -t nat -A FLANNEL-POSTRTG -s {pods} -d 10.244.{own}.0/24 -j RETURN
 iptables -t nat -A FLANNEL-POSTRTG ! -s {pods} -d 10.244.{own}.0/24 -j RETURN
 iptables -t nat -A FLANNEL-POSTRTG -s {pods} ! -d 224.0.0.0/4 -j MASQUERADE --random-fully
 iptables -t nat -A FLANNEL-POSTRTG ! -s {pods} -d {pods} -j MASQUERADE --random-fully
+"""
+_BRIDGE = """
+ip link add cni0 up mtu {mtu} type bridge
+ip address add 10.244.{own}.1/24 dev cni0
+ip link add pod up mtu {mtu} master cni0 type veth peer name eth0 mtu {mtu} netns {pod}
+bridge link set dev pod hairpin on
 """
 _POD = """
 ip address add 10.244.{own}.2/24 dev eth0
@@ -75,12 +78,28 @@ def compare(
     """Each figure is a ratio of rates, so above 1 `ours` is faster."""
     rounds *= settings.SHORTER
     found = throughput.compare(f"TCP {what}", ours, theirs, rounds, tell)
-    (times,) = throughput.compare_turns(f"round trips {what}", ours, theirs, rounds, tell, 0)
-    assert times.spread
-    low, high = times.spread
-    found.append(replace(times, figure=1 / times.figure, spread=(1 / high, 1 / low)))
+    found.append(round_trips(f"round trips {what}", ours, theirs, rounds, tell))
     found += compare_connections(f"new connections {what}", ours, theirs, rounds // 2, 0)
     return [replace(row, floor=None) for row in found]
+
+
+def round_trips(
+    measure: str, ours: Way, theirs: Way, rounds: int, tell: Callable[[str], None]
+) -> Row:
+    """The ratio of their rates, and not of their times."""
+    (times,) = throughput.compare_turns(measure, ours, theirs, rounds, tell, 0)
+    assert times.spread
+    low, high = times.spread
+    return replace(times, figure=1 / times.figure, spread=(1 / high, 1 / low))
+
+
+def node_commands(own: int, underlay: str, mtu: int) -> list[list[str]]:
+    """What flanneld does on node 1 or 2. `underlay` is their /24 without the last byte."""
+    return _commands(_NODE, own=own, other=3 - own, underlay=underlay, mtu=mtu)
+
+
+def _commands(text: str, **values: object) -> list[list[str]]:
+    return [shlex.split(line) for line in text.format(pods=PODS, **values).splitlines() if line]
 
 
 @contextlib.contextmanager
@@ -88,10 +107,11 @@ def by_hand(mtu: int) -> Iterator[Way]:
     """The path from a pod of one such node to a pod of the other."""
     with machines() as made:
         for own, (node, pod) in enumerate(made, 1):
-            values = {"own": own, "other": 3 - own, "mtu": mtu, "pod": pod.name, "pods": PODS}
-            for place, commands in ((node, _NODE), (pod, _POD)):
-                for line in filter(None, commands.format(**values).splitlines()):
-                    place.run(*shlex.split(line))
+            bridge = _commands(_BRIDGE, own=own, mtu=mtu, pod=pod.name)
+            for command in node_commands(own, _UNDERLAY, mtu) + bridge:
+                node.run(*command)
+            for command in _commands(_POD, own=own):
+                pod.run(*command)
         (node, client), (_, server) = made
         settings.add_service(node.command(), "10.244.2.2")
         yield Way("flannel's data path", server.command(), client.command(), "10.244.2.2")
@@ -109,6 +129,6 @@ def machines() -> Iterator[list[tuple[Netns, Netns]]]:
         for number, node in enumerate(nodes, 1):
             join(wire, node, f"n{number}", "eth0")
             wire.run("ip", "link", "set", f"n{number}", "master", "wire")
-            node.run("ip", "address", "add", f"10.98.0.{number}/24", "dev", "eth0")
-            node.run("sysctl", "net.ipv4.ip_forward=1", "net.bridge.bridge-nf-call-iptables=1")
+            node.run("ip", "address", "add", f"{_UNDERLAY}.{number}/24", "dev", "eth0")
+            node.run("sysctl", *SYSCTLS)
         yield list(zip(nodes, pods, strict=True))

@@ -7,7 +7,7 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +23,8 @@ class BenchError(Exception):
 class Plugin:
     """One plugin and the place of its calls. `enter` leads into its namespaces.
 
-    With `names_pods` each sandbox belongs to a pod with its name, as on Kubernetes.
+    With `names_pods` each sandbox belongs to a pod with its name, as on Kubernetes. `uids` has
+    the UIDs that a real API server has given to pods.
     """
 
     name: str
@@ -33,6 +34,7 @@ class Plugin:
     worker: subprocess.Popen[str]
     enter: Sequence[str]
     names_pods: bool = False
+    uids: Mapping[str, str] = field(default_factory=dict)
 
     def call(self, command: str, sandbox: str, previous: Any = None) -> tuple[float, Any]:
         """Makes one call. Returns the seconds and the decoded result. Raises
@@ -77,7 +79,8 @@ class Plugin:
             "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
         }
         if self.names_pods:
-            pod = f"K8S_POD_NAMESPACE=default;K8S_POD_NAME={sandbox};K8S_POD_UID=uid-{sandbox}"
+            uid = self.uids.get(sandbox, f"uid-{sandbox}")
+            pod = f"K8S_POD_NAMESPACE=default;K8S_POD_NAME={sandbox};K8S_POD_UID={uid}"
             environment["CNI_ARGS"] = f"IgnoreUnknown=1;{pod}"
         return {
             "executable": self.executable,
@@ -115,6 +118,8 @@ def started(
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
+        # Ctrl-C would make each worker print a traceback. It ends with its input.
+        start_new_session=True,
     )
     try:
         yield Plugin(name, executable, config, path, worker, enter)

@@ -22,14 +22,14 @@ CHART = {
     "WEAVE_RESERVE_MTU": "false",
 }
 SERVICE = "10.96.0.10"
-_DIRECT = {"WEAVE_DIRECT": "1"}
+DIRECT = {"WEAVE_DIRECT": "1"}
 # The speed of a virtual core changes within a second. Many short pairs give a steadier median.
 SHORTER = 8
 SETTINGS = {
     "default values": {"WEAVE_RESERVE_MTU": "true"},
     "`fastPath`": ON,
-    "`direct`": _DIRECT,
-    "`direct` and `fastPath`": _DIRECT | ON,
+    "`direct`": DIRECT,
+    "`direct` and `fastPath`": DIRECT | ON,
 }
 
 

@@ -18,7 +18,7 @@ from bench.throughput import TIMEOUT_S, Way, preferred
 from tests.waiting import wait_until
 
 CONNECTIONS = 64
-_PORT = 8080
+PORT = 8080
 # A turn is as long as a lease of the fast path, so it has as many renewals as without a pause.
 _TURN_S = 0.1
 _NGINX = """daemon off; master_process off; user root; pid {folder}/pid; error_log stderr;
@@ -37,7 +37,7 @@ def compare_requests(measure: str, ours: Way, reference: Way, rounds: int) -> li
 @contextlib.contextmanager
 def _measuring(way: Way) -> Iterator[Callable[[], float]]:
     """wrk runs for at least a second, so signals divide its time. Each answer is one segment."""
-    url = f"http://{way.service or way.address}:{_PORT}/"
+    url = f"http://{way.service or way.address}:{PORT}/"
     wrk = "wrk", "-t1", f"-c{CONNECTIONS}", f"-d{TIMEOUT_S}s", url
     with _serving(way), pinned(way.client, min(os.sched_getaffinity(0)), *wrk) as client:
 
@@ -63,7 +63,7 @@ def _measuring(way: Way) -> Iterator[Callable[[], float]]:
 def _serving(way: Way) -> Iterator[None]:
     with tempfile.TemporaryDirectory(prefix="weave-bench.") as folder:
         settings = Path(folder, "nginx.conf")
-        settings.write_text(_NGINX.format(folder=folder, port=_PORT, page="x" * 1000))
+        settings.write_text(_NGINX.format(folder=folder, port=PORT, page="x" * 1000))
         nginx = "nginx", "-e", "stderr", "-c", str(settings)
         with pinned(way.server, max(os.sched_getaffinity(0)), *nginx):
             wait_until(Path(folder, "pid").exists, TIMEOUT_S)

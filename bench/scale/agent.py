@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -45,9 +46,16 @@ Shares = dict[str, float]
 class Agent:
     """Its processes end with the lab."""
 
-    def __init__(self, lab: Lab, api_address: str, secret: str) -> None:
-        self.node = node = replace(lab.node("n1"), traits=frozenset([Trait.KUBERNETES]))
-        variables = api_server.environment(node.layout) | _CHART
+    def __init__(
+        self,
+        lab: Lab,
+        api_address: str,
+        secret: str,
+        name: str = "n1",
+        settings: Mapping[str, str] | None = None,
+    ) -> None:
+        self.node = node = replace(lab.node(name), traits=frozenset([Trait.KUBERNETES]))
+        variables = api_server.environment(node.layout) | _CHART | dict(settings or {})
         variables["WEAVE_KUBE_API_SERVER"] = api_address
         node.launch("gossip", environment=variables | {"WEAVE_PASSWORD": secret})
         for service in _SERVICES:

@@ -1,0 +1,1 @@
+"""`make bench ARGS='--peers DIR'`: weave-net beside real Calico and kube-router."""
