@@ -1,6 +1,7 @@
 """With an outer lease, packets skip the rules only as tunnel packets (bpf/outer.h)."""
 
 import json
+import os
 import socket
 import time
 
@@ -130,6 +131,32 @@ def test_rules_see_each_packet_of_short_connections_but_few_tunnel_packets(flow,
     assert counted(a, "output") - before[0] < ROUNDS
     is_unwrapped = counters(b).unwrapped - before[1] >= ROUNDS
     assert is_unwrapped == (family == socket.AF_INET or unwraps_ipv6())
+
+
+@pytest.mark.parametrize("sizes", [(1200, 1200, 300) * 3, (200,) * 10], ids=["mixed", "small"])
+def test_a_burst_arrives_in_order(flow, sizes):
+    """A NIC delivers many packets in one poll. A qdisc that releases them at once does so, too."""
+    sent = [bytes([number]) * size for number, size in enumerate(sizes)]
+    flow.begin()
+
+    def shape(rate):
+        flow.nodes.switch.run(*f"tc qdisc replace dev p2 root handle 1: tbf {rate}".split())
+        flow.near.sendto(bytes(1400), (flow.b.pods[0].ip, PORT + 2))
+
+    # Each processor has its own queues.
+    before = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(before)})
+    try:
+        for _ in range(10):
+            shape("rate 8bit burst 1600 limit 1m")
+            for data in sent:
+                flow.send(data)
+            shape("rate 10gbit burst 1m limit 1m")
+
+            assert [flow.far.recv(2000)[0] for _ in sent] == list(range(len(sent)))
+    finally:
+        os.sched_setaffinity(0, before)
+    assert all(flow.leased())
 
 
 def test_the_source_check_drops_a_packet_of_a_leased_peer(flow):

@@ -172,7 +172,11 @@ def test_an_outer_lease_that_another_peer_takes_over_is_not_used(rig):
 
     for owner, is_used in ((FromPeer(packed(NODE)), False), (key, True)):
         flows[key.to_bytes()] = lease(CONFIG, owner, LOOPBACK, expires_ns)
-        assert (REDIRECTED in {rig.run("weave_from_wire", packet) for _ in range(20)}) == is_used
+        verdicts = set()
+        for _ in range(20):
+            rig.run("weave_from_peer", datagram(4))
+            verdicts.add(rig.run("weave_from_wire", packet))
+        assert (REDIRECTED in verdicts) == is_used
 
 
 def test_the_address_of_a_peer_counts_only_at_the_device_that_leads_to_it(rig: Rig) -> None:

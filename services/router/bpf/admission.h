@@ -40,9 +40,7 @@ struct {
 static __always_inline __u8 *tally(const struct key *key)
 {
 	struct tallies *all = only(&weave_tallies);
-	__u64 ends = (__u64)(key->destination[0] ^ key->destination[3] ^ key->origin) << 32 |
-		     (__u32)key->source_port << 16 | key->destination_port;
-	return all ? &all->packets[ends * SEAL_FACTOR >> (64 - TALLY_BITS)] : 0;
+	return all ? &all->packets[spread(key) >> (64 - TALLY_BITS)] : 0;
 }
 
 /* For an accepted packet whose connection could be stored. */

@@ -156,13 +156,17 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	struct key key = {};
 	__u32 headers;
 	struct config *config = only(&weave_config);
-	if (skb->pkt_type || !config || !config->is_on || (void *)(ip + 1) > end || ethernet->h_proto != bpf_htons(ETH_P_IP))
+	struct note *note = only(&weave_note);
+	if (skb->pkt_type || !note || !config || !config->is_on || (void *)(ip + 1) > end || ethernet->h_proto != bpf_htons(ETH_P_IP))
 		return TC_ACT_UNSPEC;
 	if (config->direct_mtu && ip->daddr != config->own_address)
 		return is_decrypted(skb) ? TC_ACT_UNSPEC : from_device(skb, 1);
 	if ((void *)(inner + 1) + 28 > end || ip->protocol != IPPROTO_UDP || *(__u8 *)ip != 0x45 || udp->dest != config->tunnel_port ||
 	    ip->frag_off & bpf_htons(0x3fff))
 		return TC_ACT_UNSPEC;
+	/* Until its connection is known, this packet may be of any. */
+	__u64 queued = note->queued;
+	note->queued = ~0ull;
 	/* Between nodes in one kernel, it still has the number that its sender gave it. */
 	skb->tc_index = 0;
 	/* The tunnel device handles congestion marks and checksums. A packet of a VLAN belongs to another device. */
@@ -181,6 +185,7 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	/* The host may refuse a peer's address at all other devices (rp_filter). */
 	if (!peer || peer->device != skb->ifindex || !(headers = parse(inner, end, skb->len - OUTER_BYTES, &key)))
 		return TC_ACT_UNSPEC;
+	note->queued = queued | queue_bit(&key);
 	struct flow flow;
 	enum knowledge known = UNKNOWN;
 	__u16 class = class_and_hops(inner);
@@ -192,8 +197,13 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 		if (is_decrypted(skb))
 			return TC_ACT_UNSPEC;
 		struct key from = key_from_peer(sender);
-		if (known == UNKNOWN && (!is_whole(headers) || bpf_get_prandom_u32() % ONE_IN) && is_leased(&from, &flow, config))
+		if (known == UNKNOWN && (!is_whole(headers) || bpf_get_prandom_u32() % ONE_IN) && is_leased(&from, &flow, config)) {
+			/* A GSO packet would stay marked as one of a tunnel. */
+			if (skb->gso_size || skb->len > SMALL_BYTES || queued & queue_bit(&key))
+				return TC_ACT_UNSPEC;
+			note->queued = queued;
 			return to_tunnel_device(skb, &flow, inner);
+		}
 		struct arrival arrival = { .key = key, .sender = sender, .epoch = config->epoch, .class_and_hops = class };
 		arrival.sample = sample(skb, OUTER_BYTES, &key);
 		skb->tc_index = remember_arrival(&arrival);
@@ -205,6 +215,7 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	/* Several datagrams in one packet would keep the marks of the tunnel, and the pod could not divide them. */
 	if (flow.sender != sender || flow.class_and_hops != (class & ~ECN_BITS) || (is_udp(&key) && skb->gso_size))
 		return TC_ACT_UNSPEC;
+	note->queued = queued;
 	forward(skb, inner);
 	if (unwrap(skb, flow.macs, protocol) || (flow.translation.kind && translate(skb, 0, &flow.translation, &key, is_ipv6)))
 		return TC_ACT_SHOT;
@@ -212,10 +223,15 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	return bpf_redirect_peer(flow.device, 0);
 }
 
-/* A packet with a ticket has passed the whole normal path as a tunnel packet. */
+/* Runs for each packet from the tunnel. One with a ticket has passed the whole normal path as a tunnel packet. */
 SEC("tc") int weave_from_peer(struct __sk_buff *skb)
 {
+	struct note *note = only(&weave_note);
 	struct arrival before;
+	if (!note || skb->tc_index == UNWRAPPED)
+		return TC_ACT_UNSPEC;
+	/* The device empties its queue before this processor takes further packets from the network. */
+	note->queued = 0;
 	/* A redirect to this device would keep the mark that the host has given to the tunnel packet, but not the priority. */
 	if (skb->priority || !recall_arrival(skb->tc_index, &before) || before.sample != sample(skb, 0, &before.key))
 		return TC_ACT_UNSPEC;

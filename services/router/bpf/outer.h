@@ -12,8 +12,10 @@
 
 #define TO_PEER (1 << 8)
 #define FROM_PEER (2 << 8)
-/* Full segments come in bursts. The tunnel device merges them (GRO), and keeps them in order with those that are merged. */
+/* The VXLAN device merges full segments (GRO), which saves more than a lease. */
 #define SMALL_BYTES 1000
+/* In tc_index. It is odd, so it is no ticket. */
+#define UNWRAPPED 1
 
 /* A tunnel packet can inherit mark, priority and DSCP, and the host may route and filter by them. The stored headers have the family. */
 static __always_inline struct key key_to_peer(struct __sk_buff *skb, struct ethhdr *inner, __u16 class)
@@ -91,16 +93,21 @@ static __always_inline int unwrap(struct __sk_buff *skb, const __u8 *macs, __u16
 	return 0;
 }
 
+/* The VXLAN device has a queue of its own, and an unwrapped packet would overtake those in it. So after one packet of a
+ * connection has gone there, the next ones follow it until the device empties that queue. This is their bit in `note.queued`. */
+static __always_inline __u64 queue_bit(const struct key *key)
+{
+	return 1ull << (spread(key) >> 58);
+}
+
 /* Gives a packet from a peer to the VXLAN device, as if that had removed the outer headers. */
 static __always_inline int to_tunnel_device(struct __sk_buff *skb, struct flow *lease, struct ethhdr *inner)
 {
-	/* A GSO packet would stay marked as one of a tunnel. */
-	if (skb->gso_size || skb->len > SMALL_BYTES)
-		return TC_ACT_UNSPEC;
 	__builtin_memcpy(lease->macs, inner, 12);
 	if (unwrap(skb, lease->macs, inner->h_proto))
 		return TC_ACT_SHOT;
 	skb->mark = lease->mark;
+	skb->tc_index = UNWRAPPED;
 	COUNT(unwrapped);
 	return bpf_redirect(lease->device, BPF_F_INGRESS);
 }

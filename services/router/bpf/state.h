@@ -68,6 +68,8 @@ struct note {
 	/* The packet itself has this number, too. */
 	__u16 number;
 	__u32 class_and_hops;
+	/* A bit for each group of connections whose packets may wait in the VXLAN device on this processor (outer.h). */
+	__u64 queued;
 };
 
 struct counters {
@@ -120,6 +122,14 @@ static __always_inline __u32 seal(const struct key *key, const struct flow *flow
 	for (int i = 0; i < 5; i++)
 		sum += ends[i] * (factor *= SEAL_FACTOR);
 	return sum >> 32;
+}
+
+/* A hash of a connection. Use its upper bits. */
+static __always_inline __u64 spread(const struct key *key)
+{
+	__u64 ends = (__u64)(key->destination[0] ^ key->destination[3] ^ key->origin) << 32 |
+		     (__u32)key->source_port << 16 | key->destination_port;
+	return ends * SEAL_FACTOR;
 }
 
 static __always_inline void store(struct key *key, struct flow *flow)

@@ -17,7 +17,7 @@ FIRST = bytes(4)
 # struct peer: the MTU of the path, and the device that leads to it. 0: the programs find it.
 PEER = struct.Struct("=II")
 # struct note: the bytes before and after the number of the packet. That is 0 in a test run.
-NOTE = struct.Struct("=134s2x8s")
+NOTE = struct.Struct("=134s2x16s")
 _CONFIG = struct.Struct("=QII4s4sI2s6sHH")
 CONFIG_BYTES = _CONFIG.size
 _KEY = struct.Struct("=16s16s2s2sI")

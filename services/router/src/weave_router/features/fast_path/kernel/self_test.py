@@ -99,7 +99,11 @@ class _Trial:
         outer = tunnelled(self._sent, PEER, NODE)
         first = self._run("weave_from_wire", outer)
         self._flows[key.to_bytes()] = layout.lease(_CONFIG, key, LOOPBACK, expires_ns)
-        results = {self._run("weave_from_wire", outer) for _ in range(_TRIES)}
+        results = set()
+        for _ in range(_TRIES):
+            # Otherwise the packet would follow the last one into the queue of the VXLAN device.
+            self._run("weave_from_peer", self._sent)
+            results.add(self._run("weave_from_wire", outer))
         self._forget()
         return first == (_CONTINUE, outer) and results - {first} == {(_REDIRECT, self._sent)}
 
