@@ -39,9 +39,15 @@ def service(name):
 
 
 @pytest.fixture(scope="module")
-def ends():
+def made():
+    with cluster(2, pods=3) as nodes:
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def ends(made):
     """`pod` has a guest. So has `narrow`, whose MTU is below that of the other pods."""
-    with cluster(2, pods=3) as made, contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
         node, other = made.nodes
         pods = dict(zip(("pod", "neighbour", "narrow"), node.pods, strict=True))
         pods["remote"] = other.pods[0]
@@ -191,6 +197,29 @@ def test_data_for_a_lost_socket_gets_a_reset(ends, v, client, server):
 
         with pytest.raises(OSError, match=f"Errno {errno.ECONNRESET}"):
             near.recv(1)
+
+
+@pytest.mark.parametrize(
+    ("client", "server", "loose"),
+    [("outside", "node", "1"), ("outside", "node", "0"), ("pod", "neighbour", "0")],
+)
+def test_a_connection_that_a_reboot_has_lost_gets_a_reset(made, ends, v, client, server, loose):
+    """conntrack calls its FIN invalid, and with `tcp_loose` 0 also its data."""
+    node, setting = made.nodes[0], "net/netfilter/nf_conntrack_tcp_loose"
+    node.netns.set_sysctl(setting, loose)
+    node.reconcile()
+    try:
+        with connection(ends, v, client, "to", server) as (near, far):
+            far.setsockopt(socket.IPPROTO_TCP, 19, 1)
+            far.close()
+            node.netns.run("conntrack", "-F")
+            near.sendall(b"?") if loose == "0" else near.shutdown(socket.SHUT_WR)
+
+            with pytest.raises(OSError, match=f"Errno {errno.ECONNRESET}"):
+                near.recv(1)
+    finally:
+        node.netns.set_sysctl(setting, "1")
+        node.reconcile()
 
 
 def test_the_node_still_gets_its_invalid_packets(ends, v):

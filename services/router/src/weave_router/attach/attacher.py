@@ -285,7 +285,7 @@ class Attacher:
         # Not before the link is gone: until then the pod could open new connections.
         self.sweeper.release(record.attachment.addresses)
         self._forget(record)
-        if subnets_of(record.key.network):
+        if subnets_of(record.key.network) or record.mtu < self._node.mtu:
             self._node.on_change()
         self._node.signals.detached.emit(record)
         await self._records.forget(record.key)

@@ -78,6 +78,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                 subnets=subnets,
                 lan_devices=options.lan_devices,
                 smallest_mtu=min([options.mtu, *(p.mtu for p in alive)]),
+                is_conntrack_loose=switches.is_conntrack_loose(found),
                 features=tuple(each.firewall for each in shares if each.firewall),
                 forwards=frozenset(each for p in alive if p.open for each in p.forwards),
                 shares_universe=any(

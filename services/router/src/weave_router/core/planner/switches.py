@@ -17,6 +17,7 @@ _LOOSE = "2"
 _OFF = "0"
 # The kernel uses the larger value of this and the device's own (ip-sysctl.rst).
 _FILTER_OF_ALL = f"{_CONF}all/rp_filter"
+_TCP_LOOSE = "net/netfilter/nf_conntrack_tcp_loose"
 # Memory for what a sender with the high limit of `fragments` can leave incomplete before the router
 # notices it, at 2.5 kB each. Linux allows 4 MiB and keeps fragments for 30 s, so 60 per second keep
 # it full.
@@ -58,10 +59,16 @@ def paths(options: Options) -> list[str]:
         *_advertisements(options),
         *(switch.path for switch in (*_of_host(options), *_of_devices(options, KernelState()))),
         _FILTER_OF_ALL,
+        _TCP_LOOSE,
         *_old_filters(options),
         *_REASSEMBLY_MEMORY,
         *_REASSEMBLY_TIME,
     ]
+
+
+def is_conntrack_loose(found: KernelState) -> bool:
+    """Whether conntrack takes up TCP connections whose beginning it has missed."""
+    return Sysctl(_TCP_LOOSE, _OFF) not in found.sysctls
 
 
 def left_behind(options: Options, found: KernelState) -> list[str]:

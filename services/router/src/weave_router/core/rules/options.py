@@ -35,6 +35,8 @@ class RulesetOptions:
     shares_universe: bool = False
     # That of the overlay, or of a pod of this node that has a smaller one.
     smallest_mtu: int = 1450
+    # conntrack takes up TCP connections whose beginning it has missed, as it does by default.
+    is_conntrack_loose: bool = True
     features: tuple[FeatureRules, ...] = ()
 
 

@@ -198,7 +198,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *of_features.pop("limits", ()),
         *origins.chains(options),
         *spare_port.chains(encryption),
-        *tcp_flags.chains(options.smallest_mtu),
+        *tcp_flags.chains(options.smallest_mtu, is_loose=options.is_conntrack_loose),
         *guards.chains(options),
         *subnets.chains(options.subnets),
         *other_networks.chains(options),

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping
 
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules.chain import Chain, PortChange, drop
+from weave_router.core.rules.chain import Chain, PortChange, drop, when
 
 # The ports of invalid segments for the node. Its reset follows at once.
 SETS: Mapping[str, str] = {
@@ -42,14 +42,18 @@ OUTPUT = drop(f"{_BARE_RESET} tcp dport . tcp sport @invalid_ports", _STRAY)
 FIRST_OUT = "jump syn_or_reset"
 
 
-def chains(smallest_mtu: int) -> list[Chain]:
-    """The chains behind the rules above. `smallest_mtu` is that of the pods of this node."""
+def chains(smallest_mtu: int, *, is_loose: bool) -> list[Chain]:
+    """The chains behind the rules above. `smallest_mtu` is that of the pods of this node.
+
+    Unless conntrack `is_loose`, it also calls each segment of a forgotten connection invalid. These
+    need their resets, so none is dropped.
+    """
     return [
         Chain("clamp", [PortChange(f"{pod} {_MSS} set rt mtu") for pod in (_FROM_POD, _TO_POD)]),
-        Chain("stray_reset", [drop(pod, _STRAY) for pod in (_FROM_POD, _TO_POD)]),
+        Chain("stray_reset", when(is_loose, *(drop(p, _STRAY) for p in (_FROM_POD, _TO_POD)))),
         Chain("syn_or_reset", list(_syn_or_reset(smallest_mtu))),
         Chain("syn_in", list(_syn_in(smallest_mtu))),
-        Chain("invalid_in", _invalid_in()),
+        Chain("invalid_in", when(is_loose, *_invalid_in())),
     ]
 
 
@@ -71,5 +75,6 @@ def _syn_in(smallest_mtu: int) -> Iterator[str]:
 def _invalid_in() -> list[str]:
     return [
         drop(f"{_BARE_RESET} {_FROM_POD}", _STRAY),
-        "meta l4proto tcp update @invalid_ports { tcp sport . tcp dport }",
+        # A FIN or a SYN-ACK is also invalid if conntrack has forgotten its connection.
+        "tcp flags & (fin | syn) == 0 update @invalid_ports { tcp sport . tcp dport }",
     ]
