@@ -17,6 +17,13 @@ from weave_cli.web.testing.simulated import SimulatedCluster
 
 KEY = "secret"
 
+# A shell's background job ignores SIGINT. A `preexec_fn` would need a fork, which gRPC can crash.
+_WITH_CTRL_C = """
+import runpy, signal
+signal.signal(signal.SIGINT, signal.default_int_handler)
+runpy.run_module("weave_cli.cluster", run_name="__main__", alter_sys=True)
+"""
+
 
 @dataclass
 class Plugin:
@@ -46,12 +53,10 @@ async def serving(folder, edges, *options, **parts):
         plugin.change(objects=applications.objects(edges), records=applications.records(edges))
         plugin.change(**{"refused": []} | parts)
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "weave_cli.cluster", "web", *options),
+            *(sys.executable, "-c", _WITH_CTRL_C, "web", *options),
             env=os.environ | {"PATH": str(folder)},
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
-            # A shell's background job ignores this signal.
-            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
         )
         try:
             line = await process.stdout.readline()
