@@ -114,7 +114,7 @@ def started() -> Iterator[Host]:
 def test_programs_run_at_their_devices_until_they_are_removed(host: Host) -> None:
     before = host.filters()
 
-    assert host.arrange() == Found()
+    assert host.arrange() == Found(exits=frozenset({UPLINK, TUNNEL}))
     assert host.counts() == COUNTS
     assert host.remove() == sum(COUNTS.values())
 
@@ -127,7 +127,9 @@ def test_the_next_router_takes_the_place_of_the_last_one(host: Host) -> None:
     host.start()
 
     # Other CNI plugins have had their time, whatever the new process knows.
-    assert host.arrange(replace(WANTED, new_pods=WANTED.pods)) == Found()
+    assert host.arrange(replace(WANTED, new_pods=WANTED.pods)) == Found(
+        exits=frozenset({UPLINK, TUNNEL})
+    )
 
     assert host.counts() == COUNTS
 
