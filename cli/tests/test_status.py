@@ -75,6 +75,8 @@ def test_status_names_a_stopped_service_and_shows_the_others(
     down: str, name: str, argv: tuple[str, ...], node: FakeNode, weave: Weave
 ) -> None:
     node.down(down)
+    # This node has no npc.
+    (node.run_dir / "npc/api.sock").unlink()
 
     done = weave(*argv)
 
@@ -278,6 +280,16 @@ def test_status_names_a_stopped_npc_when_the_node_enforces_policies(
 
     assert done.status == 1
     assert "Status: npc does not answer" in done.out.partition("Service: npc")[2]
+
+
+@pytest.mark.parametrize("has_npc", [True, False])
+def test_status_names_a_stopped_npc_while_cni_shim_is_down_too(node, weave, has_npc):
+    node.down("cni")
+    node.down("npc")
+    if not has_npc:
+        (node.run_dir / "npc/api.sock").unlink()
+
+    assert ("npc does not answer" in weave("status").out) == has_npc
 
 
 @pytest.mark.parametrize("service", ["gossip", "ipam", "router", "cni", "npc"])

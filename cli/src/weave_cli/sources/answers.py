@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import pathlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -69,13 +70,19 @@ def ask(
                 answers[service] = stub.GetStatus(request, timeout=ANSWER_TIMEOUT_S)
         except ServiceError as failure:
             problems[service] = str(failure)
-        # Only a node that enforces policies has this service.
-        if service == "cni" and service in answers and answers[service].enforces_policy:
+        if service == "cni" and _has_npc(answers.get(service), node.run_dir):
             asked.append("npc")
     left = left_by(problems, node.run_dir)
     for service in left.keys() & problems.keys():
         problems[service] = f"{service} does not answer: {left[service][0].cause}"
     return Answers(**answers, problems=problems, left=left)
+
+
+def _has_npc(cni: cni_pb2.GetStatusResponse | None, run_dir: str | None) -> bool:
+    """Only a node that enforces policies has this service. Without cni-shim, its socket tells."""
+    if cni is not None:
+        return cni.enforces_policy
+    return run_dir is not None and os.path.exists(pathlib.Path(run_dir, "npc", "api.sock"))  # noqa: PTH110 - it raises no PermissionError
 
 
 def left_by(silent: Collection[str], run_dir: str | None) -> dict[str, Sequence[Problem]]:
