@@ -112,6 +112,24 @@ async def test_connection_that_passed_without_a_verdict_is_closed(rig, side, pod
     assert not arrives(rig, server, 80, client, 4000)
 
 
+@pytest.mark.xfail(strict=True, reason="the rules of a saved copy label a connection as judged")
+async def test_connection_that_only_a_saved_copy_has_allowed_is_closed(rig):
+    load(rig, SERVICES)
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+        saved = ruleset(rig)
+        await rig.put_policy("closed", CLOSED)
+        await rig.until(OTHER, DB, passes=False)
+    load(rig, f"flush ruleset\n{saved}")
+    arrives(rig, OTHER, 4000, DB, 80)
+    arrives(rig, DB, 80, OTHER, 4000)
+
+    async with router(rig):
+        await eventually(lambda: "fallback" in ruleset(rig))
+
+    assert not arrives(rig, OTHER, 4000, DB, 80)
+
+
 async def test_connections_that_began_during_the_deletion_are_closed(rig):
     load(rig, SERVICES)
     await rig.put_policy("closed", CLOSED)
