@@ -41,6 +41,9 @@ def lab(running):
     for node in running.nodes():
         for address, length in zip(FIRST, (32, 64), strict=True):
             node.exec(["ip", "address", "del", f"{address}/{length}", "dev", "eth0"])
+    # Otherwise the next test could take the former gateway for the new one.
+    for node in running.nodes():
+        wait_for_gateways(node, ["", ""])
 
 
 def run(lab, node, *words):
