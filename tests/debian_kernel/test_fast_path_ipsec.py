@@ -11,7 +11,7 @@ pytestmark = pytest.mark.kernel_wireguard
 
 
 def test_a_packet_that_came_inside_ipsec_gives_no_lease(flow):
-    """Otherwise anybody could send plaintext with the address of that peer."""
+    """With a lease, any host could send plaintext from the address of that peer."""
     flow.begin()
     ends = f"src {flow.a.underlay} dst {flow.b.underlay}"
     state = f"ip xfrm state add {ends} proto esp spi 300 mode tunnel aead rfc4106(gcm(aes))"

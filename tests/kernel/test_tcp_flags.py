@@ -16,6 +16,7 @@ from tests.kernel.namespaces import Netns
 from tests.kernel.packets import family_of
 from tests.kernel.strays import send_stray
 from tests.lab.spaces import exchange
+from weave_router.core.planner.peer_path import Path, PathKind
 
 pytestmark = [pytest.mark.kernel, pytest.mark.parametrize("v", [0, 1], ids=["v4", "v6"])]
 
@@ -232,3 +233,21 @@ def test_the_node_still_gets_its_invalid_packets(ends, v):
             exchange(*pair)
     finally:
         node.run("nft", "delete table inet one_way")
+
+
+def test_guests_transfer_data_on_a_direct_path(v):
+    """The IPv6 pod CIDR stays in the tunnel."""
+    with cluster(2, pods=1) as nodes, contextlib.ExitStack() as stack:
+        a, b = nodes.nodes
+        ends = {}
+        for name, node, other in (("guest of a", a, b), ("guest of b", b, a)):
+            node.expect_direct(other.name)
+            node.route(other, Path(PathKind.DIRECT, link="eth0"))
+            pod = node.pods[0]
+            stack.enter_context(losing_icmp(pod.netns))
+            guest = stack.enter_context(guest_in(pod.netns, f"tcp dport {PORT + 1}"))
+            ends[name] = End(guest, (pod.ip, pod.ip6))
+        assert "vxlan" not in a.netns.run("ip", "route", "get", b.pods[0].ip)
+
+        with connection(ends, v, "guest of a", "to", "guest of b") as pair:
+            exchange(*pair)

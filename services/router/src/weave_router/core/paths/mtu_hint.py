@@ -1,6 +1,6 @@
 """Tests a hint that a tunnel has become narrower. No I/O, no clock.
 
-Anybody can send such a hint, so it only starts probes. Each round has one probe of the present MTU
+Any host can forge a hint, so a hint only starts probes. Each round has one probe of the present MTU
 and one of the hinted size. One answer to the former refutes the hint. CHECK_TRIES answers to the
 latter confirm it. So an outage, which loses both, confirms nothing.
 """
