@@ -18,6 +18,7 @@ nav:
       - from-weave-net.md
       - upgrade.md
   - Operate:
+      - production.md
       - operations.md
       - address-range.md
       - firewalls.md
@@ -68,6 +69,7 @@ nav:
       - Services: [services/*]
       - Decisions: [adr/README.md, adr/0*]
       - contributing.md
+      - tests.md
 
 theme:
   name: material

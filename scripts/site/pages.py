@@ -17,6 +17,7 @@ _FIRST = ("-", "*", "1.")
 _OTHER_PAGES = {
     "README.md": "index.md",
     "CONTRIBUTING.md": "contributing.md",
+    "tests/README.md": "tests.md",
     "SECURITY.md": "report-a-vulnerability.md",
     "CHANGELOG.md": "changelog.md",
     "charts/weave-net/README.md": "chart.md",

@@ -41,6 +41,7 @@ def test_defects_of_weave_net_are_mapped(name: str) -> None:
     "document",
     [
         ROOT / "README.md",
+        ROOT / "CONTRIBUTING.md",
         ROOT / "examples" / "README.md",
         ROOT / "proto" / "README.md",
         *PAGES,
@@ -80,10 +81,10 @@ def test_picture_of_the_packages_matches_the_import_rules() -> None:
     assert [" | ".join(row) for _, row in sorted(rows.items())] == layers.split("\n")[1:]
 
 
-def test_contributing_has_a_row_for_each_folder_of_tests():
+def test_readme_of_the_tests_has_a_row_for_each_folder_of_tests():
     files = subprocess.check_output([*GIT, "ls-files", "tests"], cwd=ROOT, text=True).split()
     folders = {name.split("/")[1] for name in files if name.count("/") > 1}
 
-    table = (ROOT / "CONTRIBUTING.md").read_text().partition("| what it proves |")[2]
+    table = (ROOT / "tests" / "README.md").read_text().partition("| what it proves |")[2]
 
     assert set(re.findall(r"(?m)^\| `(\w+)` \|", table.partition("\n\n")[0])) == folders
