@@ -4,6 +4,6 @@ try:
     from weave_model._build import VERSION
 except ModuleNotFoundError:
     # Installed without make, so the commit is unknown.
-    VERSION = "0.4.0-dev"
+    VERSION = "0.4.0"
 
 __all__ = ["VERSION"]
