@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -19,7 +20,7 @@ from weave_gossip.codec.handshake import decode_greeting, decode_verdict, encode
 from weave_gossip.core.messages import Refusal
 from weave_gossip.errors import LinkError, NoTcpPath
 from weave_gossip.link.dialler import reach
-from weave_gossip.link.framing import PlainStream, encode_message, read_message
+from weave_gossip.link.framing import CLOSED_BY_PEER, PlainStream, encode_message, read_message
 from weave_gossip.link.handshake import Greeted, greet
 from weave_gossip.tcp_path import paths
 from weave_gossip.tcp_path.orders import Event, Order, Report
@@ -286,3 +287,41 @@ async def test_invented_peers_share_the_limit_of_their_host(
 
     assert refusal is not None
     assert "already has 1" in refusal.reason
+
+
+@pytest.mark.parametrize("is_finished", [True, False])
+async def test_dial_gives_way_to_a_path_that_the_peer_is_opening(
+    make_streams: MakeStreams,
+    make_side: MakeSide,
+    monkeypatch: pytest.MonkeyPatch,
+    is_finished: bool,
+) -> None:
+    """But a handshake that never ends must not keep this node from dialling."""
+    began, finished, dialled = asyncio.Event(), asyncio.Event(), []
+
+    class SlowProcess(PlayedProcess):
+        async def carry(self, *given: Any) -> None:
+            began.set()
+            await finished.wait()
+            await super().carry(*given)
+
+    async def refuse(host: str, _: int) -> None:
+        dialled.append(host)
+        raise LinkError(CLOSED_BY_PEER)
+
+    monkeypatch.setattr(paths, "Process", SlowProcess)
+    monkeypatch.setattr(paths, "reach", refuse)
+    monkeypatch.setattr(paths, "_GIVE_WAY_S", PATIENCE_S if is_finished else 0.01)
+    tcp_paths = TcpPaths((), lambda _: Member(b"", [HOST]))
+    peer, own = sides = make_side(1, "a"), make_side(2, "a")
+    opening = asyncio.create_task(ask(await make_streams(), sides, tcp_paths, 6785))
+    await began.wait()
+
+    if is_finished:
+        asyncio.get_running_loop().call_soon(finished.set)
+    with contextlib.suppress(NoTcpPath):
+        await tcp_paths.find(own, peer.name, [Target(HOST, 6783)], 6785)
+    finished.set()
+    await opening
+
+    assert dialled == ([] if is_finished else [HOST])

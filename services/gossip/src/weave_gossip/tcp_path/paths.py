@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import enum
 import itertools
 import logging
@@ -40,6 +41,9 @@ _MOST_FROM_HOST = 8
 _MOST_THROUGH_GATEWAYS = 2048
 # Both nodes may have to start their process first. The router waits for 15 s.
 _TLS_S = 12.0
+# How long a dial gives way to a path that the peer is opening. Any process on its host can begin
+# one and never finish it.
+_GIVE_WAY_S = 1.0
 _NO_SECRET = Refusal(
     RefusalCode.SECRET_MISSING,
     "only encrypted packets take TCP, and there is no secret",
@@ -96,6 +100,8 @@ class TcpPaths:
         self._members = members
         self._earlier_hosts = earlier_hosts
         self._paths: dict[int, TcpPath] = {}
+        # Accepted paths before the end of their handshake. Each future is done with it.
+        self._arriving: dict[asyncio.Future[None], TcpPath] = {}
         self._numbers = itertools.count(1)
         self._process = Process(self._on_event, self._paths.clear)
 
@@ -113,6 +119,10 @@ class TcpPaths:
             raise Invalid(f"WireGuard has no port {port}")
         targets = list(targets)
         ends = {peer, *(target.host for target in targets)}
+        arriving = [done for done, p in self._arriving.items() if p.port == port and p.end in ends]
+        if arriving and side is not None:
+            # WireGuard would alternate between two paths.
+            await asyncio.wait(arriving, timeout=_GIVE_WAY_S)
         known = {n: p for n, p in self._paths.items() if p.port == port and p.end in ends}
         if self._has_tls(peer):
             # A former node may have had the same address.
@@ -144,7 +154,13 @@ class TcpPaths:
             await tell(plain, encode_verdict(path))
             raise LinkError(path)
         plain.write(encode_message(encode_verdict(None)))
-        await self._add(plain, path, _credentials(side, greeted), outbound=False)
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._arriving[done] = path
+        try:
+            await self._add(plain, path, _credentials(side, greeted), outbound=False)
+        finally:
+            del self._arriving[done]
+            done.set_result(None)
         log.info("<-[%s] TCP path for packets of pods accepted", host)
 
     async def close(self) -> None:
