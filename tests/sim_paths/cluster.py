@@ -48,9 +48,9 @@ class Cluster(Network):
         """Raises AssertionError."""
         self.keep_alive()
         for host in self.hosts:
-            self.clock.after(self.rng.uniform(0, 5), self._start, host)
+            self.clock.after(self.rng.uniform(0, 5), self.start, host)
         faults = [self._block, self._block, self._unblock, self._restart, self._reboot]
-        faults += [self._delay, self._choose, self._flip, self._rotate]
+        faults += [self._delay, self._choose, self._flip, self._rotate, self._replace_agent]
         for _ in range(FAULTS):
             self._wait(self.rng.expovariate(0.1))
             self.rng.choice(faults)(self.rng.choice(self.hosts))
@@ -67,6 +67,31 @@ class Cluster(Network):
             at, way = self.clock.now + self.rng.uniform(0, self._delay_s), (writer, topic, reader)
             self._arrives_at[way] = max(at, self._arrives_at.get(way, at))
             self.clock.at(self._arrives_at[way], self._deliver, *way, value)
+
+    def start(self, host):
+        if host.router is None:
+            self._note(host, "starts")
+            host.is_up = True
+            self._tell_peers()
+            host.router = Router(self, host)
+
+    def restart_gossip(self, host, down_s, *, with_router):
+        """Its TCP paths end, and the mesh loses the node. The kernel stays."""
+
+        def set_gossip(is_running):
+            self._note(host, "has gossip:", is_running)
+            host.has_gossip = is_running
+            self._tell_peers()
+
+        self._end_connections(host)
+        set_gossip(False)
+        self.clock.after(down_s, set_gossip, True)
+        if with_router:
+            host.router = None
+            self.clock.after(down_s, self.start, host)
+
+    def _end_connections(self, host):
+        self.connections = {p: c for p, c in self.connections.items() if host not in c.hosts}
 
     def _deliver(self, writer, topic, reader, value):
         reader.documents[topic][writer.name] = value
@@ -91,13 +116,6 @@ class Cluster(Network):
     def _note(self, *words):
         self.history.append(" ".join(map(str, (f"{self.clock.now:.1f}", *words))))
 
-    def _start(self, host):
-        if host.router is None:
-            self._note(host, "starts")
-            host.is_up = True
-            self._tell_peers()
-            host.router = Router(self, host)
-
     def _tell_peers(self):
         for router in (host.router for host in self.hosts if host.router):
             router.later(self.rng.random(), router.learn_peers)
@@ -105,13 +123,16 @@ class Cluster(Network):
     def _restart(self, host):
         self._note(host, "stops")
         host.router = None
-        self.clock.after(self.rng.uniform(0, 20), self._start, host)
+        self.clock.after(self.rng.uniform(0, 20), self.start, host)
+
+    def _replace_agent(self, host):
+        self.restart_gossip(host, self.rng.uniform(0, 20), with_router=True)
 
     def _reboot(self, host):
         self._restart(host)
         self._note(host, "loses its kernel")
         host.power_off()
-        self.connections = {p: c for p, c in self.connections.items() if host not in c.hosts}
+        self._end_connections(host)
         self._tell_peers()
 
     def _block(self, host):

@@ -46,6 +46,7 @@ class Host:
         self.block = Prefix.parse(f"10.{32 + number}.0.0/16")
         self.overlay = Prefix.parse(f"10.{32 + number}.0.1")
         self.router = self.stored = None
+        self.has_gossip = True
         # The documents that its gossip has, by topic and writer.
         self.documents = {"endpoints": {}, "paths": {}}
         self.power_off()
@@ -189,7 +190,8 @@ class Network:
                     return TcpPath(local)
                 del self.connections[local]
                 return TcpPath(0, is_udp_open=True)
-        if asked.only_existing or not other.is_up or other.nat == "masquerade":
+        is_running = other.is_up and other.has_gossip and host.has_gossip
+        if asked.only_existing or not is_running or other.nat == "masquerade":
             return None
         local = next(self.numbers)
         self.connections[local] = Connection({host, other}, port)

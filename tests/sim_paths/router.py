@@ -69,7 +69,7 @@ class Router:
             )
             for h in hosts
         )
-        self.node.mesh.learn_present(host.name for host in hosts if host.is_up)
+        self.node.mesh.learn_present(host.name for host in hosts if host.is_up and host.has_gossip)
         self._replan()
 
     def learn_documents(self):

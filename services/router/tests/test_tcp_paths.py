@@ -109,3 +109,30 @@ def test_only_one_of_two_nodes_opens_a_path_at_first(name, opens):
     rig.run(6)
 
     assert [not each.only_existing for each in rig.sent(FindTcpPath)] == opens
+
+
+def dials(rig):
+    return [each for each in rig.sent(FindTcpPath) if not each.only_existing]
+
+
+@pytest.mark.parametrize("name", [NAMES[0], NAMES[4]])
+def test_path_that_has_ended_is_dialled_before_a_probe_is_lost(name):
+    rig = without_udp(B, name=name)
+    rig.run(10)
+    rig.effects.clear()
+
+    rig.tcp[B] = None
+
+    rig.until(lambda: dials(rig), 1.5)
+
+
+def test_dials_get_rare_if_the_path_does_not_come_back():
+    rig = without_udp(B)
+    rig.run(10)
+    rig.tcp[B] = None
+    rig.run(100)
+    rig.effects.clear()
+
+    rig.run(35)
+
+    assert 8 <= len(dials(rig)) <= 10

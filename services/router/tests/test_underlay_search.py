@@ -124,3 +124,31 @@ def test_tcp_is_still_found_if_only_trials_pass_the_spare_port() -> None:
 
     assert OWN not in used[1:]
     assert TCP.place in used
+
+
+def test_new_tcp_path_is_taken_before_the_peer_counts_as_silent() -> None:
+    search, state = Search(), {"has_session": True, "is_silent": False}
+    search.step(UDP, TCP.place, TCP, 0, **state)
+
+    assert search.step(UDP, TCP.place, NEXT_TCP, 1, **state) == NEXT_TCP.place
+
+
+def test_new_tcp_path_ends_the_search_that_the_end_of_the_last_one_began() -> None:
+    node = Node({TCP.place}, TCP.place)
+    node.go(10, TCP)
+    node.open_ = {NEXT_TCP.place}
+    assert node.go(SILENCE_S + 1) == [TCP.place, OWN]
+
+    assert node.go(1, NEXT_TCP) == [OWN, NEXT_TCP.place]
+
+
+def test_path_that_the_peer_has_opened_gets_its_full_time() -> None:
+    """WireGuard follows the peer there before the next probe leaves."""
+    node = Node({OWN})
+    node.go(1)
+    node.open_.clear()
+    node.go(SILENCE_S)
+
+    node.place = TCP.place
+
+    assert node.go(SILENCE_S) == [TCP.place]

@@ -118,6 +118,22 @@ def test_other_node_hears_at_once_that_this_one_has_left_tcp() -> None:
     assert [bool(interval) for interval in played.intervals] == [False, True]
 
 
+def test_other_node_hears_at_once_of_a_new_tcp_path() -> None:
+    """Its router may still be down, and then only a packet leads WireGuard there."""
+    played: Any = PlayedClient()
+    device = WireguardDevices(played)
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())
+    device.arrange("weave-wg", [tunnel], 1000)
+    ended = Endpoint(bytes((127, 0, 0, 1)), 40000)
+    played.peers[KEY] = replace(played.peers[KEY], endpoint=ended, handshake_at=1001)
+    played.intervals.clear()
+
+    device.arrange("weave-wg", [replace(tunnel, tcp=TcpPath(40001))], 1002)
+
+    assert played.peers[KEY].endpoint.port == 40001
+    assert [bool(interval) for interval in played.intervals] == [False, True]
+
+
 def test_peer_has_the_shared_key_of_the_common_secret() -> None:
     played: Any = PlayedClient()
     device = WireguardDevices(played)

@@ -332,6 +332,7 @@ class PeerPaths:
             name = facts.options.name
             found = Situation(name, facts.present, self.verdicts, self._routes, self._ports)
             self._effects += self._tcp.ask(own, found, now)
+            self._poll_at = min(self._poll_at, self._tcp.retry_at)
             is_busy |= self._tcp.is_busy | self._await_sessions(now)
         # Without options there is no plan that could make a device.
         before, devices = self.wanted, own.names if facts.options else self.applied.devices

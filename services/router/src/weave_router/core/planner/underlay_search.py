@@ -56,8 +56,9 @@ class Search:
 
     # Since when the silent peer is tried at its current place.
     since: float | None = None
-    # At how many UDP places it was tried in vain, and whether these were all.
+    # At how many UDP places it was tried in vain.
     misses: int = 0
+    # These were all, or it has fallen silent on a TCP path.
     is_unreached: bool = False
     # Packets to it take TCP.
     is_by_tcp: bool = False
@@ -65,6 +66,8 @@ class Search:
     listed: Sequence[Place] = ()
     # Where its packets go since the last step.
     place: Place | None = None
+    # The TCP path of the last step.
+    offered: TcpPath | None = None
 
     def step(
         self,
@@ -79,12 +82,19 @@ class Search:
         """The next place. `places`: those over UDP, best first. `is_silent`: the peer answers no
         probe, although there may be a session."""
         has_left = present in self.listed and present not in places
-        self.listed = places
+        fresh = tcp if tcp != self.offered else None
+        self.listed, self.offered = places, tcp
+        if present and present.is_tcp and present != self.place:
+            # WireGuard has followed a packet there. The probes need time to notice.
+            self.since = None
         if present is None or has_left:
             place = places[0]
         elif present.is_tcp and tcp and tcp.is_udp_open:
             self._succeed()
             place = places[0]
+        elif present.is_tcp and fresh:
+            # It replaces a path that has ended, even if no probe is lost yet.
+            place, self.since = fresh.place, None
         elif has_session and not is_silent:
             self._succeed()
             place = present
@@ -93,7 +103,10 @@ class Search:
                 # Probes have failed for a few seconds already. But a broken TCP path gets a
                 # successor in this time.
                 self.since = now - SILENCE_S if has_session and not present.is_tcp else now
-            place = self._after(places, present, tcp, now - self.since >= SILENCE_S)
+            # A path where the peer was silent gets its next turn after all UDP places.
+            is_turn = present.is_tcp or self.misses >= len(places)
+            usable = tcp if is_turn else fresh if self.is_unreached else None
+            place = self._after(places, present, usable, now - self.since >= SILENCE_S)
             if place != present:
                 self.since = now
         self.is_by_tcp, self.place = place.is_tcp, place
@@ -115,14 +128,13 @@ class Search:
         self, places: Sequence[Place], present: Place, tcp: TcpPath | None, is_over: bool
     ) -> Place:
         """The place after one where the peer is silent. `is_over`: it had enough time."""
-        needs_tcp = present.is_tcp or self.is_unreached
-        if needs_tcp and tcp and not tcp.is_udp_open and tcp.place != present:
+        if tcp and not tcp.is_udp_open and tcp.place != present:
             return tcp.place
         if not is_over:
             return present
         if present not in places:
-            self.misses, self.is_unreached = 0, False
+            self.misses, self.is_unreached = 0, present.is_tcp
             return places[0]
         self.misses += 1
-        self.is_unreached = self.misses >= len(places)
+        self.is_unreached |= self.misses >= len(places)
         return places[(places.index(present) + 1) % len(places)]

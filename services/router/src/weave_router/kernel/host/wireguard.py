@@ -144,10 +144,10 @@ class WireguardDevices:
 
     def _set_peers(self, name: str, found: Device, wanted: Mapping[bytes, Peer]) -> None:
         changed = [peer for key, peer in wanted.items() if found.peers.get(key) != peer]
-        # The other node sends over TCP until a packet comes over UDP. The kernel sends one at once
-        # when a peer gets a keep-alive interval.
-        leaving = [p for p in changed if _is_by_tcp(found.peers.get(p.key)) and not _is_by_tcp(p)]
-        self._wireguard.set_peers(name, [replace(peer, keepalive_s=0) for peer in leaving])
+        # The other node keeps the old way until a packet comes by the new one. The kernel sends one
+        # at once when a peer gets a keep-alive interval.
+        moving = [peer for peer in changed if _changes_tcp_path(found.peers.get(peer.key), peer)]
+        self._wireguard.set_peers(name, [replace(peer, keepalive_s=0) for peer in moving])
         # A range moves to the peer that gets it last.
         self._wireguard.remove_peers(name, found.peers.keys() - wanted.keys())
         self._wireguard.set_peers(name, changed)
@@ -159,8 +159,11 @@ def _address(peer: Peer) -> Prefix | None:
     return Prefix.from_bytes(peer.endpoint.address, 8 * len(peer.endpoint.address))
 
 
-def _is_by_tcp(peer: Peer | None) -> bool:
-    return peer is not None and peer.endpoint is not None and Place(*peer.endpoint).is_tcp
+def _changes_tcp_path(found: Peer | None, wanted: Peer) -> bool:
+    """Whether a peer enters or leaves one."""
+    if found is None or found.endpoint == wanted.endpoint:
+        return False
+    return any(Place(*each).is_tcp for each in (found.endpoint, wanted.endpoint) if each)
 
 
 def _endpoint(
