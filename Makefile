@@ -215,13 +215,14 @@ bench-pods: system build ## Measure the cost of a changed pod for a node and the
 bench-policy: system build ## Measure the cost of network policies: 10 minutes, as root; ARGS='events packets' measures only these
 	$(BIN)/python -m bench.policy $(ARGS)
 
-bench-encryption: system build ## Measure encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
+bench-encryption: system build ## Measure encryption, partly on Debian's kernel in a virtual machine; needs root and Go. ROWS='switch leaks rotation ports restart sleeve kernel-switch kernel-leaks throughput peers' selects rows, and ROWS=tcp only the path over TCP
 	scripts/install-debian-packages machine
 	@# A failed measurement does not stop the other rows.
-	status=0; for rows in $(or $(ROWS),switch leaks rotation ports sleeve kernel-switch kernel-leaks throughput peers); do \
+	status=0; for rows in $(or $(ROWS),switch leaks rotation ports restart sleeve kernel-switch kernel-leaks throughput peers); do \
 		case $$rows in \
 		switch | leaks | rotation) $(BIN)/python -m bench.encrypted_cluster $$rows $(filter --check,$(ARGS)) ;; \
 		ports) $(BIN)/python -m bench.blocked_ports $(ARGS) ;; \
+		restart) $(BIN)/python -m bench.tcp_path_restart $(ARGS) ;; \
 		sleeve) $(BIN)/python -m bench.sleeve $(ARGS) ;; \
 		tcp) $(BIN)/python -m bench.sleeve --tcp $(ARGS) ;; \
 		peers) $(BIN)/python -m bench.many_peers $(if $(BACKPORTS),-b) ;; \

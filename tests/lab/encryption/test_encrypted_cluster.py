@@ -25,6 +25,7 @@ from tests.lab.encryption.encrypted_lab import (
     wait,
     wire,
 )
+from tests.lab.encryption.only_tcp import takes_tcp
 from tests.lab.paths.blocked_ports import blocked, wait_for_port
 from weave.router.v1 import documents_pb2, router_pb2
 from weave_lab import Lab, Node
@@ -162,13 +163,6 @@ def test_packets_take_the_spare_port_when_a_firewall_blocks_the_others(lab: Lab)
         with no_packet_lost(lab):
             open_again()
             wait_for_port(n1, n2, usual)
-
-
-def takes_tcp(status: router_pb2.GetStatusResponse) -> bool:
-    """Does the other end answer there?"""
-    (path,) = status.paths
-    is_tcp = path.kind == router_pb2.PATH_KIND_TCP
-    return is_tcp and path.state == router_pb2.PATH_STATE_ESTABLISHED
 
 
 def test_packets_take_tcp_when_a_firewall_blocks_all_udp(lab: Lab) -> None:
