@@ -69,6 +69,8 @@ FULL_SHELL = 91_000_000
 BOOTS = 97_000_000
 # From this seed on, ipam tells its core when the clock is set, as the real service does.
 SET_CLOCKS = 99_000_000
+# From this seed on, the peers run on Nodes of Kubernetes.
+NODES = 200_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
@@ -99,6 +101,7 @@ class Chaos:
         )
         self.world.coordination.shows_returns = self.stage.is_newest
         self.world.coordination.has_full_watch = speed.replays = seed >= FULL_SHELL
+        self.world.mesh.has_nodes = seed >= NODES
         self.callers = Callers(self.stage)
         self.faults = Faults(self.stage, self.callers)
         self.operators = Operators(self.stage, self.callers, self.faults)

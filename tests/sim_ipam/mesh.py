@@ -26,6 +26,8 @@ class Mesh:
 
     def __init__(self, scheduler: Scheduler, rng: random.Random, links: Links) -> None:
         self.links = links
+        # Whether the peers run on Nodes of Kubernetes.
+        self.has_nodes = False
         self._network = Network(scheduler, rng, links)
         self.replicas = self._network.replicas
         self._scheduler = scheduler
@@ -105,6 +107,7 @@ class Mesh:
                 nickname=f"node-{other.name[-1]}",
                 reachable=other.name in replica.noticed or other is replica,
                 incarnation=other.incarnation,
+                node_uid=f"uid-{other.name}" if self.has_nodes else "",
                 collision="another machine uses this identity"
                 if collides and other is replica
                 else "",

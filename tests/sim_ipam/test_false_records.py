@@ -2,11 +2,13 @@
 
 import pytest
 
-from tests.sim_ipam.clusters import conflicts, dead, fill, twins, why
+from tests.sim_ipam.clusters import conflicts, dead, fill, removed, twins, why
 from tests.sim_ipam.world import World, peer_name
 from tests.tiers import all_at_night
 from weave_ipam.core.documents import Fence
 from weave_ipam.core.options import Agreed
+from weave_model.errors import NotReady
+from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis
 
 pytestmark = pytest.mark.sim
@@ -14,6 +16,7 @@ pytestmark = pytest.mark.sim
 
 def running(count):
     world = World(["10.0.0.0/26", "fd00::/122"])
+    world.mesh.has_nodes = True
     for number in range(1, count + 1):
         world.add(number, Agreed())
     for number in world.peers:
@@ -29,7 +32,7 @@ def unrouted(world):
         for in_use in home.containers.values()
         for address in in_use.addresses
         for peer in world.peers.values()
-        if peer.containers and home.name not in next_hops(peer, address)
+        if peer.containers and peer.allocator and home.name not in next_hops(peer, address)
     }
 
 
@@ -99,6 +102,127 @@ def test_routes_stay_after_a_false_fence_while_a_dead_peer_delays_each_claim():
     fence(world, [2], 1)
 
     routes_stay_through_restarts(world)
+
+
+def stop_agent(world, number, *, with_gossip=True):
+    world.peers[number].crash()
+    if with_gossip:
+        world.mesh.stop(world.peers[number].replica)
+    world.run(2.0)
+
+
+@pytest.mark.parametrize("with_gossip", [True, False])
+def test_node_whose_agent_is_down_keeps_its_addresses_after_a_false_fence(with_gossip):
+    world = running(3)
+    stop_agent(world, 3, with_gossip=with_gossip)
+
+    fence(world, [1, 3], 2)
+
+    routes_stay_through_restarts(world)
+    fill(world, 2, 60, "q")
+    assert twins(world) == set()
+    assert world.awaits(1, 3)
+    world.start_services(3)
+    routes_stay(world, 60)
+
+
+def test_removal_of_another_node_does_not_make_a_false_fence_count():
+    world = running(4)
+    dead(world, 4)
+    stop_agent(world, 3)
+    fence(world, [3], 2)
+
+    world.reclaim(1, 4)
+
+    routes_stay(world, 60)
+
+
+@pytest.mark.parametrize("claimant", [1, 2, 9])
+def test_node_with_a_false_fence_can_be_removed(claimant):
+    world = running(3)
+    dead(world, 3)
+    fence(world, [3], claimant)
+
+    world.reclaim(1, 3)
+    world.run(120.0)
+
+    assert claimant == 9 or set(world.owners(1).values()) == {1, 2}
+    assert 3 not in world.owners(2).values()
+
+
+def test_node_that_was_off_learns_of_a_removal():
+    world = running(4)
+    dead(world, 3, 4)
+    removal = world.reclaim(1, 4)
+    world.run(10.0)
+
+    world.start_node(3)
+    world.run(20.0)
+
+    assert removal.outcome is not None
+    assert 4 not in world.owners(3).values()
+    dead(world, 2)
+    removed(world, 3, 2)
+
+
+def add_alone(world, number):
+    """A new node that reaches no peer, and knows that pods run on the first one."""
+    world.partition([number])
+    peer = world.add(number, Agreed())
+    peer.allocator.expect_ring(dict.fromkeys(Family, ("node-1",)), peer.now)
+    return peer
+
+
+@pytest.mark.parametrize("fault", ["ring", "lost", "fences"])
+def test_new_node_that_reaches_no_peer_waits_for_the_ring_of_running_pods(fault):
+    world = running(2)
+    for number in (1, 2):
+        stop_agent(world, number)
+    if fault == "ring":
+        falsify_ring(world, [3])
+    elif fault == "lost":
+        world.coordination.lose_records()
+    else:
+        fence(world, [1, 2], 3)
+
+    add_alone(world, 3)
+    new = world.allocate(3, "new")
+    world.run(120.0)
+
+    assert new.outcome is None
+    assert "pods run on node-1" in why(world, 3, new)
+    for number in (1, 2):
+        world.start_services(number)
+    world.heal()
+    routes_stay(world, 10)
+    world.coordination.lose_records()
+    routes_stay(world, 90)
+    assert len(world.peers[3].containers) == 1
+    assert twins(world) == set()
+
+
+def test_new_node_that_waits_for_the_ring_removes_no_peer():
+    world = running(2)
+    add_alone(world, 3)
+    world.run(5.0)
+
+    removal = world.reclaim(3, 1)
+    world.run(5.0)
+
+    assert isinstance(removal.outcome, NotReady)
+    assert world.coordination.fences == {}
+
+
+def test_new_node_creates_a_ring_when_the_pods_are_gone():
+    world = World("10.0.0.0/26")
+    peer = add_alone(world, 1)
+    fill(world, 1, 1)
+    assert peer.containers == {}
+
+    peer.allocator.expect_ring({}, peer.now)
+    fill(world, 1, 1, "q")
+
+    assert len(peer.containers) == 2
 
 
 @pytest.mark.nightly

@@ -215,7 +215,7 @@ class Node:
         )
         # Not for secrets. It spreads addresses and retries.
         allocator = Allocator(options, state, random.Random(), time.time())
-        allocator.reserve(cluster_ranges.read(self._config.run_dir).unusable, time.time())
+        _tell(allocator, cluster_ranges.read(self._config.run_dir), time.time())
         owner = Owner(allocator, self._store)
         for key, value in (*aside.items(), (identity.BOOT, boot.to_entry())):
             owner.remember(key, value)
@@ -249,7 +249,7 @@ class Node:
         self._supervisor.start("leavers", leavers.run())
 
         def reserve(found: cluster_ranges.ClusterRanges) -> None:
-            owner.post(lambda now: allocator.reserve(found.unusable, now))
+            owner.post(lambda now: _tell(allocator, found, now))
 
         self._supervisor.start("Services", cluster_ranges.follow(self._config.run_dir, reserve))
 
@@ -267,3 +267,8 @@ class Node:
 
     def _name_changed(self, why: str) -> None:
         self._supervisor.fail("cannot continue", NameChanged(why))
+
+
+def _tell(allocator: Allocator, found: cluster_ranges.ClusterRanges, now: float) -> None:
+    allocator.reserve(found.unusable, now)
+    allocator.expect_ring({family: found.nodes_with_pods(family) for family in Family}, now)

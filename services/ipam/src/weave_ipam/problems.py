@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave.ipam.v1 import ipam_pb2
+from weave_ipam.core.ring.initial import EXPECTED
 from weave_ipam.core.status import ALL_UNREACHABLE, NEVER_REACHED
 from weave_model.footprint import FOOTPRINT
 from weave_model.problem import Problem, Severity
@@ -22,6 +23,12 @@ _REASONS = (
         "owners-unreachable",
         Severity.ERROR,
         f"Start these peers, or {_OPEN}. Remove only those that are gone permanently",
+    ),
+    (
+        (EXPECTED,),
+        "owners-unreachable",
+        Severity.ERROR,
+        f"Start the agent on one of these nodes, or {_OPEN}. Delete Nodes that are gone for good",
     ),
 )
 

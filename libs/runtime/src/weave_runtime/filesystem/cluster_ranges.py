@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Literal
 
 from weave_model.options import option
-from weave_model.prefix import Prefix
+from weave_model.prefix import Family, Prefix
 from weave_model.usable import DEFAULT_RANGE
 from weave_runtime.filesystem.files import replace_file
 from weave_runtime.tasks.pulse import pulse
@@ -57,11 +57,17 @@ class ClusterRanges:
     reserved: tuple[Prefix, ...] = ()
     # Name and address of each such pod on this node.
     old_pods: tuple[tuple[str, Prefix], ...] = ()
+    # Node and address of some pods of this install. Only a node without pods and ring has them.
+    served_pods: tuple[tuple[str, Prefix], ...] = ()
 
     @property
     def unusable(self) -> tuple[Prefix, ...]:
         """What no new pod may get."""
         return (*self.services, *self.reserved)
+
+    def nodes_with_pods(self, family: Family) -> tuple[str, ...]:
+        """The nodes in `served_pods` with an address of this family."""
+        return tuple(sorted({node for node, held in self.served_pods if held.family is family}))
 
 
 def path(run_dir: Path) -> Path:
@@ -79,6 +85,8 @@ def write(run_dir: Path, ranges: ClusterRanges) -> None:
         }
         if ranges.reserved:
             content |= {"reserved": ranges.reserved, "old_pods": ranges.old_pods}
+        if ranges.served_pods:
+            content["served_pods"] = ranges.served_pods
         replace_file(path(run_dir), json.dumps(content, default=str).encode(), 0o644)
 
 
@@ -92,6 +100,7 @@ def read(run_dir: Path) -> ClusterRanges:
             tuple((kind, text) for kind, text in content["warnings"]),
             tuple(map(Prefix.parse, content.get("reserved", ()))),
             tuple((name, Prefix.parse(held)) for name, held in content.get("old_pods", ())),
+            tuple((node, Prefix.parse(held)) for node, held in content.get("served_pods", ())),
         )
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return ClusterRanges()

@@ -14,7 +14,7 @@ topics `ring` and `ipam-paxos`, `peers_changed`, the answer to `ReadFence`, and 
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from weave_ipam.core.assembly import assemble
 from weave_ipam.core.clock import SteadyClock
@@ -68,6 +68,15 @@ class Allocator:
         if any([pool.reserve(services) for pool in self._pools.values()]):  # noqa: C419 - each pool
             self._progress.advance(now)
             self._progress.touch()
+
+    def expect_ring(self, nodes: Mapping[Family, tuple[str, ...]], now: float) -> None:
+        """Replaces the names of some other nodes on which pods have addresses of each family."""
+        for family, pool in self._pools.items():
+            if pool.ring.initial.expected_from != nodes.get(family, ()):
+                pool.ring.initial.expected_from = nodes.get(family, ())
+                pool.ring.touch()
+                self._progress.advance(now)
+                self._progress.touch()
 
     # From callers. Each request gets one `Answer`, at once or later.
 

@@ -42,6 +42,8 @@ class CoordinationInputs:
         self._progress.run()
         if peer == self._peers.me:
             self._own_life.read(fence, after_boot=registered if self._has_rebooted else None)
+        elif fence is not None and self._is_unconfirmed(fence):
+            self._fence_check.read(peer, fence)
         else:
             self._removals.read(peer, fence)
             self._fence_check.read(peer, fence)
@@ -125,3 +127,15 @@ class CoordinationInputs:
         pool = self._pools.get(family)
         if pool is not None and pool.ring.initial.agree(genesis):
             pool.ring.touch()
+
+    def _is_unconfirmed(self, fence: Fence) -> bool:
+        """Returns whether only Coordination says that a peer on a Node was removed.
+
+        Each node can write a fence, and the pods of that peer may run. A true removal also shows
+        in the mesh: the claim names it, and then gossip forgets the peer. If the remover fails
+        before that, the deleted Node or the operator begins the removal again.
+        """
+        peer, lives = fence.peer, self._lives
+        info = self._peers.info(peer)
+        is_news = fence.epoch > lives.before(peer) and not lives.is_removed(peer)
+        return is_news and bool(info and info.node_uid) and not self._removals.is_fencing(peer)

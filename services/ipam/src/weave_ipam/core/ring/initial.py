@@ -36,6 +36,7 @@ CHECK_S = 10.0
 # The document of each peer repeats all seeds, so their memory would grow with the square of the
 # peers. The others ask the seeds for blocks.
 PROPOSED_SEEDS = 32
+EXPECTED = "no peer has sent the ring"
 
 
 class Initial:
@@ -54,6 +55,9 @@ class Initial:
         self.is_wanted = False
         # The voters that have another range, each with a text for the operator.
         self.rejected: dict[PeerName, str] = {}
+        # Some nodes on which pods of this installation run. Then a ring exists, and only documents
+        # can tell it. A wrong one from Coordination, or a new one, would replace it.
+        self.expected_from: tuple[str, ...] = ()
         self._universe = universe
         self._me = me
         self._rng = rng
@@ -188,6 +192,8 @@ class Initial:
         """Returns the status of a peer without a ring, in the words of Weave Net."""
         if self._election is not None and (self.is_wanted or self._election.known > 1):
             return self._election.status()
+        if self.is_recorded and self.expected_from:
+            return f"{EXPECTED}, but pods run on {', '.join(self.expected_from)}"
         return "priming" if self.is_wanted else "idle"
 
     def _ask(self, now: float, peers: Peers, known: Genesis | None) -> None:
@@ -198,6 +204,8 @@ class Initial:
         if self._agreed is not None:
             # The more peers there are, the less often each of them asks.
             self._ask_at = now + CHECK_S * (1 + len(reachable)) * (0.5 + self._rng.random())
+        elif known is None and self.expected_from:
+            return
         elif known is None and self._looks < (PATIENT_LOOKS if peers.misses_one else LOOKS):
             self._looks += 1
             self._ask_at = now + LOOK_AGAIN_S

@@ -78,6 +78,12 @@ class Ring:
         """Whether Coordination contradicts `view`. Routes stay, but no address is allocated."""
         return self.initial.is_doubtful(self.replicas.geneses())
 
+    @property
+    def is_expected(self) -> bool:
+        """Whether other nodes have a ring, and no document names it yet."""
+        initial = self.initial
+        return initial.is_recorded and bool(initial.expected_from) and not self.replicas.geneses()
+
     def unowned(self) -> list[Prefix]:
         """Returns the space that no living peer owns."""
         return self.view.unowned() if self.view is not None else []
@@ -225,6 +231,8 @@ class Ring:
         """Computes the view again if anything has changed on which it depends."""
         named = self.replicas.geneses()
         genesis = self.initial.pinned(named) or standing(named) or self.initial.hint
+        if self.is_expected:
+            genesis = None
         basis = genesis, self.replicas.changes, self._lives.changes
         if basis == self._basis:
             return

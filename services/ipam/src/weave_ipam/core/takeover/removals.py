@@ -87,6 +87,10 @@ class Removals:
         advice = "if a peer is dead, remove it, too" if is_away else "see `weave status` there"
         return f"{names} to acknowledge the claim ({advice})" if missing else ""
 
+    def is_fencing(self, peer: PeerName) -> bool:
+        """Returns whether a removal here waits for the fence of this peer."""
+        return peer in self._fencing
+
     def read(self, peer: PeerName, fence: Fence | None) -> None:
         """Coordination has returned the fence of a peer. None: the peer has none."""
         if peer not in self._fencing:
@@ -169,6 +173,9 @@ class Removals:
             return Conflict(f"peer {label} is this peer: use reset to leave")
         if self._peers.is_reachable(peer):
             return Conflict(f"peer {label} is reachable: only a dead peer can be removed")
+        if any(ring.is_expected for ring in self._rings):
+            # This peer knows the others only from Coordination, which may be wrong.
+            return NotReady(f"peer {label} cannot be removed here before this node has the ring")
         return None
 
     def _is_known(self, peer: PeerName, fence: Fence | None) -> bool:
