@@ -3,7 +3,9 @@
 import base64
 import json
 import os
+import re
 import time
+from contextlib import contextmanager
 from itertools import count
 
 import pytest
@@ -15,6 +17,8 @@ from weave_gossip.kubernetes.configmap import decode_key, encode_key
 from weave_ipam import fence_book
 from weave_ipam.codec.coordination import decode_returns, encode_genesis, encode_returns
 from weave_ipam.core.documents import Fence, Registration
+from weave_ipam.core.takeover.round import LOOK_AGAIN_S
+from weave_kubernetes.survey import NODES, is_served
 from weave_lab import Lab, LabSpec, traffic
 from weave_model.peer import PeerName
 from weave_model.ring import Genesis
@@ -54,9 +58,17 @@ def false_values(peers):
     }
 
 
+def get(lab, path):
+    done = lab.node("n1").exec(["curl", "-sk", "-H", "Authorization: Bearer a-token", API + path])
+    return json.loads(done.stdout)
+
+
 def read(lab):
-    done = lab.node("n1").exec(["curl", "-sk", "-H", "Authorization: Bearer a-token", API + PATH])
-    return json.loads(done.stdout).get("data", {})
+    return get(lab, PATH).get("data", {})
+
+
+def status(node):
+    return " ".join(node.exec(["weave", "status"]).stdout.split())
 
 
 def spoil(lab, case):
@@ -77,23 +89,46 @@ def spoil(lab, case):
     Cluster(lab).request("DELETE" if kind == "deleted" else "PUT", PATH, {"data": data})
 
 
-@pytest.fixture(scope="module")
-def lab():
+@contextmanager
+def two_running(name, nodes):
     """The agents take their ranges from the ConfigMap, as with the chart's defaults."""
     environment = {
         "IPALLOC_RANGE": "",
         "WEAVE_RANGE_FROM_CLUSTER": "true",
         "WEAVE_FIRST_RANGE": "10.32.0.0/12,fd00:32::/48",
     }
-    name = f"t-false-{os.getpid()}"
-    with Lab.up(LabSpec(name=name, nodes=2, host="kubernetes", environment=environment)) as made:
-        pods = [node.add_pod("a") for node in made.nodes()]
+    spec = LabSpec(f"{name}-{os.getpid()}", nodes, host="kubernetes", environment=environment)
+    with Lab.create(spec) as made:
+        former = made.nodes()[:2]
+        for node in former:
+            node.launch()
+        for node in former:
+            node.wait_ready()
+        pods = [node.add_pod("a") for node in former]
         for pod in pods:
-            status = {"phase": "Running", "podIPs": [{"ip": each} for each in pod.addresses]}
-            item = pod_object(pod.node.name, pod.node.name, "a") | {"status": status}
+            running = {
+                "phase": "Running",
+                "podIPs": [{"ip": each} for each in pod.addresses],
+                "containerStatuses": [{"state": {"running": {}}}],
+            }
+            item = pod_object(pod.node.name, pod.node.name, "a") | {"status": running}
             Cluster(made).request("POST", PODS, item)
         assert [len(pod.addresses) for pod in pods] == [2, 2]
+        wait_until(lambda: all(is_served(get(made, f"{NODES}/{each.name}")) for each in former))
         wait_until(lambda: not traffic.unreachable_pairs(pods))
+        yield made
+
+
+@pytest.fixture(scope="module")
+def lab():
+    with two_running("t-false", 2) as made:
+        yield made
+
+
+@pytest.fixture
+def growing():
+    """The agent of n3 has never run."""
+    with two_running("t-grow", 3) as made:
         yield made
 
 
@@ -114,6 +149,69 @@ def test_running_pods_talk_whatever_the_configmap_has(lab, case):
         assert [each.lost for each in stop()] == [0]
 
     assert traffic.unreachable_pairs(pods) == []
+
+
+def test_node_keeps_its_routes_after_a_false_fence_while_its_agent_is_down(lab):
+    one, other = lab.nodes()
+    pods = [one.pod("a"), other.pod("a")]
+
+    with traffic.flowing([(pods[0], pods[1])], interval_s=0.1) as stop:
+        other.stop()
+        spoil(lab, "ipam/reclaims/ false")
+        # The claim of n1 waits for n2, and reads its fence within this time.
+        time.sleep(LOOK_AGAIN_S + EFFECT_S)
+        assert traffic.unreachable_pairs(pods) == []
+        assert "(n2) to acknowledge" in one.exec(["weave", "status", "ipam"]).stdout
+        other.start()
+        _delete_and_recover(lab)
+        assert [each.lost for each in stop()] == [0]
+
+
+def test_new_node_that_reaches_no_peer_takes_no_false_first_ring(growing):
+    *former, new = growing.nodes()
+    pods = [node.pod("a") for node in former]
+    for node in former:
+        growing.cut(node.name, new.name)
+    new.start("gossip")
+    name = PeerName.parse(re.search(r"Our name is ([0-9a-f:]+)", new.log("gossip"))[1])
+    false = f"999:{base64.b64encode(encode_genesis(Genesis((name,)))).decode()}"
+    rings = {encode_key(f"ipam/genesis/{family}"): false for family in (4, 6)}
+
+    with traffic.flowing([(pods[0], pods[1])], interval_s=0.1) as stop:
+        Cluster(growing).request("PUT", PATH, {"data": read(growing) | rings})
+        new.start()
+        wait_until(lambda: "pods run on n1, n2" in status(new) or not new.not_ready_reason())
+        for node in former:
+            growing.heal(node.name, new.name)
+        new.stop("gossip")
+        new.start("gossip")
+        wait_until(lambda: "delete the key" in status(new) or not new.not_ready_reason())
+        assert traffic.unreachable_pairs(pods) == []
+        assert new.not_ready_reason()
+        _delete_and_recover(growing)
+        assert [each.lost for each in stop()] == [0]
+
+    pods.append(new.add_pod("a"))
+    wait_until(lambda: not traffic.unreachable_pairs(pods))
+
+
+def test_new_node_waits_for_the_range_if_the_configmap_is_lost_while_all_agents_are_down(growing):
+    *former, new = growing.nodes()
+    pods = [node.pod("a") for node in former]
+
+    with traffic.flowing([(pods[0], pods[1])], interval_s=0.1) as stop:
+        for node in former:
+            node.stop()
+        Cluster(growing).request("DELETE", PATH, {})
+        new.launch(environment={"WEAVE_FIRST_RANGE": "10.48.0.0/12"})
+        wait_until(lambda: "pods run on n1, n2" in status(new) or "ranges" in read(growing))
+        assert read(growing) == {}
+        assert "Start the agent" in status(new)
+        growing.start()
+        assert [each.lost for each in stop()] == [0]
+
+    pods.append(new.add_pod("a"))
+    wait_until(lambda: not traffic.unreachable_pairs(pods))
 
 
 def _delete_and_recover(lab):

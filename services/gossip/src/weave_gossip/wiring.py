@@ -185,7 +185,10 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             supervisor.start(
                 "range record", ranges.keep_record(partial(cluster.has_majority, views))
             )
-            supervisor.start("range settings", ranges.follow_settings(lambda: len(cluster.nodes())))
+            following = ranges.follow_settings(
+                lambda: len(cluster.nodes()), lambda: bool(views.documents("ring").items)
+            )
+            supervisor.start("range settings", following)
             supervisor.start("cluster uid", cluster.identity.follow(network.leave_other_clusters))
             cluster.begin(supervisor, driver, views)
         supervisor.start("first view", _complete(driver, views, network, wait=bool(targets)))

@@ -17,11 +17,14 @@ from weave_kubernetes.survey import NODES, SERVICE_CIDRS, SYSTEM, WORKS, prefixe
 from weave_kubernetes.testing.api_server import node
 from weave_runtime.filesystem import cluster_ranges
 from weave_runtime.lifecycle import removal
+from weave_runtime.problems import problem_file
+from weave_runtime.store import former_state
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 OLD, USUAL = "10.32.0.0/12", "10.244.0.0/16"
 DUAL = "10.244.0.0/16,fd00:10:244::/56"
+AGENTS = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
 RECORD = f"{SYSTEM}/configmaps/weave-net"
 
 
@@ -77,6 +80,8 @@ def agent(server, folder, given="", api_address="", **options):
     config = Config(
         kube_node="n1",
         run_dir=folder,
+        socket_path=folder / "gossip" / "api.sock",
+        http_addr="",
         range_from_cluster=True,
         ipalloc_range=prefixes(given),
         **options,
@@ -175,6 +180,99 @@ async def test_new_node_waits_until_a_lost_record_is_back(server, tmp_path):
     assert joined(await joining) == OLD
     removal.mark(tmp_path)
     await keeping
+
+
+def served_pod(address, since="2025-02-01T00:00:00Z", reason=WORKS):
+    """A pod on n2, and an install of January 2025."""
+    ((path, item),) = pod(address, nodeName="n2").items()
+    item["status"] |= {"startTime": since, "containerStatuses": [{"state": {"running": {}}}]}
+    other = node("n2", "192.168.1.2")
+    other["status"]["conditions"] = [{"reason": reason}]
+    agents = {"metadata": {"name": "weave-net", "creationTimestamp": "2025-01-01T00:00:00Z"}}
+    return {path: item, f"{NODES}/n2": other, AGENTS: agents}
+
+
+async def waiting(server, folder):
+    """Starts an agent, and returns its task and its problem."""
+    (folder / "gossip").mkdir(exist_ok=True)
+    joining = asyncio.create_task(agent(server, folder).start((), ()))
+    await eventually(lambda: joining.done() or problem_file.read(folder / "gossip"))
+    assert not joining.done(), joining.result()
+    return joining, problem_file.read(folder / "gossip")[0]
+
+
+@pytest.mark.parametrize(
+    ("key", "has_pods"), [("", False), ("", True), ("ipam/genesis/4", False), ("ranges", False)]
+)
+async def test_node_waits_for_the_range_of_running_pods(
+    server, tmp_path, monkeypatch, key, has_pods
+):
+    monkeypatch.setattr(former_state, "has_pods", lambda: has_pods)
+    monkeypatch.setattr(keeper, "PATIENT_LOOKS", 0)
+    await fill(server, served_pod("10.244.0.7"))
+    if key:
+        await coordination(server).compare_and_swap(key, 0, OLD.encode())
+
+    joining, problem = await waiting(server, tmp_path)
+
+    assert "pods run on n2" in problem.cause
+    assert "10.244.0.7" in problem.cause
+    await coordination(server).compare_and_swap("ranges", int(key == "ranges"), USUAL.encode())
+    assert joined(await joining) == USUAL
+    assert problem_file.read(tmp_path / "gossip") == []
+
+
+async def test_new_node_does_not_guess_the_size_of_the_range(server, tmp_path):
+    objects = served_pod("10.32.0.7")
+    await fill(server, objects)
+    joining, _ = await waiting(server, tmp_path)
+
+    await server.delete(f"{NODES}/n2")
+
+    assert joined(await joining) == OLD
+
+
+async def test_node_with_pods_chooses_again_if_all_state_is_lost(server, tmp_path, monkeypatch):
+    monkeypatch.setattr(former_state, "has_pods", lambda: True)
+    monkeypatch.setattr(keeper, "PATIENT_LOOKS", 1)
+    await fill(server, served_pod("10.32.0.7"))
+
+    assert joined(await agent(server, tmp_path).start((), ())) == OLD
+    assert cluster_ranges.read(tmp_path).served_pods == ()
+
+
+@pytest.mark.parametrize(
+    ("objects", "former"),
+    [
+        (served_pod("10.244.0.7", since="2024-12-01T00:00:00Z"), ""),
+        (served_pod("10.244.0.7", reason="FlannelIsUp"), ""),
+        (served_pod("10.244.0.7"), USUAL),
+    ],
+    ids=["reinstall", "other network", "migration"],
+)
+async def test_pods_of_a_former_network_delay_no_install(server, tmp_path, objects, former):
+    await fill(server, objects)
+
+    chosen = await agent(server, tmp_path, migration_from=prefixes(former)).start((), ())
+
+    assert joined(chosen) == OLD
+    assert cluster_ranges.read(tmp_path).served_pods == ()
+
+
+@pytest.mark.parametrize("has_ring", [False, True])
+async def test_ipam_of_a_new_node_learns_of_running_pods(server, tmp_path, monkeypatch, has_ring):
+    monkeypatch.setattr(keeper, "SURVEY_S", 0.01)
+    await fill(server, served_pod("10.32.0.7"))
+    new = agent(server, tmp_path, OLD)
+
+    await new.start((), ())
+
+    assert cluster_ranges.read(tmp_path).served_pods == (("n2", *prefixes("10.32.0.7")),)
+    if not has_ring:
+        await server.delete(f"{NODES}/n2")
+    following = asyncio.create_task(new.follow_settings(int, lambda: has_ring))
+    await eventually(lambda: not cluster_ranges.read(tmp_path).served_pods)
+    await cancel_until_done(following)
 
 
 async def test_uninstall_leaves_neither_record_nor_file(server, tmp_path):

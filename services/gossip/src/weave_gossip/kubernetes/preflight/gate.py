@@ -3,27 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import Awaitable, Callable
 
 from weave_gossip.config import Config
+from weave_gossip.kubernetes.obstacles import wait_out
 from weave_gossip.kubernetes.preflight import other_network
 from weave_gossip.kubernetes.ranges import clashes, host_network
 from weave_kubernetes import k3s
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
 from weave_kubernetes.migration import ANNOTATION
-from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, SERVERS, SYSTEM, is_served
 from weave_model.prefix import Prefix
 from weave_model.problem import Problem, Severity
 from weave_runtime.filesystem import conflists
 from weave_runtime.lifecycle import preflight
-from weave_runtime.problems import problem_file
 from weave_runtime.store import former_state
 
 # How long a node with our conflist asks. At a boot, kube-proxy may not run yet.
 ASK_S = 2.0
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.1, 7.0
 _NO_CONFLISTS = Problem(
     "gossip",
     "preflight",
@@ -31,8 +27,6 @@ _NO_CONFLISTS = Problem(
     "waiting for cni-shim to list the conflists of this node",
     "If that lasts, read the log of the container cni-shim",
 )
-
-log = logging.getLogger(__name__)
 
 
 class Preflight:
@@ -47,7 +41,7 @@ class Preflight:
     async def await_free_node(self) -> None:
         """Returns when no other network serves this node, or a migration allows one."""
         if self.is_new:
-            await self._await(self._other_network)
+            await wait_out(self._config, self._other_network)
 
     async def await_fit(self, ranges: tuple[Prefix, ...], services: tuple[Prefix, ...]) -> None:
         """Returns when the ranges hide nothing that the host needs. Raises OSError."""
@@ -55,20 +49,7 @@ class Preflight:
         async def clash() -> Problem | None:
             return clashes.find_blocking(ranges, await host_network.read(), services)
 
-        await self._await(clash)
-
-    async def _await(self, obstacle: Callable[[], Awaitable[Problem | None]]) -> None:
-        folder, pauses = self._config.socket_path.parent, Pauses(_FIRST_PAUSE_S, _LONGEST_PAUSE_S)
-        told: Problem | None = None
-        async with preflight.staying_up(self._config, lambda: told.cause if told else "starting"):
-            while found := await obstacle():
-                if found != told:
-                    level = logging.INFO if found.severity is Severity.WAITING else logging.WARNING
-                    log.log(level, "%s. %s", found.cause, found.remedy)
-                    problem_file.write(folder, [found])
-                told = found
-                await asyncio.sleep(_FIRST_PAUSE_S if found is _NO_CONFLISTS else pauses.next_s())
-        problem_file.write(folder, [])
+        await wait_out(self._config, clash)
 
     async def _other_network(self) -> Problem | None:
         if self._config.migration_from:

@@ -3,7 +3,7 @@
 The first of these counts: the option, the ranges that this node uses, the record in Coordination,
 the option of other agents, the last run, the settings of the cluster. Of several nodes that choose
 at once, the first writer of the record wins. Later only a wider option replaces it, or a node whose
-mesh reaches most Nodes.
+mesh reaches most Nodes. A node without a range takes none that running pods contradict.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from dataclasses import replace
 from weave_gossip.config import Config
 from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination, Entry
 from weave_gossip.errors import CoordinationAwayError, RevisionConflictError, StartError
-from weave_gossip.kubernetes.ranges import clashes, host_network, objections, old_pods
+from weave_gossip.kubernetes.obstacles import wait_out
+from weave_gossip.kubernetes.ranges import clashes, host_network, objections, old_pods, served_pods
 from weave_gossip.kubernetes.ranges.choice import (
     compare,
     contradicts,
@@ -36,10 +37,12 @@ from weave_kubernetes.survey import (
 )
 from weave_model.errors import DomainError
 from weave_model.prefix import Prefix, intersect, overlap, subtract
+from weave_model.problem import Problem
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.filesystem import cluster_ranges
 from weave_runtime.lifecycle import removal
 from weave_runtime.observability.logs import once_per
+from weave_runtime.store import former_state
 from weave_runtime.tasks.pulse import pulse
 from weave_runtime.tasks.retried import Retried
 
@@ -81,6 +84,9 @@ class RangeKeeper:
         known = cluster_ranges.read(config.run_dir)
         self._old = old_pods.OldPods(known.reserved, known.old_pods)
         self._seeks_old_pods = False
+        self._served = known.served_pods
+        self._seeks_served = False
+        self._looks = 0
         self._surveying = Retried("read the network settings of the cluster")
         self._telling = Retried("tell the address ranges to ipam and the router")
 
@@ -91,7 +97,7 @@ class RangeKeeper:
         them. For the arguments see stored_ranges.py. Raises StartError.
 
         `is_new`: the preflight has found that weave-net does not serve this node yet. Then it also
-        waits to learn of old pods. `nodes`: how many the cluster has.
+        waits to learn of running pods. `nodes`: how many the cluster has.
         """
         config = self._config
         if config.ipalloc_range or not config.range_from_cluster:
@@ -106,8 +112,10 @@ class RangeKeeper:
         log.info("pods get addresses from %s", joined(self._ranges))
         is_cheap = config.preflight and nodes <= old_pods.SMALL_CLUSTER
         self._seeks_old_pods = is_new or is_cheap or bool(self._old.reserved)
+        # A node with pods must not wait for the others: all may have lost their state.
+        self._seeks_served = not (used or former_state.has_pods())
         if is_new and not used:
-            await self._await_old_pods()
+            await self._await_running_pods()
         with suppress(TimeoutError):
             async with asyncio.timeout(FIRST_SURVEY_S):
                 await self._survey()
@@ -123,12 +131,18 @@ class RangeKeeper:
         """The parts of the ranges that belong to Services."""
         return self._told.services
 
-    async def follow_settings(self, count_nodes: Callable[[], int]) -> None:
-        """Compares the ranges with the settings of the cluster, until cancelled."""
+    async def follow_settings(
+        self, count_nodes: Callable[[], int], has_ring: Callable[[], bool]
+    ) -> None:
+        """Compares the ranges with the settings of the cluster, until cancelled.
+
+        `has_ring`: whether the mesh has a ring document.
+        """
         pauses = Pauses(2 * RETRY_S, SURVEY_S + count_nodes())
         while True:
             is_known = self._is_surveyed and not self._surveying.failure
             await asyncio.sleep(SURVEY_S + count_nodes() if is_known else pauses.next_s())
+            self._seeks_served &= not has_ring()
             await self._survey()
 
     async def keep_record(self, has_majority: Callable[[], bool] = lambda: False) -> None:
@@ -186,15 +200,35 @@ class RangeKeeper:
         return last
 
     async def _agree(self, last: Ranges) -> Ranges:
-        looks, pauses = 0, Pauses(RETRY_S)
+        ranges: Ranges = ()
+
+        async def obstacle() -> Problem | None:
+            nonlocal ranges
+            if isinstance(found := await self._find(last), Problem):
+                return found
+            ranges = found
+            return None
+
+        await wait_out(self._config, obstacle)
+        return ranges
+
+    async def _find(self, last: Ranges) -> Ranges | Problem:
+        pauses = Pauses(RETRY_S)
         while True:
             try:
+                pods = await self._read_served()
                 if entry := await self._coordination.get(KEY):
-                    return _recorded(entry)
-                if ranges := await self._propose(last, is_patient=looks < PATIENT_LOOKS):
+                    ranges = _recorded(entry)
+                    is_right = served_pods.fit(pods, ranges)
+                    return ranges if is_right else served_pods.problem(pods, ranges)
+                is_patient = self._looks < PATIENT_LOOKS
+                ranges = await self._propose(last, is_patient=is_patient, is_in_use=bool(pods))
+                self._looks += 1
+                if not served_pods.fit(pods, ranges):
+                    return served_pods.problem(pods)
+                if ranges:
                     await self._coordination.compare_and_swap(KEY, 0, joined(ranges).encode())
                     return ranges
-                looks += 1
             except RevisionConflictError:
                 continue
             except (ApiAway, ApiRefused, CoordinationAwayError) as error:
@@ -205,12 +239,17 @@ class RangeKeeper:
             else:
                 await asyncio.sleep(RETRY_S)
 
-    async def _propose(self, last: Ranges, *, is_patient: bool) -> Ranges:
-        """Empty: other nodes may have ranges, and get time to write them."""
+    async def _propose(self, last: Ranges, *, is_patient: bool, is_in_use: bool) -> Ranges:
+        """Empty: other nodes may have ranges, and get time to write them.
+
+        `is_in_use`: pods of this install run. Then only their nodes may choose again.
+        """
         if ranges := await read_agent_ranges(self._api, *self._agents) or last:
             return ranges
-        survey = await read_survey(self._api, self._config.kube_node)
         has_ring = await self._coordination.get("ipam/genesis/4") is not None
+        if is_in_use and not (has_ring or former_state.has_pods()):
+            return ()
+        survey = await read_survey(self._api, self._config.kube_node)
         if is_patient and (has_ring or survey.has_run):
             log.info("weave-net has run in this cluster: waiting for a node to record its range")
             return ()
@@ -235,16 +274,23 @@ class RangeKeeper:
         namespace, _, name = self._config.coordination.partition(":")[2].partition("/")
         return namespace or "kube-system", name or "weave-net"
 
-    async def _await_old_pods(self) -> None:
+    async def _await_running_pods(self) -> None:
         pauses = Pauses(RETRY_S)
         while True:
             try:
-                return await self._read_old_pods()
+                return await self._read_running_pods()
             except (ApiAway, ApiRefused) as error:
                 log.warning("waiting for the addresses of running pods: %s", error)
                 await asyncio.sleep(pauses.next_s())
 
-    async def _read_old_pods(self) -> None:
+    async def _read_served(self) -> served_pods.ServedPods:
+        daemon_set = "/apis/apps/v1/namespaces/{}/daemonsets/{}".format(*self._agents)
+        # The API server may still list pods that have ended with a former machine.
+        but = "" if former_state.has_pods() else self._config.kube_node
+        return await served_pods.read(self._api, daemon_set, self._config.migration_from, but)
+
+    async def _read_running_pods(self) -> None:
+        self._served = await self._read_served() if self._seeks_served else ()
         if self._seeks_old_pods:
             configmap = "/api/v1/namespaces/{}/configmaps/{}".format(*self._agents)
             node, known = self._config.kube_node, self._old.reserved
@@ -256,7 +302,7 @@ class RangeKeeper:
         try:
             survey = await read_survey(self._api, node, self._ranges)
             pods = await read_pods(self._api, node)
-            await self._read_old_pods()
+            await self._read_running_pods()
         except (ApiAway, ApiRefused) as error:
             self._surveying.failed(error)
             return
@@ -287,7 +333,8 @@ class RangeKeeper:
         return prefixes(entry.value.decode(errors="replace")) if entry else ()
 
     def _tell(self, ranges: cluster_ranges.ClusterRanges) -> None:
-        self._told = ranges = replace(ranges, reserved=self._old.reserved, old_pods=self._old.here)
+        ranges = replace(ranges, reserved=self._old.reserved, old_pods=self._old.here)
+        self._told = ranges = replace(ranges, served_pods=self._served)
         if self._contradiction:
             warning: cluster_ranges.Mismatch = "cluster-range", self._contradiction
             ranges = replace(ranges, warnings=(*ranges.warnings, warning))

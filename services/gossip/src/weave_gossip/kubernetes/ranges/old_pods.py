@@ -24,7 +24,8 @@ from weave_model.prefix import Prefix, intersect, overlap
 
 # In a larger cluster a list of all pods is expensive, so only its first nodes read one.
 SMALL_CLUSTER = 100
-_PODS = with_query("/api/v1/pods", {"fieldSelector": "spec.hostNetwork=false,status.phase=Running"})
+RUNNING = "spec.hostNetwork=false,status.phase=Running"
+_PODS = with_query("/api/v1/pods", {"fieldSelector": RUNNING})
 
 
 class OldPods(NamedTuple):
@@ -78,6 +79,12 @@ async def read(
     return OldPods(tuple(sorted(reserved)), tuple(here))
 
 
+def started(pod: Object) -> str:
+    """The time at which the sandbox of a pod began. Empty if it is not known."""
+    sandbox = condition(pod, "PodReadyToStartContainers").get("lastTransitionTime")
+    return str(sandbox or pod["status"].get("startTime", ""))
+
+
 def _node(item: Object) -> _Node:
     subnets = prefixes((item.get("spec") or {}).get("podCIDRs"))
     return _Node(item["metadata"]["name"], is_served(item), subnets)
@@ -87,7 +94,5 @@ def _pod(item: Object, ranges: Collection[Prefix]) -> _Pod | None:
     addresses = tuple(each for each in addresses_of(item) if overlap([each], ranges))
     if not (addresses and has_running_sandbox(item)):
         return None
-    sandbox = condition(item, "PodReadyToStartContainers").get("lastTransitionTime")
     name = f"{item['metadata']['namespace']}/{item['metadata']['name']}"
-    since = sandbox or item["status"].get("startTime", "")
-    return _Pod(name, item["spec"].get("nodeName", ""), addresses, since)
+    return _Pod(name, item["spec"].get("nodeName", ""), addresses, started(item))

@@ -1,0 +1,76 @@
+"""Finds some running pods that got their addresses from this install.
+
+They prove that the cluster has a range and a ring, whatever the ConfigMap says. Such a pod runs on
+a Node that weave-net serves, and its sandbox is not older than the DaemonSet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+from http import HTTPStatus
+from itertools import islice
+
+from weave_gossip.kubernetes.ranges import old_pods
+from weave_gossip.kubernetes.ranges.choice import joined
+from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.survey import NODES, addresses_of, has_running_sandbox, is_served
+from weave_model.prefix import Prefix, overlap, subtract
+from weave_model.problem import Problem, Severity
+
+# Each new node reads them, so the cost must not grow with the cluster.
+_PAGE = with_query("/api/v1/pods", {"fieldSelector": old_pods.RUNNING, "limit": "200"})
+_ASKED_NODES, _ENOUGH_NODES = 20, 3
+
+# Node and address.
+ServedPods = tuple[tuple[str, Prefix], ...]
+
+
+async def read(api: ApiClient, daemon_set: str, former: Collection[Prefix], but: str) -> ServedPods:
+    """`daemon_set` is the path of ours. Leaves out the node `but`, and the ranges of a `former`
+    network. Raises ApiAway and ApiRefused."""
+    pods = list(filter(has_running_sandbox, (await api.request("GET", _PAGE)).get("items") or ()))
+    installed = ""
+    if pods:
+        with suppress(ApiRefused):
+            metadata = (await api.request("GET", daemon_set))["metadata"]
+            installed = metadata.get("creationTimestamp", "")
+    held: dict[str, list[Prefix]] = {}
+    for pod in pods:
+        node, addresses = pod["spec"].get("nodeName", but), subtract(addresses_of(pod), former)
+        if addresses and node != but and not "" < old_pods.started(pod) < installed:
+            held.setdefault(node, []).extend(addresses)
+    served: list[str] = []
+    for node in islice(held, _ASKED_NODES):
+        if len(served) < _ENOUGH_NODES and is_served(await _node(api, node)):
+            served.append(node)
+    return tuple(sorted((node, address) for node in served for address in held[node]))
+
+
+def fit(pods: ServedPods, ranges: Collection[Prefix]) -> bool:
+    """One pod inside the ranges is enough, because another plugin may have added some."""
+    return not pods or overlap([address for _, address in pods], ranges)
+
+
+def problem(pods: ServedPods, recorded: Collection[Prefix] = ()) -> Problem:
+    """Why a node takes no range. `recorded`: the one in Coordination, which does not fit."""
+    nodes = ", ".join(sorted({node for node, _ in pods}))
+    has = f"has the range {joined(recorded)}" if recorded else "has no range"
+    first = "Delete the key `ranges` of the ConfigMap. " if recorded else ""
+    return Problem(
+        "gossip",
+        "range-unknown",
+        Severity.ERROR,
+        f"the ConfigMap {has}, but pods run on {nodes} with addresses such as {pods[0][1]}",
+        f"{first}Start the agent on one of these nodes. If all have lost their state, set "
+        "ipam.ranges to their range. Delete Nodes that are gone for good",
+    )
+
+
+async def _node(api: ApiClient, name: str) -> Object:
+    try:
+        return await api.request("GET", f"{NODES}/{name}")
+    except ApiRefused as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return {}
