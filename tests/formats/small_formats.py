@@ -1,6 +1,7 @@
 """What the release of this interpreter writes for fixed values, in the formats that no lab of
 `record.py` stores. Releases from f2279f30 on have them."""
 
+import dataclasses
 import importlib.util
 import zlib
 
@@ -117,7 +118,8 @@ def of_preflight(folder):
     problem_file.write(folder, [Problem("gossip", "other-network", Severity.ERROR, "a", "B")])
     old = Prefix.parse("10.32.0.9")
     found = cluster_ranges.ClusterRanges(RANGES, reserved=(old,), old_pods=(("shop/web", old),))
-    cluster_ranges.write(folder, found)
+    served = (("n1", Prefix.parse("10.32.0.7")),)
+    cluster_ranges.write(folder, dataclasses.replace(found, served_pods=served))
     files = {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*.json")}
     heard = objections.Objections(("a",), ("10.32.0.0/12",), ("10.48.0.0/12",))
     return {"preflight": files | {objections.KEY: heard.encode().decode()}}

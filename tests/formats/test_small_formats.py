@@ -203,3 +203,6 @@ def test_files_of_the_preflight_are_read(sample, tmp_path):
     assert found == (
         ["10-a.conflist", "other-network", "shop/web", "10.48.0.0/12"] if stored else []
     )
+    has_served = "served_pods" in stored.get("gossip/ranges.json", "")
+    served = cluster_ranges.read(tmp_path).served_pods
+    assert [node for node, _ in served] == (["n1"] if has_served else [])
