@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import subprocess
 import sys
+import time
 from dataclasses import replace
 
 import pytest
@@ -43,6 +45,7 @@ from weave_router.features.egress.core.plan import Facts, Judge, Planner
 from weave_router.features.egress.feature import Egress
 from weave_router.testing.features import SHARES
 from weave_router.testing.paths import with_peers
+from weave_runtime.testing.waiting import eventually
 
 _, B, C, D, _ = NAMES
 FIRST, SECOND = Prefix.parse("192.0.2.10"), Prefix.parse("192.0.2.11")
@@ -52,6 +55,7 @@ PAY, SHOP = frozenset({"pay/*"}), frozenset({"shop/*"})
 ENTRIES = tuple(map(parse_entry, ("pay=192.0.2.10+192.0.2.11", "shop=192.0.2.12")))
 UP, DOWN, UNKNOWN = Way(Contact.UP), Way(Contact.DOWN), Way(Contact.UNKNOWN)
 RELAYED, RETURNING = Way(Contact.UP, D), Way(Contact.RETURNING)
+ABSENT = Way(Contact.UP, is_absent=True)
 
 
 def inputs(settings=None, universes=(V4,)):
@@ -79,6 +83,9 @@ def on_uplink(*addresses):
         ((RELAYED, UP), Gateway(B, FIRST), C),
         ((RELAYED, DOWN), Gateway(B, FIRST), B),
         ((RELAYED, UP), Gateway(B, FIRST, D), B),
+        ((ABSENT, UP), None, C),
+        ((ABSENT, UP), Gateway(B, FIRST), B),
+        ((ABSENT, DOWN), None, B),
         ((DOWN, RETURNING), None, C),
         ((RETURNING, RELAYED), Gateway(B, FIRST), C),
         ((RETURNING, RETURNING), Gateway(C, SECOND), C),
@@ -238,6 +245,7 @@ def test_wrong_document_is_refused(fields):
 def impatient(monkeypatch):
     """These routers have no gossip."""
     monkeypatch.setattr(keeper, "RECEIPT_S", 0.01)
+    monkeypatch.setattr(keeper, "RESTART_S", 0.01)
 
 
 def of(namespace):
@@ -289,6 +297,57 @@ async def test_address_goes_to_another_entry_only_if_the_gateway_confirms_it(wor
 
         with pytest.raises(NotReady, match="former pod with another egress address"):
             await attach(router, of("shop"))
+
+
+@pytest.fixture
+async def restarting(world, monkeypatch):
+    """A router whose gateway passes packets but sends no receipt, and its exchange."""
+    monkeypatch.setattr(keeper.EgressKeeper, "_way", lambda *_: UP)
+    monkeypatch.setattr(keeper, "RESTART_S", 3600.0)
+    async with world.router(egress=ENTRIES) as router:
+        exchange = feature(router, Egress).keeper._exchange
+        exchange._learn({B: Document({FIRST: 1})})
+        yield router, exchange
+
+
+async def waiting_add(router, exchange):
+    task = asyncio.create_task(attach(router, of("pay")))
+    await eventually(lambda: B in exchange._owed_since)
+    return task
+
+
+async def test_waiting_pod_asks_again_for_a_receipt_and_starts_with_any(world, restarting):
+    router, exchange = restarting
+    add = await waiting_add(router, exchange)
+    first = exchange.serial
+
+    await eventually(lambda: exchange.serial > first)
+
+    assert world.bindings() == []
+    exchange._confirmed[B] = first
+    await add
+    assert world.bindings() != []
+
+
+async def test_wait_for_a_gateway_ends_with_its_caller(world, restarting):
+    router, exchange = restarting
+    add = await waiting_add(router, exchange)
+
+    add.cancel()
+
+    await router.attacher.detach(WANTED.key)
+    assert world.bindings() == []
+
+
+async def test_pod_does_not_wait_for_a_gateway_that_has_long_been_silent(world, restarting):
+    router, exchange = restarting
+    exchange._owed_since[B] = time.monotonic() - keeper.RESTART_S
+
+    await attach(router, of("pay"))
+
+    assert world.bindings() != []
+    exchange._learn({B: Document({FIRST: 2})})
+    assert not exchange._owed_since
 
 
 async def test_router_without_the_option_has_nothing_of_it(world):

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -269,7 +270,38 @@ def test_pods_keep_their_address_when_the_router_has_lost_its_store(pod, n1, cap
     assert capture.take() == set(FIRST)
 
 
+def test_pod_that_starts_during_a_restart_of_its_gateway_loses_no_packet(pod, n1, n2, capture):
+    with connections(pod) as older, ThreadPoolExecutor(1) as pool:
+        n2.stop()
+        first = pool.submit(lambda: both(n1.add_pod("pay-late")))
+        wait_until(lambda: first.done() or "waits for the egress gateway" in n1.log("router"))
+        assert both(n1.add_pod("other")) == of_node(n1)
+
+        began = time.monotonic()
+        n2.start()
+
+        assert (first.result(), older()) == (FIRST, FIRST)
+        print(f"the pod leaves {time.monotonic() - began:.1f} s after the start of the agent")
+    assert capture.take() == {*FIRST, *of_node(n1)}
+
+
+def test_first_pod_of_a_node_takes_a_gateway_whose_agent_runs(pod, n1, n2, capture):
+    n1.delete_pod(pod.name)
+    n2.stop()
+    wait_for_gateways(n1, ["n3", "n3"])
+
+    late = n1.add_pod("pay-late")
+
+    assert both(late) == SECOND
+    with connections(late) as opened:
+        n2.start()
+        n2.wait_ready()
+        assert (opened(), both(n1.add_pod("pay-later"))) == (SECOND, SECOND)
+    assert capture.take() == set(SECOND)
+
+
 def test_new_pod_cannot_leave_until_the_gateway_knows_it(pod, n1, n2, capture):
+    """The gateway stays down for longer than an ADD waits."""
     n2.kill("router")
 
     late = n1.add_pod("pay-late")

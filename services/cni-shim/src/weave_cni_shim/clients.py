@@ -33,6 +33,8 @@ T = TypeVar("T")
 
 # Local calls with little work. A service that takes longer counts as absent.
 CALL_S = 10.0
+# Before it opens a port, the router may wait 40 seconds for an egress gateway that restarts.
+OPEN_S = 45.0
 # A part of STATUS, which a kubelet calls every 5 s.
 STATUS_S = 1.0
 
@@ -130,7 +132,7 @@ class RouterClient:
         request = router_pb2.PrepareRequest(
             attachment=codec.port_to_proto(port), activate=opens, subnets=map(str, port.subnets)
         )
-        answer = await _answer("router", self._stub.Prepare(request, timeout=CALL_S))
+        answer = await _answer("router", self._stub.Prepare(request, timeout=OPEN_S))
         with answer_of("router"):
             return PreparedPort(
                 host_interface=answer.host_interface,
@@ -144,7 +146,7 @@ class RouterClient:
 
     async def activate(self, key: AttachmentKey, generation: int) -> None:
         request = router_pb2.ActivateRequest(key=write_key(key), generation=generation)
-        await _answer("router", self._stub.Activate(request, timeout=CALL_S))
+        await _answer("router", self._stub.Activate(request, timeout=OPEN_S))
 
     async def detach(self, key: AttachmentKey, netns: str) -> None:
         request = router_pb2.DetachRequest(key=write_key(key), netns_path=netns)

@@ -205,7 +205,7 @@ class Attacher:
             raise KernelRefused(f"cannot isolate {record.key}: see `weave status`")
         for feature in self._node.features:
             if feature.selects(record):
-                await feature.admit(record)
+                await feature.admit(record, self._work.current_caller())
         failed = await self._ports.open(record)
         if failed:
             await self._ports.close(record)

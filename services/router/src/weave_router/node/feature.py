@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
@@ -54,8 +54,11 @@ class Feature:
         """Whether the port of this pod must wait for `admit`."""
         return False
 
-    async def admit(self, record: Record) -> None:
-        """Returns when the port of a selected pod may open. Raises DomainError."""
+    async def admit(self, record: Record, is_wanted: Callable[[], bool]) -> None:
+        """Returns when the port of a selected pod may open. Raises DomainError.
+
+        `is_wanted` tells whether the caller still waits. A DEL and a stop wait for this call.
+        """
 
     def mark(self, record: Record, destination: Prefix) -> int:
         """The mark with which its rules route such a packet of a pod. 0: none."""

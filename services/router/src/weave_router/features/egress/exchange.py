@@ -1,6 +1,6 @@
 """What the routers tell each other about egress: documents, and receipts for them.
 
-A receipt only lets an ADD return early. If it is lost, the packets pass all the same.
+A receipt only lets an ADD return. If it is lost, the packets pass all the same.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from weave_model.errors import DomainError, Invalid
@@ -42,6 +43,9 @@ class Exchange:
         self._confirmed: dict[PeerName, int] = {}
         self._due: Mapping[PeerName, int] = {}
         self._sent: dict[PeerName, int] = {}
+        # Since when each peer has owed a receipt to an ADD, and when the serial last grew.
+        self._owed_since: dict[PeerName, float] = {}
+        self._asked_at = 0.0
         # Addresses that have left the document, with their selectors and the serial without them.
         self._left: dict[Prefix, tuple[frozenset[str], int]] = {}
         self._has_news = asyncio.Event()
@@ -64,6 +68,8 @@ class Exchange:
         }
         is_same = (before.pods, before.relays) == (decision.pods, decision.relays)
         serial = before.serial if is_same else max(unix_ms, before.serial + 1)
+        if not is_same:
+            self._asked_at = time.monotonic()
         for address, selectors in before.pods.items():
             if decision.pods.get(address) != selectors:
                 self._left.setdefault(address, (selectors, serial))
@@ -73,15 +79,32 @@ class Exchange:
         )
         self._has_news.set()
 
-    async def is_confirmed(self, peers: Collection[PeerName], limit_s: float) -> bool:
-        """Waits until these peers have the pods that this node has now."""
-        serial = self._own.serial if self._own else 0
+    @property
+    def serial(self) -> int:
+        """That of the document with the pods that this node has now."""
+        return self._own.serial if self._own else 0
+
+    async def unconfirmed(
+        self, peers: Collection[PeerName], serial: int, limit_s: float
+    ) -> dict[PeerName, float]:
+        """Waits for their receipts. Returns the late peers, each with the seconds for which it has
+        sent no receipt at all."""
+
+        def late() -> list[PeerName]:
+            return [peer for peer in peers if self._confirmed.get(peer, 0) < serial]
+
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s), self._has_receipt:
-                return await self._has_receipt.wait_for(
-                    lambda: all(self._confirmed.get(peer, 0) >= serial for peer in peers)
-                )
-        return False
+                await self._has_receipt.wait_for(lambda: not late())
+        now = time.monotonic()
+        return {peer: now - self._owed_since.setdefault(peer, now) for peer in late()}
+
+    def ask_again(self, pause_s: float) -> None:
+        """A peer confirms each serial only once, and that receipt may be lost."""
+        if self._own and time.monotonic() - self._asked_at >= pause_s:
+            self._own = replace(self._own, serial=self._own.serial + 1)
+            self._asked_at = time.monotonic()
+            self._has_news.set()
 
     def may_be_mistaken(self, address: Prefix, peers: Collection[PeerName]) -> bool:
         """Whether one of these peers may still know the address as a pod of other entries."""
@@ -106,7 +129,13 @@ class Exchange:
             tasks.create_task(self._send(gossip))
 
     def _learn(self, documents: Mapping[PeerName, Document]) -> None:
-        self._all = documents
+        before, self._all = self._all or {}, documents
+        # A new router gives its claims new ranks. It may owe no receipt, if the pods have ended.
+        self._owed_since = {
+            peer: since
+            for peer, since in self._owed_since.items()
+            if before.get(peer, Document()).claims == documents.get(peer, Document()).claims
+        }
         self._confirmed = {p: serial for p, serial in self._confirmed.items() if p in documents}
         self._on_change()
 
@@ -115,7 +144,9 @@ class Exchange:
             async for message in got:
                 with contextlib.suppress(Invalid):
                     serial = codec.read_receipt(message.payload)
-                    self._confirmed[read_peer_name(message.source)] = serial
+                    peer = read_peer_name(message.source)
+                    self._confirmed[peer] = serial
+                    self._owed_since.pop(peer, None)
                     async with self._has_receipt:
                         self._has_receipt.notify_all()
 

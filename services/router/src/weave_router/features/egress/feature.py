@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -72,10 +72,10 @@ class Egress(Feature):
         """See `Feature`."""
         return self.keeper is not None and self.keeper.selects(record)
 
-    async def admit(self, record: Record) -> None:
+    async def admit(self, record: Record, is_wanted: Callable[[], bool]) -> None:
         """See `Feature`."""
         if self.keeper:
-            await self.keeper.admit(record)
+            await self.keeper.admit(record, is_wanted)
 
     def mark(self, record: Record, destination: Prefix) -> int:
         """See `Feature`."""

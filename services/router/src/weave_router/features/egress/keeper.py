@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from weave_model.egress import bare
-from weave_model.errors import NotReady
+from weave_model.errors import Aborted, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.attachments import Record
@@ -40,8 +40,9 @@ if TYPE_CHECKING:
 
 # A silent tunnel changes no plan of the paths, so it is looked for at this interval.
 _LOOK_S = 0.25
-# How long an ADD waits for its gateways. After that, they drop its packets until they know the pod.
-RECEIPT_S = 3.0
+# How long an ADD waits for a gateway: at least, and during a restart of its agent. After that, the
+# gateway drops the packets until it knows the pod. cni-shim waits 45 seconds for the router.
+RECEIPT_S, RESTART_S = 3.0, 40.0
 # Each sweep reads the whole conntrack table.
 _SWEEP_PAUSE_S = 1.0
 _UNPROBED = Verdict()
@@ -116,9 +117,9 @@ class EgressKeeper:
         is_inherited = not self._in_kernel.isdisjoint(record.attachment.addresses)
         return is_inherited or bool(self._planner.selectors_of(record.attachment.workload))
 
-    async def admit(self, record: Record) -> None:
+    async def admit(self, record: Record, is_wanted: Callable[[], bool]) -> None:
         """Returns when the first packet of a selected pod would leave with its egress address, or
-        would be dropped. Raises KernelRefused, NotReady."""
+        would be dropped. Raises Aborted, KernelRefused, NotReady."""
         addresses = record.attachment.addresses
         self._planner.forget(addresses)
         entries = None
@@ -136,10 +137,10 @@ class EgressKeeper:
             decision.pods.get(a, frozenset()) != selectors for a in addresses
         ):
             raise KernelRefused(f"cannot give {record.key} its egress address: see `weave status`")
-        peers = self._helpers(decision, selectors)
-        if await self._exchange.is_confirmed(peers, RECEIPT_S):
+        peers = await self._late_helpers(record, decision, selectors, is_wanted)
+        if not peers:
             return
-        names = ", ".join(sorted(map(self._node.mesh.title, peers)))
+        names = self._titles(peers)
         for address in addresses:
             if self._exchange.may_be_mistaken(address, peers):
                 raise NotReady(
@@ -155,6 +156,39 @@ class EgressKeeper:
             await self._has_entries.wait()
             tasks.create_task(self._exchange.run(gossip))
             tasks.create_task(self._follow())
+
+    async def _late_helpers(
+        self,
+        record: Record,
+        decision: Decision,
+        selectors: frozenset[str],
+        is_wanted: Callable[[], bool],
+    ) -> set[PeerName]:
+        """Waits until the gateways and relays know the pod. Returns those that still do not.
+
+        A peer that has been silent for longer than a restart takes does not delay each further pod.
+        """
+        exchange, began, is_logged = self._exchange, time.monotonic(), False
+        serial = exchange.serial
+        while True:
+            # A failover changes them.
+            decision = self._applied or decision
+            late = await exchange.unconfirmed(self._helpers(decision, selectors), serial, _LOOK_S)
+            if not late:
+                return set()
+            if not is_wanted():
+                raise Aborted(f"the caller that asked for {record.key} was cancelled")
+            if (waited_s := time.monotonic() - began) < RECEIPT_S:
+                continue
+            if max(waited_s, *late.values()) >= RESTART_S:
+                return set(late)
+            if not is_logged:
+                log.info("%s waits for the egress gateway %s", record.key, self._titles(late))
+                is_logged = True
+            exchange.ask_again(RECEIPT_S)
+
+    def _titles(self, peers: Iterable[PeerName]) -> str:
+        return ", ".join(sorted(map(self._node.mesh.title, peers)))
 
     def _join(self) -> None:
         self._has_share = True
@@ -231,7 +265,8 @@ class EgressKeeper:
             is_back = verdict.state is State.DOWN and not verdict.is_silent
             has_other_fault = path.health.cause not in (None, Cause.NO_ANSWER)
             return Way(Contact.RETURNING if is_back and not has_other_fault else Contact.DOWN)
-        return Way(Contact.UNKNOWN if state is PathState.PENDING else Contact.UP, path.route.via)
+        contact = Contact.UNKNOWN if state is PathState.PENDING else Contact.UP
+        return Way(contact, path.route.via, peer not in self._node.mesh.present)
 
     async def _follow(self) -> None:
         node, resync_at = self._node, 0.0

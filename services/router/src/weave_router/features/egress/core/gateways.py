@@ -1,8 +1,9 @@
 """Chooses the gateway for an entry of the option `egress`, from what the nodes publish.
 
 Nothing is elected: a gateway is any node that has an address of the entry on a device. Each node
-takes the first address whose holder it reaches, and one without a relay if it can. It keeps that
-gateway while it works, because a change ends all connections.
+takes the first address whose holder it reaches, and one without a relay if it can. It prefers one
+whose agent runs, because only that learns of new pods. It keeps its gateway while packets pass,
+because a change ends all connections.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ class Way(NamedTuple):
 
     contact: Contact
     via: PeerName | None = None
+    # The mesh has no contact with it, as during a restart of its agent.
+    is_absent: bool = False
 
 
 class Gateway(NamedTuple):
@@ -89,7 +92,7 @@ def choose(
         found: dict[PeerName, Gateway] = {}
         for address in addresses:
             for peer in held_by.get(address, ()):
-                contact, via = ways[peer]
+                contact, via, _ = ways[peer]
                 if contact is wanted or (contact is Contact.UNKNOWN and peer == current):
                     used = next(each for each in addresses if peer in held_by.get(each, ()))
                     found.setdefault(peer, Gateway(peer, used, via))
@@ -100,4 +103,8 @@ def choose(
     # A dead gateway first looks like one behind a relay, until the relay has noticed it too.
     if before and (kept := candidates.get(before.peer)) and (not kept.via or before.via):
         return kept
-    return min(candidates.values(), key=lambda each: each.via is not None, default=None)
+    return min(
+        candidates.values(),
+        key=lambda each: (each.via is not None, ways[each.peer].is_absent),
+        default=None,
+    )

@@ -225,7 +225,8 @@ class Planner:
             entry = self._entries[number]
             addresses = [each for each in entry.addresses if each.family is family]
             ways = (facts.ways.get(peer) for a in addresses for peer in holders.get(a, ()))
-            is_early = facts.documents is None or Way(Contact.UNKNOWN) in ways
+            is_unprobed = any(w and w.contact is Contact.UNKNOWN and not w.via for w in ways)
+            is_early = facts.documents is None or is_unprobed
             if addresses and not gateway and is_early:
                 yield entry.selector
 
