@@ -13,6 +13,7 @@ from tests.kernel.cluster import cluster
 from tests.kernel.namespaces import join, netns
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
+from weave_router.checks import filter_check
 
 pytestmark = pytest.mark.kernel
 
@@ -70,6 +71,26 @@ def test_node_takes_a_lease_from_its_lan_but_not_from_a_pod(manager):
 
             assert "198.18.1." not in state()
             assert "db8:1:" not in state()
+
+
+@pytest.mark.parametrize(
+    ("chain", "key", "is_strict"),
+    [
+        ("filter_PREROUTING", "saddr . mark . iif", True),
+        ("filter_PREROUTING", "saddr . mark", False),
+        ("filter_FORWARD", "saddr . mark . iif", False),
+    ],
+    ids=["strict", "loose", "strict-forward"],
+)
+def test_only_the_strict_filter_of_firewalld_counts(chain, key, is_strict):
+    """Debian 12's firewalld has only the first of these values of `IPv6_rpfilter`."""
+    with netns("filtered") as space:
+        assert not space.call(filter_check.is_strict)
+        rule = f"meta nfproto ipv6 fib {key} oif missing drop"
+
+        space.run("nft", f"table inet firewalld {{ chain {chain} {{ {rule}; }}; }}")
+
+        assert space.call(filter_check.is_strict) is is_strict
 
 
 def arrives(sender, receiver, address, port):

@@ -4,8 +4,13 @@ import json
 
 import pytest
 
+from tests.disturbances.programs import programs_in
+from tests.kernel.namespaces import Netns
+from tests.kernel.test_node_configuration import managed
 from tests.plain_host.hosts import SECRET, connect, hosts
+from tests.tiers import all_at_night
 from weave_lab import engines
+from weave_router.checks.manager_check import FILES
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -46,6 +51,62 @@ def test_refused_launch_changes_nothing():
         assert "the chart" in host.refused(launch)
         host.sh(f"install -D /dev/null {wanted}/weave-net@router.service")
         assert "disable --now weave-net@router.service" in host.refused(launch)
+
+
+def first_warnings(host, peer, words=""):
+    """Launches a host whose only peer is not launched. Returns the warnings of the command, and
+    the lines of the services' log."""
+    host.launch(f'--password "$SECRET" {words} {peer.address}')
+    host.wait_for()
+    lines = host.log().splitlines()
+    assert "waiting for" in host.run("weave status").stdout
+    host.sh("weave stop")
+    assert host.launched.wait() == 0
+    warnings = [line for line in lines if line.startswith("WARNING: ")]
+    return "\n".join(warnings), "\n".join(line for line in lines if line not in warnings)
+
+
+@pytest.mark.parametrize("manager", all_at_night(FILES, each_push=["systemd-networkd"]))
+def test_launch_without_peers_names_a_network_manager_until_it_has_the_file(manager):
+    (path, lines), daemon = FILES[manager], manager.removeprefix("systemd-")
+    with (
+        hosts("t-managed") as (host, peer),
+        managed(Netns(host.node.layout.netns), daemon) as programs,
+    ):
+        for said in first_warnings(host, peer):
+            assert all(each in said for each in (path, *lines, f"`systemctl restart {manager}`"))
+
+        programs.write(path, "\n".join([*lines, programs.run(f"cat {path} || true")]))
+        programs.restart(daemon)
+
+        warnings, log = first_warnings(host, peer)
+        assert (warnings, path in log) == ("", False)
+
+
+def test_launch_without_peers_names_the_filter_of_firewalld_only_where_it_matters():
+    path, line = "/etc/firewalld/firewalld.conf", "IPv6_rpfilter=no"
+    with (
+        hosts("t-filtered") as (host, peer),
+        programs_in(Netns(host.node.layout.netns)) as programs,
+    ):
+        programs.start("firewalld")
+        host.environment["IPALLOC_RANGE"] = "10.32.0.0/12,fd00:32::/64"
+
+        def is_named(**variables):
+            host.environment |= variables
+            said = first_warnings(host, peer)
+            parts = path, line, "`systemctl restart firewalld`"
+            (verdict,) = {part in each for part in parts for each in said}
+            return verdict
+
+        assert not is_named()
+        assert not is_named(
+            WEAVE_UNDERLAY_ADDRESS=host.node.layout.address6, WEAVE_ENCRYPTION="off"
+        )
+        assert is_named(WEAVE_ENCRYPTION="on")
+        programs.run(f"sed -i 's/^IPv6_rpfilter=.*/{line}/' {path}")
+        programs.restart("firewalld")
+        assert not is_named()
 
 
 @pytest.mark.nightly

@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 RANGES = "10.32.0.0/12", "fd00:32::/64"
 REMEDY = "IPv6_rpfilter=no"
+DROPS = "refuses the decrypted packets"
 
 
 @pytest.fixture
@@ -63,8 +64,9 @@ def test_status_names_the_setting_that_lets_packets_pass(site, is_everywhere):
     def status():
         return n2.exec(["weave", "status"]).stdout
 
-    wait_until(lambda: REMEDY in status(), 90, state=status)
-    assert n2.not_ready_reason()
+    wait_until(lambda: "filter of firewalld drops" in status(), 30, state=status)
+    wait_until(lambda: DROPS in status(), 90, state=status)
+    assert REMEDY in n2.not_ready_reason()
 
     programs.run(f"sed -i 's/^IPv6_rpfilter=.*/{REMEDY}/' /etc/firewalld/firewalld.conf")
     programs.restart("firewalld")
@@ -86,7 +88,7 @@ def test_node_stays_ready_while_a_trusted_peer_reaches_it():
         def status():
             return n2.exec(["weave", "status"]).stdout
 
-        wait_until(lambda: REMEDY in status(), 90, state=status)
+        wait_until(lambda: DROPS in status(), 90, state=status)
 
         assert reaches(*pods[:2])
         assert not n2.not_ready_reason()

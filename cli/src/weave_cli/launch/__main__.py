@@ -19,6 +19,7 @@ from weave_cli.launch import (
     checks,
     children,
     command,
+    host_settings,
     lock,
     refusals,
     service,
@@ -80,6 +81,7 @@ def _finish(node: Node) -> None:
 
 def _report(node: Node, advice: str) -> None:
     variables = settings.load()
+    host_settings.report(node)
     try:
         refusals.report(node, variables)
     except Failure as failure:

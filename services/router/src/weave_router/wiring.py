@@ -18,7 +18,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_nftables.monitor import Monitor
 from weave_router.attach.pod_names import restore_pod_names
-from weave_router.checks import leftovers
+from weave_router.checks import filter_check, leftovers
 from weave_router.checks.data_path_check import DataPathCheck
 from weave_router.checks.kernel_options import KernelOptions
 from weave_router.checks.manager_check import ManagerCheck
@@ -208,8 +208,10 @@ def _start_checks(
     managers = ManagerCheck(node)
     signals.kernel_changed.connect(lambda _: managers.request())
     supervisor.start("network managers", managers.run())
+    supervisor.start("reverse path filter", filter_check.report(node))
     data_path = DataPathCheck(node, place, router.reconciler.settled)
     signals.standing.connect(data_path.request)
+    signals.applied.connect(lambda _: None if node.data_path.probe_ports else data_path.request())
     signals.kernel_changed.connect(lambda c: data_path.request() if Concern.STATE in c else None)
     router.driver.report.on_states = data_path.request
     supervisor.start("data path", data_path.run())

@@ -200,6 +200,7 @@ COMMENTS = {
     (4, 42, 2, 23): ' Other networks reach containers only through published ports (WEAVE_PUBLISHED_ONLY).\n',
     (4, 42, 2, 24): ' The networks that reach containers by a route all the same: "192.0.2.0/24".\n',
     (4, 42, 2, 25): ' The reason why Prepare would fail. Empty: it would succeed, even if the node is not `ready`.\n',
-    (4, 42, 2, 26): ' The entries of the option `egress`, in its order.\n',
-    (4, 42, 2, 27): ' The resource version of the ConfigMap from which they come. 0: they come from none.\n',
+    (4, 42, 2, 26): " True for some seconds after a start: the problems may still lack a setting of the host, such as\n a network manager that takes the router's devices.\n",
+    (4, 42, 2, 27): ' The entries of the option `egress`, in its order.\n',
+    (4, 42, 2, 28): ' The resource version of the ConfigMap from which they come. 0: they come from none.\n',
 }

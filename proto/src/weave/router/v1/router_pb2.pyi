@@ -1926,6 +1926,7 @@ class GetStatusResponse(_message.Message):
     PUBLISHED_ONLY_FIELD_NUMBER: _builtins.int
     NON_MASQUERADE_CIDRS_FIELD_NUMBER: _builtins.int
     ATTACH_REASON_FIELD_NUMBER: _builtins.int
+    EXAMINES_HOST_FIELD_NUMBER: _builtins.int
     EGRESS_FIELD_NUMBER: _builtins.int
     SETTINGS_VERSION_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
@@ -1953,6 +1954,10 @@ class GetStatusResponse(_message.Message):
     """Other networks reach containers only through published ports (WEAVE_PUBLISHED_ONLY)."""
     attach_reason: _builtins.str
     """The reason why Prepare would fail. Empty: it would succeed, even if the node is not `ready`."""
+    examines_host: _builtins.bool
+    """True for some seconds after a start: the problems may still lack a setting of the host, such as
+    a network manager that takes the router's devices.
+    """
     settings_version: _builtins.int
     """The resource version of the ConfigMap from which they come. 0: they come from none."""
     @_builtins.property
@@ -2032,12 +2037,13 @@ class GetStatusResponse(_message.Message):
         published_only: _builtins.bool = ...,
         non_masquerade_cidrs: _abc.Iterable[_builtins.str] | None = ...,
         attach_reason: _builtins.str = ...,
+        examines_host: _builtins.bool = ...,
         egress: _abc.Iterable[Global___EgressEntry] | None = ...,
         settings_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fast_path", b"fast_path"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "exposed", b"exposed", "failing_work", b"failing_work", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problem_list", b"problem_list", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "settings_version", b"settings_version", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attach_reason", b"attach_reason", "attachments", b"attachments", "blocked_by", b"blocked_by", "changes_keys", b"changes_keys", "chosen_encryption", b"chosen_encryption", "drift", b"drift", "egress", b"egress", "encryption", b"encryption", "examines_host", b"examines_host", "exposed", b"exposed", "failing_work", b"failing_work", "fast_path", b"fast_path", "key_round", b"key_round", "migration_from", b"migration_from", "mtu", b"mtu", "non_masquerade_cidrs", b"non_masquerade_cidrs", "opened_chains", b"opened_chains", "overlay_addresses", b"overlay_addresses", "paths", b"paths", "problem_list", b"problem_list", "problems", b"problems", "published_only", b"published_only", "ready", b"ready", "reason", b"reason", "repairs", b"repairs", "sends_clear", b"sends_clear", "settings_version", b"settings_version", "trusted_subnets", b"trusted_subnets", "unreadable_records", b"unreadable_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

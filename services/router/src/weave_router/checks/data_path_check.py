@@ -81,6 +81,9 @@ class DataPathCheck:
             with self._of_callers.attempt():
                 await self._tunnels.look_for_callers(self._wake)
         if node.no_attach():
+            if node.awaits() and not node.lacks():
+                with self._of_pods.attempt():
+                    await self._place.prepare()
             return
         problems, is_done = [], True
         with self._of_pods.attempt():

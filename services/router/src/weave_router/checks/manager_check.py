@@ -7,6 +7,7 @@ learnt on these devices are removed.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -24,6 +25,8 @@ from weave_runtime.tasks.waits import is_set_within
 
 # No event reports a socket. So the check repeats soon after a change, and while it finds something.
 _SOON_S = 2.0
+# A manager takes a new device within this time. dhcpcd first waits for a random time.
+_REACTION_S = 3.0
 # Between two checks: at least this, and so many times as long as the last one took.
 _PAUSE_S, _PAUSE_FACTOR = 1.0, 10
 _MAX_NAMED = 3
@@ -58,14 +61,21 @@ class ManagerCheck:
 
     async def run(self) -> None:
         """Checks on request and at intervals forever."""
+        data_path, links_seen_at = self._node.data_path, math.inf
         while True:
             began, repeats = time.monotonic(), self._wake.is_set()
             self._wake.clear()
+            if data_path.probe_ports:
+                links_seen_at = min(links_seen_at, began)
             with self._work.attempt():
                 texts = await self._look()
                 self._node.problems.tell(_SOURCE, [Problem("network-manager", t) for t in texts])
                 repeats |= bool(texts)
+            if began - links_seen_at >= _REACTION_S:
+                data_path.pass_examination()
             await asyncio.sleep(max(_PAUSE_S, _PAUSE_FACTOR * (time.monotonic() - began)))
+            if not data_path.is_host_examined:
+                continue
             usual_s = self._node.settings.resync_interval_s
             await is_set_within(self._wake, _SOON_S if repeats or self._work.failure else usual_s)
 
@@ -115,8 +125,8 @@ def _is_leased(device: str, found: FoundAddress) -> bool:
 
 def _advice(manager: str) -> str:
     path, lines = FILES[manager]
-    quoted = ", ".join(f"`{line}`" for line in lines)
+    quoted, noun = ", ".join(f"`{line}`" for line in lines), "lines" if lines[1:] else "line"
     return (
         f"a network manager, probably {manager}, manages the devices of weave-net: "
-        f"begin {path} with {quoted}, and restart it"
+        f"begin {path} with the {noun} {quoted}, and run `systemctl restart {manager}`"
     )

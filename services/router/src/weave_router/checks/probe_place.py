@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from dataclasses import replace
 from typing import Protocol
 
 from weave_model.errors import NotReady
@@ -59,6 +60,8 @@ class ProbePlace:
         self.pods: tuple[ProbePod, ...] = ()
         # One test at a time: each trace also shows the packets of the others.
         self.in_use = asyncio.Lock()
+        # They have their links, but their ports are closed.
+        self._prepared: tuple[ProbePod, ...] = ()
         self._node = node
         self._kernel = kernel
         self._locks = locks
@@ -86,20 +89,40 @@ class ProbePlace:
         Raises DomainError or OSError.
         """
         wanted = probe_pods(self._node.universes, self._node.mtu)
-        if wanted != self.pods or not await in_thread(self._stands):
-            async with contextlib.AsyncExitStack() as stack:
-                # The reconciler does not touch links whose lock is held.
-                for link in naming.PROBE_LINKS:
-                    await stack.enter_async_context(self._locks.holding(link))
-                self._node.data_path.attach_probes(())
-                self.pods = ()
-                await in_thread(lambda: self._attach(wanted))
+        if not await self._stands(self.pods, wanted):
+            is_prepared = await self._stands(self._prepared, wanted)
+            async with self._changing():
+                if not is_prepared:
+                    await in_thread(lambda: self._attach(wanted))
+                await in_thread(lambda: self._open(wanted))
                 self._node.data_path.attach_probes(tuple(pod.port for pod in wanted))
                 self.pods = wanted
         return bool(wanted)
 
-    def _stands(self) -> bool:
-        return all(self._kernel.has_link(pod.port.link) for pod in self.pods)
+    async def prepare(self) -> None:
+        """Creates the links while the node waits for its peers, so that a network manager shows
+        itself before the first pod. Raises DomainError or OSError."""
+        wanted = probe_pods(self._node.universes, self._node.mtu)
+        if not (self.pods or await self._stands(self._prepared, wanted)):
+            async with self._changing():
+                await in_thread(lambda: self._attach(wanted))
+                closed = (replace(pod.port, open=False) for pod in wanted)
+                self._node.data_path.attach_probes(tuple(closed))
+                self._prepared = wanted
+
+    @contextlib.asynccontextmanager
+    async def _changing(self) -> AsyncIterator[None]:
+        async with contextlib.AsyncExitStack() as stack:
+            # The reconciler does not touch links whose lock is held.
+            for link in naming.PROBE_LINKS:
+                await stack.enter_async_context(self._locks.holding(link))
+            self._node.data_path.attach_probes(())
+            self.pods = self._prepared = ()
+            yield
+
+    async def _stands(self, pods: Sequence[ProbePod], wanted: Sequence[ProbePod]) -> bool:
+        has_link = self._kernel.has_link
+        return pods == wanted and await in_thread(lambda: all(has_link(p.port.link) for p in pods))
 
     def _attach(self, wanted: Sequence[ProbePod]) -> None:
         self.bench.detach()
@@ -113,6 +136,8 @@ class ProbePlace:
                 for pod in wanted
             ]
         )
+
+    def _open(self, wanted: Sequence[ProbePod]) -> None:
         for pod in wanted:
             opening = ports.opening(pod.port, self._node.own.overlay or (), self._node.tables)
             for failed in self._kernel.apply_to_pod(opening):

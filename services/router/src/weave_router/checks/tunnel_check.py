@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address
+from weave_router.checks import filter_check
 from weave_router.checks.probe_place import Bench
 from weave_router.core import naming
 from weave_router.core.encryption import Stage
@@ -41,7 +42,6 @@ _MAX_ENDS = 32
 _MAX_NAMED = 4
 # These packets have an underlay address as source, so a strict reverse path filter drops them.
 _DECRYPTED = f'iifname "{naming.wireguard(0)}*" meta nfproto ipv6 udp dport {TUNNEL_PORT}'
-_RPFILTER = "inet firewalld filter_PREROUTING"
 
 log = logging.getLogger(__name__)
 
@@ -119,8 +119,8 @@ class TunnelCheck:
         if not (chains := refusing_probes(journeys)):
             return None
         text = f"chain {chains} refuses the decrypted packets of other nodes"
-        if _RPFILTER in chains:
-            text += "; set `IPv6_rpfilter=no` in firewalld.conf and restart firewalld"
+        if " ".join(filter_check.CHAIN) in chains:
+            text += f"; {filter_check.ADVICE}"
         is_reached = any(self._reports(self._node.mesh.present))
         return Problem("tunnel-blocked", text, stops_pods=not is_reached)
 

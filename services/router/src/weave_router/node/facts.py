@@ -111,6 +111,8 @@ class DataPath:
     is_checked: bool = True
     # The ports of the router's own two pods (`probe_pods`), while they are attached.
     probe_ports: tuple[Port, ...] = ()
+    # Network managers have had the time to take their devices, and the router has looked since.
+    is_host_examined: bool = False
     # Differences between kernel and plan that other programs caused.
     drift: DriftNotes = field(default_factory=DriftNotes)
     # Foreign forward chains that dropped a packet of these pods.
@@ -138,6 +140,10 @@ class DataPath:
     def pass_check(self) -> None:
         """The first test packets were sent."""
         self.is_checked = True
+
+    def pass_examination(self) -> None:
+        """The first search for settings of the host has ended."""
+        self.is_host_examined = True
 
     def attach_probes(self, ports: tuple[Port, ...]) -> None:
         """Replaces the ports of the router's own pods."""

@@ -35,6 +35,7 @@ Kind = Literal[
     "port-blocked",
     "ports-not-tried",
     "probes-blocked",
+    "reverse-path-filter",
     "route-overlap",
     "rule-first",
     "service-overlap",

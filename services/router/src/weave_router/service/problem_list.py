@@ -37,6 +37,7 @@ REMEDIES: Mapping[str, str] = {
     "port-blocked": "Let that chain accept the port",
     "ports-not-tried": "Stop the program that has the port",
     "probes-blocked": _ACCEPT_PROBES,
+    "reverse-path-filter": "Turn that filter off on each node that has it",
     "route-overlap": "Remove that route of the host or its device, or use another pod CIDR",
     "rule-first": "Give that rule a preference above 1",
     "service-overlap": "Use a pod CIDR that does not overlap the range of Services",

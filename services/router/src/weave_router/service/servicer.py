@@ -238,6 +238,7 @@ class RouterService(RouterServicer):
             ],
             published_only=node.settings.published_only,
             non_masquerade_cidrs=map(str, node.settings.non_masquerade_cidrs),
+            examines_host=not node.data_path.is_host_examined,
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )

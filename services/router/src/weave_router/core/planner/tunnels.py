@@ -146,14 +146,18 @@ def ends(options: Options, peer: Peer, owners: Mapping[Prefix, PeerName]) -> tup
     return tuple(End(link, a, owners.get(a, peer.name) == peer.name) for link, a in found)
 
 
+def preferred(options: Options, underlay: tuple[Prefix, ...]) -> list[Prefix]:
+    """The addresses of a node, with the best end of a tunnel first."""
+    if options.encryption is Mode.OFF:
+        return list(underlay)
+    # Inside WireGuard a tunnel ends at an overlay address of its own family.
+    ranges = {universe.family for universe in options.universes}
+    return sorted(underlay, key=lambda address: address.family not in ranges)
+
+
 def _ends(options: Options, peer: Peer) -> Iterator[tuple[str, Prefix]]:
     families = {address.family for address in options.underlay}
-    preferred = list(peer.underlay)
-    if options.encryption is not Mode.OFF:
-        # Inside WireGuard a tunnel ends at an overlay address of its own family.
-        ranges = {universe.family for universe in options.universes}
-        preferred.sort(key=lambda address: address.family not in ranges)
-    for address in preferred:
+    for address in preferred(options, peer.underlay):
         # The tunnel would lead into itself.
         if any(universe.contains(address) for universe in options.universes):
             continue
