@@ -78,6 +78,8 @@ def test_launch_without_peers_names_a_network_manager_until_it_has_the_file(mana
 
         programs.write(path, "\n".join([*lines, programs.run(f"cat {path} || true")]))
         programs.restart(daemon)
+        # dhcpcd leaves its routes, and the manual asks to remove them.
+        host.sh("for each in vxlan-6784 vxlan6-6784; do ip route flush proto boot dev $each; done")
 
         warnings, log = first_warnings(host, peer)
         assert (warnings, path in log) == ("", False)
