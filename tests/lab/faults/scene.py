@@ -52,7 +52,8 @@ _SCRIPTS = {
 _GROUPS = ",".join(str(each.gid) for name in (ALL, "npc") for each in selected(name))
 _WITHOUT_RIGHTS = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", f"--groups={_GROUPS}"]
 _ANSWER_S = str(0.3 * SLOWNESS)
-_SOON_S = 40.0 * SLOWNESS
+# Without ICMP, the router needs up to 50 seconds to find a narrower path.
+_SOON_S = 55.0 * SLOWNESS
 
 
 @dataclass
