@@ -150,6 +150,20 @@ def test_node_with_a_false_fence_can_be_removed(claimant):
     assert 3 not in world.owners(2).values()
 
 
+def test_removals_on_two_nodes_end_if_one_dead_peer_has_no_block():
+    world = running(3)
+    world.add(4, Agreed())
+    world.run(5.0)
+    dead(world, 3, 4)
+    first = world.reclaim(1, 3)
+    world.run(10.0)
+
+    second = world.reclaim(2, 4)
+    world.run(120.0)
+
+    assert None not in (first.outcome, second.outcome)
+
+
 def test_node_that_was_off_learns_of_a_removal():
     world = running(4)
     dead(world, 3, 4)

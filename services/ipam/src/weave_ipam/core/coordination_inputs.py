@@ -134,8 +134,12 @@ class CoordinationInputs:
         Each node can write a fence, and the pods of that peer may run. A true removal also shows
         in the mesh: the claim names it, and then gossip forgets the peer. If the remover fails
         before that, the deleted Node or the operator begins the removal again.
+        No claim may name a peer without blocks, but that peer has no routes to lose.
         """
         peer, lives = fence.peer, self._lives
+        rings = [pool.ring for pool in self._pools.values()]
+        if all(ring.view is not None and not ring.space_of(peer) for ring in rings):
+            return False
         info = self._peers.info(peer)
         is_news = fence.epoch > lives.before(peer) and not lives.is_removed(peer)
         return is_news and bool(info and info.node_uid) and not self._removals.is_fencing(peer)
