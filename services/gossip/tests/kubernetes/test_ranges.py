@@ -262,6 +262,7 @@ async def test_pods_of_a_former_network_delay_no_install(server, tmp_path, objec
 @pytest.mark.parametrize("has_ring", [False, True])
 async def test_ipam_of_a_new_node_learns_of_running_pods(server, tmp_path, monkeypatch, has_ring):
     monkeypatch.setattr(keeper, "SURVEY_S", 0.01)
+    monkeypatch.setattr(keeper, "WAITING_S", 0.01)
     await fill(server, served_pod("10.32.0.7"))
     new = agent(server, tmp_path, OLD)
 
@@ -271,6 +272,21 @@ async def test_ipam_of_a_new_node_learns_of_running_pods(server, tmp_path, monke
     if not has_ring:
         await server.delete(f"{NODES}/n2")
     following = asyncio.create_task(new.follow_settings(int, lambda: has_ring))
+    await eventually(lambda: not cluster_ranges.read(tmp_path).served_pods)
+    await cancel_until_done(following)
+
+
+async def test_waiting_node_of_a_large_cluster_soon_sees_that_the_pods_are_gone(
+    server, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(keeper, "WAITING_S", 0.01)
+    await fill(server, served_pod("10.32.0.7"))
+    new = agent(server, tmp_path, OLD)
+    await new.start((), ())
+    following = asyncio.create_task(new.follow_settings(lambda: 5000, lambda: False))
+
+    await server.delete(f"{NODES}/n2")
+
     await eventually(lambda: not cluster_ranges.read(tmp_path).served_pods)
     await cancel_until_done(following)
 

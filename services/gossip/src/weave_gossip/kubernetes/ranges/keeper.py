@@ -60,6 +60,8 @@ PATIENT_LOOKS = 15
 FIRST_SURVEY_S = 4.0
 # Each Node adds a second, so the API server gets at most one survey a second.
 SURVEY_S = 30.0
+# The same while ipam waits for the ring of pods that may be gone.
+WAITING_S = 10.0
 
 Ranges = tuple[Prefix, ...]
 
@@ -140,8 +142,14 @@ class RangeKeeper:
         """
         pauses = Pauses(2 * RETRY_S, SURVEY_S + count_nodes())
         while True:
-            is_known = self._is_surveyed and not self._surveying.failure
-            await asyncio.sleep(SURVEY_S + count_nodes() if is_known else pauses.next_s())
+            if not self._is_surveyed or self._surveying.failure:
+                await asyncio.sleep(pauses.next_s())
+            elif self._served and not has_ring():
+                await asyncio.sleep(WAITING_S)
+                if has_ring():
+                    continue
+            else:
+                await asyncio.sleep(SURVEY_S + count_nodes())
             self._seeks_served &= not has_ring()
             await self._survey()
 

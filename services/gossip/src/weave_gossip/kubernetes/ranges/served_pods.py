@@ -63,7 +63,8 @@ def problem(pods: ServedPods, recorded: Collection[Prefix] = ()) -> Problem:
         Severity.ERROR,
         f"the ConfigMap {has}, but pods run on {nodes} with addresses such as {pods[0][1]}",
         f"{first}Start the agent on one of these nodes. If all have lost their state, set "
-        "ipam.ranges to their range. Delete Nodes that are gone for good",
+        "ipam.ranges to their range. Delete Nodes that are gone for good, and pods that are "
+        "left from another network",
     )
 
 
