@@ -18,7 +18,7 @@ from services.router.tests.worlds import NAMES, SELF, V4, V6
 from weave.router.v1 import documents_pb2
 from weave_model.attachment import Workload
 from weave_model.egress import parse_entry
-from weave_model.errors import Invalid, NotReady
+from weave_model.errors import Aborted, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
@@ -303,7 +303,7 @@ async def test_address_goes_to_another_entry_only_if_the_gateway_confirms_it(wor
 async def restarting(world, monkeypatch):
     """A router whose gateway passes packets but sends no receipt, and its exchange."""
     monkeypatch.setattr(keeper.EgressKeeper, "_way", lambda *_: UP)
-    monkeypatch.setattr(keeper, "RESTART_S", 3600.0)
+    monkeypatch.setattr(keeper, "RESTART_S", 60.0)
     async with world.router(egress=ENTRIES) as router:
         exchange = feature(router, Egress).keeper._exchange
         exchange._learn({B: Document({FIRST: 1})})
@@ -336,6 +336,17 @@ async def test_wait_for_a_gateway_ends_with_its_caller(world, restarting):
     add.cancel()
 
     await router.attacher.detach(WANTED.key)
+    assert world.bindings() == []
+
+
+async def test_wait_for_a_gateway_ends_with_a_reset(world, restarting):
+    router, exchange = restarting
+    add = await waiting_add(router, exchange)
+
+    await router.reset()
+
+    with pytest.raises(Aborted):
+        await add
     assert world.bindings() == []
 
 

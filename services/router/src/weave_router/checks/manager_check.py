@@ -7,7 +7,6 @@ learnt on these devices are removed.
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -27,6 +26,8 @@ from weave_runtime.tasks.waits import is_set_within
 _SOON_S = 2.0
 # A manager takes a new device within this time. dhcpcd first waits for a random time.
 _REACTION_S = 3.0
+# The first search ends then, even if the router could not create its devices.
+_PATIENCE_S = 30.0
 # Between two checks: at least this, and so many times as long as the last one took.
 _PAUSE_S, _PAUSE_FACTOR = 1.0, 10
 _MAX_NAMED = 3
@@ -61,17 +62,17 @@ class ManagerCheck:
 
     async def run(self) -> None:
         """Checks on request and at intervals forever."""
-        data_path, links_seen_at = self._node.data_path, math.inf
+        data_path, examined_at = self._node.data_path, time.monotonic() + _PATIENCE_S
         while True:
             began, repeats = time.monotonic(), self._wake.is_set()
             self._wake.clear()
             if data_path.probe_ports:
-                links_seen_at = min(links_seen_at, began)
+                examined_at = min(examined_at, began + _REACTION_S)
             with self._work.attempt():
                 texts = await self._look()
                 self._node.problems.tell(_SOURCE, [Problem("network-manager", t) for t in texts])
                 repeats |= bool(texts)
-            if began - links_seen_at >= _REACTION_S:
+            if began >= examined_at:
                 data_path.pass_examination()
             await asyncio.sleep(max(_PAUSE_S, _PAUSE_FACTOR * (time.monotonic() - began)))
             if not data_path.is_host_examined:

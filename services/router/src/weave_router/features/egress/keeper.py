@@ -178,6 +178,8 @@ class EgressKeeper:
                 return set()
             if not is_wanted():
                 raise Aborted(f"the caller that asked for {record.key} was cancelled")
+            if self._node.idle:
+                raise Aborted(f"the router was reset while {record.key} waited for its gateway")
             if (waited_s := time.monotonic() - began) < RECEIPT_S:
                 continue
             if max(waited_s, *late.values()) >= RESTART_S:
