@@ -28,8 +28,10 @@ _REASONS = (
         (EXPECTED,),
         "owners-unreachable",
         Severity.ERROR,
-        f"Start the agent on one of these nodes, or {_OPEN}. Delete Nodes that are gone for good, "
-        "and pods that are left from another network",
+        (
+            f"Start the agent on one of these nodes, or {_OPEN}. Delete Nodes that are gone for "
+            "good, and pods that are left from another network"
+        ),
     ),
 )
 
