@@ -10,6 +10,9 @@ PODS = f'"{naming.POD_LINK_PREFIX}*"'
 PROBE_PODS = "{ " + ", ".join(f'"{name}"' for name in naming.PROBE_LINKS) + " }"
 TUNNELS = "{ " + ", ".join(f'"{name}"' for name in naming.VXLAN.values()) + " }"
 TO_GROUP = {Family.IPV4: "ip daddr >= 224.0.0.0", Family.IPV6: "ip6 daddr ff00::/8"}
+# ipam can give a pod an address before the sets have its block as local. Packets to that pod must
+# be tracked. Otherwise its answer opens the connection, and no ingress policy can end it later.
+TO_EARLY_POD = {f: f"{HEADER[f]} daddr @remote{f} fib daddr oifname {PODS}" for f in Family}
 # For packets to pods, the first comparison decides.
 TO_OUTSIDE = f"oifgroup != {naming.POD_GROUP} oifgroup != {naming.TUNNEL_GROUP}"
 

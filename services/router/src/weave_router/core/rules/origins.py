@@ -13,7 +13,7 @@ from weave_router.core.rules import spare_port, unmasqueraded
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, reject, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.core.rules.expressions import HEADER, PROBES, WHOLE, hook
+from weave_router.core.rules.expressions import HEADER, PROBES, TO_EARLY_POD, WHOLE, hook
 from weave_router.core.rules.options import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption, datagrams, from_spare_port
 
@@ -112,6 +112,7 @@ def _transit(encryption: Encryption) -> list[str]:
     return [
         # Untracked packets do not reach `new_from`.
         drop(f"iifname != {encryption.tunnels}", "only packets from a tunnel are relayed"),
+        *(f"{TO_EARLY_POD[f]} goto fragments" for f in Family),
         reject("ip daddr @relayed4", "icmp host-unreachable", twice),
         reject("ip6 daddr @relayed6", "icmpv6 addr-unreachable", twice),
         "notrack",

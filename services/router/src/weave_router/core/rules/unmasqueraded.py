@@ -16,7 +16,7 @@ from weave_model.prefix import Family, Prefix, coalesce
 from weave_router.core import naming
 from weave_router.core.rules.chain import Chain
 from weave_router.core.rules.closed_ports import TUNNEL_PORT
-from weave_router.core.rules.expressions import HEADER, PODS
+from weave_router.core.rules.expressions import HEADER, PODS, TO_EARLY_POD
 from weave_router.core.underlay import DeviceAddress
 
 SETS = {f"aliases{f}": f"type ipv{f}_addr" for f in Family}
@@ -65,7 +65,8 @@ def chains(networks: Collection[Prefix]) -> Iterator[Chain]:
     """The chain that `entering` leads to."""
     if networks:
         # The rules against forged tunnel packets need tracking.
-        yield Chain("routed", [f"udp dport {TUNNEL_PORT} accept", "notrack"])
+        tracked = f"udp dport {TUNNEL_PORT}", *TO_EARLY_POD.values()
+        yield Chain("routed", [*(f"{match} accept" for match in tracked), "notrack"])
 
 
 def _matches(networks: Collection[Prefix], end: str) -> dict[Family, str]:
