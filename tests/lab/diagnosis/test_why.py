@@ -85,16 +85,19 @@ def matrix(cases):
 
 @pytest.fixture(scope="module")
 def stage_on() -> Iterator[Callable[[Path], Stage]]:
-    """One lab at a time. It stays until a test needs another path."""
+    """One lab at a time. It stays until a test needs another path, or has driven it to TCP."""
     stages: dict[str, Stage] = {}
     with ExitStack() as stack:
 
-        def stage(path: Path) -> Stage:
-            if path.name not in stages:
+        def why_not_ready(path: Path) -> str:
+            if path.name not in stages or path.is_replaced_by_tcp(stages[path.name].lab):
                 stages.clear()
                 stack.close()
                 stages[path.name] = Stage(stack.enter_context(path.lab()))
-            until(lambda: path.why_not_taken(stages[path.name].lab))
+            return path.why_not_taken(stages[path.name].lab)
+
+        def stage(path: Path) -> Stage:
+            until(lambda: why_not_ready(path))
             return stages[path.name]
 
         yield stage

@@ -53,8 +53,7 @@ class Path:
     def why_not_taken(self, lab: Lab) -> str:
         """The status of a router that does not take this path. Empty: both do."""
         for name, other in (("n1", "n2"), ("n2", "n1")):
-            with encrypted_lab.router_of(lab.node(name)) as router:
-                status = router.GetStatus(pb.GetStatusRequest(), wait_for_ready=True, timeout=60)
+            status = _status(lab, name)
             is_taken = any(
                 (each.label, each.state) == (self.kind, "established")
                 and each.underlay_address == lab.node(other).address
@@ -65,6 +64,16 @@ class Path:
             if not is_taken or lacks_cache or not status.ready:
                 return f"{name}: {status}"
         return ""
+
+    def is_replaced_by_tcp(self, lab: Lab) -> bool:
+        """After repeated blocks of UDP, the routers stay on TCP for five minutes or more."""
+        states = {(each.label, each.state) for each in map(read_path, _status(lab, "n1").paths)}
+        return self.kind != "tcp" and ("tcp", "established") in states
+
+
+def _status(lab: Lab, name: str) -> pb.GetStatusResponse:
+    with encrypted_lab.router_of(lab.node(name)) as router:
+        return router.GetStatus(pb.GetStatusRequest(), wait_for_ready=True, timeout=60)
 
 
 # `.ci/nightly machines` has a kernel with WireGuard.
