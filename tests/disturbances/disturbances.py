@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import partial
 
 from tests.disturbances import narrow_path, transfers
 from tests.disturbances.programs import DHCP_EVERYWHERE
@@ -9,6 +10,9 @@ from tests.disturbances.promises import EGRESS, N1
 from tests.lab import chart_values
 from tests.lab.domain_names.domains import SERVICE
 from tests.lab.egress.egress_lab import FIRST, RANGES
+from tests.lab.spaces import host
+from tests.waiting import wait_until
+from weave_router.core.naming import PROBE_LINKS
 
 
 class Breaks(IntEnum):
@@ -52,6 +56,11 @@ def _loss_of(*names):
     def kill(site):
         for name in names:
             site.node.kill(name)
+        # The kernel deletes the router's probe pods a moment later. `ip route flush` fails if
+        # their routes vanish between its dump and its deletion.
+        if "router" in names:
+            exists = partial(host(site.node).succeeds, "ip", "link", "show")
+            wait_until(lambda: not any(map(exists, PROBE_LINKS)))
 
     def start(site):
         for step in (site.node.launch, site.node.start):
