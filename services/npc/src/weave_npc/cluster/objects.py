@@ -98,8 +98,13 @@ class _PodStatus(msgspec.Struct):
     addresses: list[_PodAddress] | None = msgspec.field(name="podIPs", default=None)
 
 
+class _PodMetadata(Metadata):
+    # One page can have 800,000 labels. They are decoded pod by pod, and packed.
+    labels: msgspec.Raw = msgspec.Raw(b"null")  # type: ignore[assignment]
+
+
 class _Pod(msgspec.Struct):
-    metadata: Metadata
+    metadata: _PodMetadata
     spec: _PodSpec
     status: _PodStatus = msgspec.field(default_factory=_PodStatus)
 
@@ -189,9 +194,10 @@ class ObjectCodec(Generic[R, T]):
 
 def pods(*, are_remote: bool = False) -> ObjectCodec[Any, Pod]:
     """Reads pods; those with equal labels or ports share them."""
+    read_labels = msgspec.json.Decoder(dict[str, str] | None).decode
 
     def convert(raw: _Pod) -> Pod:
-        metadata, labels = raw.metadata, raw.metadata.labels or {}
+        metadata, labels = raw.metadata, read_labels(raw.metadata.labels) or {}
         node = sys.intern(raw.spec.node_name)
         return Pod(
             PodKey(sys.intern(metadata.namespace), metadata.name, node if are_remote else ""),

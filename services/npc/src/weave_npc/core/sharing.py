@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping
 from typing import TypeVar
 
+from weave_npc.core.labels import PACKED_ABOVE, PackedLabels
+
 T = TypeVar("T", bound=Hashable)
 
 _KNOWN_PARTS = 8192
@@ -23,6 +25,8 @@ def shared(part: T) -> T:
 
 def shared_labels(pairs: tuple[tuple[str, str], ...]) -> Mapping[str, str]:
     """The same for the labels of a pod."""
+    if len(pairs) > PACKED_ABOVE:
+        return PackedLabels(dict(pairs))
     if len(_labels) >= _KNOWN_LABELS:
         _labels.clear()
     return _labels.setdefault(pairs, dict(pairs))
